@@ -148,22 +148,3 @@ test("who was cut off for so long that all have forgotten it knows everything a 
     await world.close();
   }
 }, 120_000);
-
-test("a machine of the first release hears nothing of it, and the others do", async () => {
-  const { world, declare } = await fleetOf(1, 4);
-  try {
-    const old = world.node(3);
-    world.killAgent(old);
-    old.protocolVersions = [1, 1];
-    await world.startAgent(old);
-    await declare("web", 3);
-    const others = world.live.filter((node) => node !== old);
-    const isTold = others.some(({ agent }) =>
-      agent?.cohorts().some((group) => group.isSteward && group.charter.deployment === web),
-    );
-    if (isTold) expect(await world.until(isSeen(world, web, others), 1_000)).toBe(true);
-    expect(old.agent?.following.all()).toEqual([]);
-  } finally {
-    await world.close();
-  }
-}, 60_000);

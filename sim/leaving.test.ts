@@ -137,12 +137,10 @@ test.each([1, 2, 3, 4, 5, 6])(
 );
 
 test.each([1, 2, 3])(
-  "seed %d: a node stays, and says why, where the others could not be told that it leaves",
+  "seed %d: a node stays, and says why, where nobody can take its vote over",
   async (seed) => {
-    const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
+    const world = new World({ seed, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {
-      // An earlier release is there: it does not know the word.
-      for (const node of world.nodes) node.protocolVersions = [1, 1];
       await world.boot();
       const spec = { ...key, replicas: 3, template: templateOf("web", 0) };
       const founder = defined(world.node(1).agent, "the founder's agent");
@@ -150,10 +148,10 @@ test.each([1, 2, 3])(
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
       await world.run(3_000);
-      const isSteward = ({ agent }: World["nodes"][number]): boolean =>
-        agent?.cohorts().some((group) => group.isSteward) ?? false;
-      const [lost, other] = world.live.filter((node) => !isSteward(node));
-      world.destroy(defined(lost, "a machine that is lost"));
+      const isVoter = ({ agent, id }: World["nodes"][number]): boolean =>
+        agent?.cohorts().some((group) => group.status().voters.includes(id)) ?? false;
+      const [other, ...lost] = world.live.filter(isVoter);
+      for (const node of lost) world.destroy(node);
       await world.run(5_000);
       const { fleet } = defined(other?.agent, "the agent that is to leave");
       const refused = fleet.down({ keep: false, force: false }).then(
@@ -163,10 +161,6 @@ test.each([1, 2, 3])(
       expect(await world.settle(refused, 20_000)).toContain(
         "has not left: without it default/web could not be changed",
       );
-      const steward = defined(world.live.find(isSteward)?.agent, "the steward's agent");
-      const scaled = await world.settle(steward.deployments.scale(key, 2, { requestId: "r2" }), 10_000);
-      expect(scaled).toMatchObject({ ok: true });
-      expect(await world.until(() => world.running().length === 2, 10_000)).toBe(true);
       const forced = fleet.down({ keep: false, force: true }).then(() => "left");
       expect(await world.settle(forced, 20_000)).toBe("left");
     } finally {

@@ -1,7 +1,6 @@
 /** Which namespaces are open to each other, as every node's kernel is told. */
 import { expect, test } from "bun:test";
 import { assert, defined } from "../src/model/assert.ts";
-import { protocolVersions } from "../src/model/protocol.ts";
 import type { Reach } from "../src/model/reach.ts";
 import type { DeploymentSpec } from "../src/model/spec.ts";
 import { heardWithinMs } from "../src/node/fleet/namespaces.ts";
@@ -65,37 +64,6 @@ test("namespaces of a new fleet are closed, and one node's word opens and closes
       ok: false,
       error: { code: "not-found", next: expect.stringContaining("blog, default, shop") },
     });
-    expect(world.failures).toEqual([]);
-  } finally {
-    await world.close();
-  }
-}, 30_000);
-
-test("what a fleet had before its upgrade stays open until somebody closes it", async () => {
-  const world = new World({ seed: 12, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
-  const earlier = world.node(2);
-  earlier.protocolVersions = [1, 1];
-  try {
-    await world.boot();
-    const { namespaces } = defined(world.node(1).agent, "an agent");
-    for (const namespace of ["default", "shop"])
-      expect(await declare(world, world.node(1), specOf(namespace, "web"))).toMatchObject({ ok: true });
-    const refusals = [
-      await ask(world, namespaces.set("shop", false)),
-      await declare(world, world.node(1), specOf("shop", "db", { allow: ["default/web"] })),
-    ];
-    for (const refusal of refusals)
-      expect(refusal).toMatchObject({
-        ok: false,
-        error: { code: "unsupported", message: expect.stringContaining(earlier.name) },
-      });
-    world.killAgent(earlier);
-    earlier.protocolVersions = protocolVersions;
-    await world.startAgent(earlier);
-    await heard(world, "default,shop");
-    expect(await declare(world, earlier, specOf("blog", "web"))).toMatchObject({ ok: true });
-    expect(await ask(world, namespaces.set("shop", false))).toMatchObject({ ok: true });
-    await heard(world, "default");
     expect(world.failures).toEqual([]);
   } finally {
     await world.close();

@@ -43,35 +43,6 @@ test("each node has a block of its own, keeps it over restarts, and reaches all 
   }
 });
 
-test("there is none while a machine is of the first release, and one that joins late ends nothing", async () => {
-  const world = await fleetOf(3, (made) => (made.node(2).protocolVersions = [1, 1]));
-  try {
-    await world.run(3_000);
-    // The first one was alone when it began.
-    expect(world.nodes.slice(1).map(({ routes }) => routes.place)).toEqual([undefined, undefined]);
-    expect(world.nodes.flatMap(peersOf)).toEqual([]);
-    world.killAgent(world.node(2));
-    world.node(2).protocolVersions = protocolVersions;
-    await world.startAgent(world.node(2));
-    await world.run(3_000);
-    const peers = world.nodes.map(peersOf);
-    expect(peers.map(({ length }) => length)).toEqual([2, 2, 2]);
-    const late = world.addNode();
-    late.protocolVersions = [1, 1];
-    await world.startAgent(late);
-    await world.run(5_000);
-    expect(world.nodes.slice(0, 3).map(peersOf)).toEqual(peers);
-    expect(late.routes.place).toBeUndefined();
-    // An agent that starts meanwhile knows from disk who has which block.
-    world.killAgent(world.node(1));
-    await world.startAgent(world.node(1));
-    await world.run(5_000);
-    expect(world.nodes.slice(0, 3).map(peersOf)).toEqual(peers);
-  } finally {
-    await world.close();
-  }
-});
-
 const rangeAt = (text = "") => defined(parseIpv4Range(text), "a range");
 const blocksOf = ({ nodes }: World) => nodes.map(({ routes }) => routes.place?.block ?? "");
 const problemsOf = async (world: World, { agent }: SimulatedNode) =>

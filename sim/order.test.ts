@@ -109,25 +109,6 @@ test.each([1, 2, 3, 5, 43])(
   60_000,
 );
 
-test("an order is refused while a machine does not know it", async () => {
-  const world = new World({ seed: 5, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
-  world.node(2).protocolVersions = [1, 1];
-  try {
-    await world.boot();
-    const spec = { ...keyOf("web"), replicas: 1, template: templateOf("web", 0) };
-    const { deployments } = defined(world.node(1).agent, "an agent");
-    const declare = (more: { readonly after?: Prerequisites }) =>
-      world.settle(deployments.declare({ ...spec, ...more }, { requestId: "r", createOnly: false }), 5_000);
-    expect(await declare({ after: { "default/db": "ready" } })).toMatchObject({
-      ok: false,
-      error: { code: "unsupported" },
-    });
-    expect(await declare({})).toMatchObject({ ok: true });
-  } finally {
-    await world.close();
-  }
-});
-
 test("the other deployment may be founded later, and what it ended with is said", async () => {
   const { world, declare, view, runs } = await fleetOf(4);
   try {

@@ -1,22 +1,28 @@
 /** Who has a published port once it is on every machine, and two deployments publish it. */
 import { expect, test } from "bun:test";
 import { assert, defined } from "../src/model/assert.ts";
-import { protocolVersions } from "../src/model/protocol.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World } from "./world/world.ts";
 
-test("two that published one port before the upgrade go on, each where it runs, and no third one gets a place", async () => {
+test("two that were given one port at the same moment go on, each where it runs, and no third one gets a place", async () => {
   const world = new World({ seed: 2, nodes: 5, link: lanLink, runtimeFailures: 0, log: logDefaults });
-  const earlier = world.node(1);
-  earlier.protocolVersions = [1, 1];
   let requests = 0;
   const options = () => ({ requestId: `r${++requests}`, createOnly: false });
-  const declare = async (name: string, version: number, replicas = 2): Promise<void> => {
+  // Apart, so that no node can refuse one of them for the other.
+  const awayFrom: Readonly<Record<string, readonly string[]>> = {
+    first: ["n3", "n4", "n5"],
+    "first-again": ["n1", "n2", "n5"],
+  };
+  const ask = (name: string, version: number, replicas = 2) => {
     const { deployments } = defined(world.node(2).agent, "an agent");
     const template = templateOf("shop", version);
+    const place = { on: (awayFrom[name] ?? []).map((node) => `node!=${node}`) };
     const spec = { namespace: "default", name, replicas, template };
-    const answer = await world.settle(deployments.declare(spec, options()), 10_000);
+    return deployments.declare(name in awayFrom ? { ...spec, place } : spec, options());
+  };
+  const declare = async (name: string, version: number, replicas = 2): Promise<void> => {
+    const answer = await world.settle(ask(name, version, replicas), 10_000);
     assert(answer?.ok === true, JSON.stringify(answer));
   };
   const view = async (name: string) => {
@@ -40,17 +46,10 @@ test("two that published one port before the upgrade go on, each where it runs, 
     );
   try {
     await world.boot();
-    await declare("first", 0);
-    await world.run(3_000);
-    await declare("first-again", 0);
-    await world.run(3_000);
+    await world.settle(Promise.all([ask("first", 0), ask("first-again", 0)]), 10_000);
+    await world.run(5_000);
     const [first, second] = [await nodesOf("first"), await nodesOf("first-again")];
     expect([...first, ...second]).toHaveLength(4);
-    world.killAgent(earlier);
-    earlier.protocolVersions = protocolVersions;
-    await world.startAgent(earlier);
-    // The nodes have to say first by which addresses their replicas are reached.
-    await world.run(5_000);
     const expected = Object.fromEntries(
       world.live.map(({ name }) => [name, `default/${second.includes(name) ? "first-again" : "first"}`]),
     );

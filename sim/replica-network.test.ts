@@ -1,6 +1,5 @@
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
-import { protocolVersions } from "../src/model/protocol.ts";
 import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import type { Endpoint, Fabric } from "../src/ports/fabric.ts";
@@ -26,13 +25,11 @@ function networked(fabric: Fabric, { index }: SimulatedNode): Fabric {
   };
 }
 
-test("replicas' addresses are logged, and followed, once the last machine knows what they are", async () => {
+test("replicas' addresses are logged, and followed", async () => {
   const world = new World({
     ...{ seed: 1, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults },
     doubles: { fabric: networked },
   });
-  const earlier = world.node(2);
-  earlier.protocolVersions = [1, 1];
   try {
     await world.boot();
     const { deployments } = defined(world.node(1).agent, "an agent");
@@ -43,11 +40,6 @@ test("replicas' addresses are logged, and followed, once the last machine knows 
     const addresses = () =>
       states().map(({ promises }) => [...promises.values()].map(({ network }) => network?.ipv4).join());
     expect(await world.until(() => world.running().length === 4, 10_000)).toBe(true);
-    await world.run(2_000);
-    expect(new Set(addresses())).toEqual(new Set([",,,"]));
-    world.killAgent(earlier);
-    earlier.protocolVersions = protocolVersions;
-    await world.startAgent(earlier);
     const isKnown = (): boolean => addresses().every((list) => !list.split(",").includes(""));
     expect(await world.until(isKnown, 5_000)).toBe(true);
     await world.run(500);
@@ -59,15 +51,6 @@ test("replicas' addresses are logged, and followed, once the last machine knows 
       const followed = agent?.following.current(web);
       expect(followed?.endpoints?.replicas.map(({ network }) => network?.ipv4)).toEqual(shown);
     }
-    // One that joins late takes nothing away.
-    const late = world.addNode();
-    late.protocolVersions = [1, 1];
-    await world.startAgent(late);
-    await world.run(2_000);
-    const restarted = deployments.scale(key, 3, { requestId: "r2" });
-    expect((await world.settle(restarted, 5_000))?.ok).toBe(true);
-    await world.run(3_000);
-    expect(isKnown()).toBe(true);
     expect(world.failures).toEqual([]);
   } finally {
     await world.close();

@@ -7,7 +7,6 @@
  *     namespaces and the same private deployments.
  */
 import { isRunning, type CohortState } from "../../src/core/cohort/state.ts";
-import { knownSince } from "../../src/model/protocol.ts";
 import { deploymentName } from "../../src/model/spec.ts";
 import type { OverlayReplica } from "../../src/ports/overlay.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
@@ -63,8 +62,6 @@ export function networkDifference(
   ledger: Pick<WriteLedger, "living">,
   names: readonly string[],
 ): string | undefined {
-  // Also one that is dead may come back, and knows nothing of it.
-  if (world.nodes.some(({ toldVersion }) => toldVersion < knownSince.network)) return undefined;
   const blocks = new Map<string, string>();
   for (const { name, routes } of world.live) {
     const block = routes.place?.block;

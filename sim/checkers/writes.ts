@@ -4,7 +4,6 @@ import type { CohortState } from "../../src/core/cohort/state.ts";
 import { compareCharters, declaredIn, type Charter } from "../../src/model/charter.ts";
 import type { GroupId } from "../../src/model/ids.ts";
 import { Beginnings } from "./beginnings.ts";
-import { attemptId, attemptsMax } from "../../src/node/cohorts/restart-label.ts";
 import type { World } from "../world/world.ts";
 
 /** A request as its user saw it. */
@@ -13,8 +12,6 @@ interface Write {
   readonly name: string;
   readonly what: string;
   readonly sentAt: number;
-  /** The id that it has in the log. */
-  loggedAs: string;
   answeredAt?: number;
   /** Of an acknowledged one: where in which log. */
   index?: number;
@@ -70,7 +67,6 @@ export class WriteLedger {
   sent(requestId: string, name: string, what: string): void {
     this.#writes.set(requestId, {
       requestId,
-      loggedAs: requestId,
       name,
       what,
       sentAt: this.#world.clock.now(),
@@ -96,13 +92,9 @@ export class WriteLedger {
    */
   #locate(write: Write): void {
     const { index, epoch } = write;
-    const holders = [...this.#seen].filter(([, { requests }]) => {
-      const id = idsOf(write).find((one) => requests.has(one));
-      write.loggedAs = id ?? write.loggedAs;
-      return id !== undefined;
-    });
+    const holders = [...this.#seen].filter(([, { requests }]) => requests.has(write.requestId));
     const told = holders.find(
-      ([, { requests, state }]) => requests.get(write.loggedAs) === index && state.epoch === epoch,
+      ([, { requests, state }]) => requests.get(write.requestId) === index && state.epoch === epoch,
     );
     const group = (told ?? holders[0])?.[0];
     if (group !== undefined) write.group = group;
@@ -180,7 +172,7 @@ export class WriteLedger {
   }
 
   #judgeOne(write: Write, living: CohortState | undefined): void {
-    const { requestId, loggedAs, group, index = 0, epoch = 0 } = write;
+    const { requestId, group, index = 0, epoch = 0 } = write;
     const told = `${requestId} (${write.what}), acknowledged at ${write.answeredAt?.toFixed(0)} ms,`;
     if (group === undefined) {
       // Deposed before anybody looked: only a founding that met another one at once ends so.
@@ -189,7 +181,7 @@ export class WriteLedger {
       return;
     }
     const at =
-      living?.group === group ? indexIn(living, loggedAs) : this.#seen.get(group)?.requests.get(loggedAs);
+      living?.group === group ? indexIn(living, requestId) : this.#seen.get(group)?.requests.get(requestId);
     if (at !== index) this.violations.push(`X1: ${told} was to be at ${index} and is at ${at ?? "no index"}`);
   }
 
@@ -285,12 +277,6 @@ export class WriteLedger {
     const wasAsked = [...this.#writes.values()].some((one) => one.name === name && one.what === "delete");
     return this.canTie && wasAsked;
   }
-}
-
-/** In a fleet with machines of the first release a restart may have taken several attempts. */
-function idsOf({ requestId, what }: Write): readonly string[] {
-  if (what !== "restart") return [requestId];
-  return Array.from({ length: attemptsMax }, (_, before) => attemptId(requestId, before + 1));
 }
 
 /** The newest version of the spec in another lineage that this one knows; undefined for a stranger. */

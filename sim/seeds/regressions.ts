@@ -93,7 +93,7 @@ export const regressions: readonly { readonly seed: number; readonly broke: stri
   {
     seed: 4480,
     broke:
-      "a full disk did not take that a machine had left, and that was not written again: after a restart it counted as one of the first release, and its node had no network",
+      "a full disk did not take that a machine had left, and that was not written again: after a restart it counted as one of an earlier release, and held the others back",
   },
   {
     seed: 341,

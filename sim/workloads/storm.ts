@@ -150,8 +150,8 @@ class Storm {
   async play(seed: number): Promise<StormResult> {
     const world = this.#world;
     const problems: string[] = [];
-    // In every other fleet the agents know what an earlier release knew, until each is started anew.
-    if (seed % 2 === 0) for (const node of world.nodes) node.protocolVersions = [1, seed % 4 === 0 ? 1 : 2];
+    // In every other fleet the agents know what the last release knew, until each is started anew.
+    if (seed % 2 === 0) for (const node of world.nodes) node.protocolVersions = [1, 2];
     await world.boot();
     for (const node of world.nodes) node.protocolVersions = protocolVersions;
     world.sickness = this.#profile.runtimeFailures;

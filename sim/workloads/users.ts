@@ -157,14 +157,10 @@ export class Users {
     const pins = knowsPins ? this.#tags?.pins() : {};
     if (what === "restart") return agent.deployments.restart(key, { requestId, ...pins });
     if (what.startsWith("scale")) return agent.deployments.scale(key, replicas, { requestId });
-    // No machine of the first release may be there for this.
-    const isKnown = this.#world.nodes.every(({ toldVersion }) => toldVersion >= knownSince.network);
     const reach =
-      isKnown && version === 2
-        ? { allow: ["crm/*", "blog/web"], aliases: [`the_${name}`], private: true as const }
-        : {};
-    const after = isKnown ? this.#profile.after?.[name] : undefined;
-    const place = isKnown ? this.#profile.place?.[name] : undefined;
+      version === 2 ? { allow: ["crm/*", "blog/web"], aliases: [`the_${name}`], private: true as const } : {};
+    const after = this.#profile.after?.[name];
+    const place = this.#profile.place?.[name];
     return agent.deployments.declare(
       {
         ...key,

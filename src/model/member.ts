@@ -30,7 +30,7 @@ export interface MemberMeta {
   readonly zone?: string;
   /** As in OCI platform names: `amd64`, `arm64`. */
   readonly architecture?: string;
-  /** Told only while every node knows the field, also when there are none; so are taints, when there are some. */
+  /** Told also when there are none; taints only when there are some. */
   readonly labels?: NodeMarks["labels"];
   readonly taints?: NodeMarks["taints"];
   /** The agent's version, for people. */
@@ -39,11 +39,10 @@ export interface MemberMeta {
   readonly capacityMemoryBytes?: number;
   readonly freeCpuMillis: number;
   readonly freeMemoryBytes: number;
-  /** How many replicas it has promised. Told only while every node knows the field. */
+  /** How many replicas it has promised. */
   readonly promises?: number;
-  /** Told only while every node knows the field. */
   readonly condition?: MemberCondition;
-  /** The block of IPv4 addresses that its replicas have (`node/network/blocks.ts`). Told only while every node knows the field. */
+  /** The block of IPv4 addresses that its replicas have (`node/network/blocks.ts`). */
   readonly block?: number;
   /** In place of `block`, for one outside the usual range. Told only while every node knows the field. */
   readonly farBlock?: number;
@@ -55,9 +54,9 @@ export interface MemberMeta {
   readonly hasFirewall?: true;
   /** Which keys of the fleet it has (`markOf`). Absent while they are those that the fleet was founded with. */
   readonly keys?: string;
-  /** Drawn anew by each start of its agent, which lets groups rest with it. Told only while every node knows the field. */
+  /** Drawn anew by each start of its agent, which lets groups rest with it. */
   readonly life?: number;
-  /** It has joined a moment ago, and may not know yet what there is. Told only while every node knows the field. */
+  /** It has joined a moment ago, and may not know yet what there is. */
   readonly isNew?: true;
   /** Lowest and highest wire protocol version the node speaks. */
   readonly protocolVersions: readonly [min: number, max: number];

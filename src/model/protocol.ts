@@ -16,36 +16,31 @@ import type {
   PortSpec,
   ReplicaTemplate,
 } from "./spec.ts";
-import { isSystemPath } from "./system-paths.ts";
 import { canOverlap } from "./template.ts";
-import { isWithin } from "./tree-path.ts";
 
-/** Lowest and highest version that this release knows; each node gossips its own. Versions 1 and 2 are closed: what is new is 3. */
-export const protocolVersions: readonly [min: number, max: number] = [1, 3];
+/** The oldest version that this release shares a fleet with. Nothing is held back for it: every member knows it. */
+export const oldestProtocol = 2;
 
-/** What came after version 1 and is no field of a spec, and with which. */
+/** Lowest and highest version that this release knows; each node gossips its own. Version 2 is closed: what is new is 3. */
+export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 3];
+
+/** Whether a machine whose newest version is `protocol` has to be upgraded before it takes part in anything. */
+export function isOutdated(protocol: number): boolean {
+  return protocol < oldestProtocol;
+}
+
+/** Whether such a machine holds back what `version` brings. */
+export function isBehind(protocol: number, version: number): boolean {
+  return protocol < version && !isOutdated(protocol);
+}
+
+/** Said to an outdated machine, and of it. */
+export function outdatedWords(machine: string): string {
+  return `${machine} runs a release that is too old for this fleet: upgrade it to the release of the others; it keeps its data`;
+}
+
+/** What came after the oldest version and is no field of a spec, and with which. */
 export const knownSince = {
-  restart: 2,
-  forgetData: 2,
-  volumes: 2,
-  condition: 2,
-  availability: 2,
-  labels: 2,
-  prepare: 2,
-  closedSlots: 2,
-  replacements: 2,
-  needsChange: 2,
-  invites: 2,
-  network: 2,
-  versions: 2,
-  packets: 2,
-  nestedMounts: 2,
-  systemMounts: 2,
-  keyChanges: 2,
-  foundingAnew: 2,
-  rest: 2,
-  handOver: 2,
-  newcomers: 2,
   surroundings: 3,
   obstacles: 3,
   endsFailure: 3,
@@ -67,24 +62,24 @@ type Since<Part> = {
   readonly [Field in keyof Part as object extends Pick<Part, Field> ? Field : never]-?: number;
 };
 
-const portFields: Since<PortSpec> = { published: 1, local: 2, address: 2, direct: 3 };
+const portFields: Since<PortSpec> = { published: 2, local: 2, address: 2, direct: 3 };
 const resourceFields: Since<ContainerResources> = { reservedCpuMillis: 2, reservedMemoryBytes: 2 };
-const probeFields: Since<Probes> = { startup: 1, readiness: 1, liveness: 1, asksImage: 2 };
-const fileFields: Since<FileSpec> = { content: 1, owner: 2, secret: 2 };
+const probeFields: Since<Probes> = { startup: 2, readiness: 2, liveness: 2, asksImage: 2 };
+const fileFields: Since<FileSpec> = { content: 2, owner: 2, secret: 2 };
 const mountFields: { readonly [Kind in Mount["kind"]]: Since<Extract<Mount, { readonly kind: Kind }>> } = {
   volume: { cache: 2, perReplica: 2, shared: 2, subpath: 3 },
   bind: { propagation: 2 },
   tmpfs: {},
 };
 const containerFields: Since<ContainerTemplate> = {
-  entrypoint: 1,
-  command: 1,
-  workingDirectory: 1,
-  user: 1,
-  preStop: 1,
-  stopSignal: 1,
-  stdin: 1,
-  terminal: 1,
+  entrypoint: 2,
+  command: 2,
+  workingDirectory: 2,
+  user: 2,
+  preStop: 2,
+  stopSignal: 2,
+  stdin: 2,
+  terminal: 2,
   init: 2,
   ulimits: 2,
   privileged: 2,
@@ -93,8 +88,8 @@ const containerFields: Since<ContainerTemplate> = {
   devices: 2,
 };
 const replicaFields: Since<ReplicaTemplate> = {
-  runtime: 1,
-  hostname: 1,
+  runtime: 2,
+  hostname: 2,
   restartLimit: 2,
   sharedMemoryBytes: 2,
   extraHosts: 2,
@@ -118,7 +113,7 @@ const specFields: Since<DeploymentSpec> = {
 /** The newest version that a field of `part` came with. */
 function newestIn(part: object, since: Readonly<Record<string, number>>): number {
   const given = Object.entries(part).filter(([, value]) => value !== undefined);
-  return Math.max(1, ...given.map(([field]) => since[field] ?? 1));
+  return Math.max(oldestProtocol, ...given.map(([field]) => since[field] ?? oldestProtocol));
 }
 
 /** The version that a node has to know to run this as it is declared. */
@@ -142,16 +137,10 @@ function protocolOfContainer(container: ContainerTemplate): number {
     ...ports.map((port) => newestIn(port, portFields)),
     ...files.map((file) => newestIn(file, fileFields)),
     ...mounts.map((mount) => newestIn(mount, mountFields[mount.kind])),
-    hasNestedMounts(container) ? knownSince.nestedMounts : 1,
-    mounts.some(({ target }) => isSystemPath(target)) ? knownSince.systemMounts : 1,
-    readiness !== undefined && readiness.timeoutMs > readiness.periodMs ? knownSince.longHealthChecks : 1,
+    readiness !== undefined && readiness.timeoutMs > readiness.periodMs
+      ? knownSince.longHealthChecks
+      : oldestProtocol,
   );
-}
-
-/** In a directory of the machine; version 1 leaves it to the OCI runtime to find the places, which links of a volume can lead astray. */
-function hasNestedMounts({ mounts, files }: ContainerTemplate): boolean {
-  const inner = [...mounts.map(({ target }) => target), ...files.map(({ path }) => path)];
-  return mounts.some(({ target }) => inner.some((path) => path !== target && isWithin(path, target)));
 }
 
 /** The version that a node has to know to lead a deployment that is declared so. */
@@ -160,7 +149,7 @@ export function protocolOfSpec(spec: DeploymentSpec): number {
   return Math.max(
     protocolOf(spec.template),
     newestIn(spec, specFields),
-    isBesideData ? knownSince.startFirstBesideData : 1,
+    isBesideData ? knownSince.startFirstBesideData : oldestProtocol,
   );
 }
 

@@ -12,7 +12,7 @@ import { createRng } from "../core/rng.ts";
 import type { Charter } from "../model/charter.ts";
 import type { GroupId, NodeId } from "../model/ids.ts";
 import { pause } from "../ports/clock.ts";
-import type { Address, PeerAddress } from "../ports/transport.ts";
+import type { Address, PeerAddress, TransportHandlers } from "../ports/transport.ts";
 import { memberRecordSchema } from "../wire/membership.ts";
 import { leaseQuestions } from "./promises/lease-questions.ts";
 import { Book, type BookPorts } from "./promises/book.ts";
@@ -279,12 +279,13 @@ export class Agent implements NodeApi {
     await this.#book.start();
     await this.#groups.load();
     await this.#condition.start();
-    await this.#transport.start({
+    const handlers: TransportHandlers = {
       datagram: (from, payload) => this.#membership.receiveDatagram(from, payload),
       post: (from, channel, payload) => this.#receivePost(from, channel, payload),
       call: async (from, method, payload) => this.#peers.receive(from, method, payload),
       open: (from, method, header, stream) => this.#peers.receiveStream(from, method, header, stream),
-    });
+    };
+    await this.#transport.start(this.#membership.outdated.turnAway(handlers, pushPullMethod));
     this.#membership.start();
     this.#keysChanged();
     const cached = await readableRecords(this.#ports, "members", memberRecordSchema);

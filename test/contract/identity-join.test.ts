@@ -115,6 +115,21 @@ test("an identity whose parts do not fit, or that others may read, does not load
   expect(await codeOf(loadIdentity(join(directory, "home")))).toBe("corrupt");
 });
 
+test("a machine of the first release is told to upgrade, and the invite stays good", async () => {
+  const first = await found("home");
+  const addresses = (await startMember(first)).addresses();
+  const { token } = createInvite(first, { ttlMs: 60_000, addresses: [], nowMs, isSingle: true });
+  const options = { dataDirectory: join(directory, "late"), addresses, token };
+  const asFirstRelease: JoinDial = (address, asked) => {
+    const request = Buffer.from(asked.request).toString().replace(',"knowsKeyChanges":true', "");
+    return askToJoin(address, { ...asked, request: Buffer.from(request) });
+  };
+  await expect(joinFleet({ dial: asFirstRelease }, options)).rejects.toThrow(
+    "too old for this fleet: upgrade it",
+  );
+  expect(await codeOf(joinFleet({ dial: askToJoin }, options))).toBe("ok");
+});
+
 test("an invite for one machine lets one in, at the member that made it", async () => {
   const first = await found("home");
   const addresses = (await startMember(first)).addresses();

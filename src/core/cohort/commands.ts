@@ -9,7 +9,7 @@ import type { Prerequisites } from "../../model/order.ts";
 import type { Pin } from "../../model/pin.ts";
 import type { Refusal } from "../../model/placement.ts";
 import type { InstanceReport } from "../../model/promise.ts";
-import { knownSince, protocolOfSpec } from "../../model/protocol.ts";
+import { knownSince, oldestProtocol, protocolOfSpec } from "../../model/protocol.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import type { SpecVersion } from "../../model/spec-version.ts";
 import type { Branch } from "./lineages/ancestry.ts";
@@ -74,14 +74,10 @@ export type UserChange =
 
 /** The version of the protocol that all have to know before this may be logged. */
 export function protocolOfChange(change: UserChange): number {
-  if ("pins" in change)
-    return Math.max(knownSince.pins, change.kind === "declare" ? protocolOfSpec(change.spec) : 1);
-  if (change.kind === "restart") return knownSince.restart;
-  if (change.kind === "forget-data") return knownSince.forgetData;
-  if (change.kind === "undo" || change.kind === "pause" || change.kind === "resume")
-    return knownSince.versions;
-  if (change.kind === "met" || change.kind === "hold") return knownSince.foundingAnew;
-  return change.kind === "declare" ? protocolOfSpec(change.spec) : 1;
+  return Math.max(
+    change.kind === "declare" ? protocolOfSpec(change.spec) : oldestProtocol,
+    "pins" in change ? knownSince.pins : oldestProtocol,
+  );
 }
 
 export type StewardChange =

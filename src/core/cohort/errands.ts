@@ -186,15 +186,14 @@ export class Errands {
   }
 }
 
-/** Its reports may have come into the log while some machine did not know what the network of a replica is. */
-function lacksNetworks({ state, fleet }: StewardStep, node: NodeId): boolean {
-  if (namesBehind(fleet, knownSince.network).length > 0) return false;
+/** Its reports may be from a disk that the first release wrote, which knew no networks of replicas. */
+function lacksNetworks({ state }: StewardStep, node: NodeId): boolean {
   return [...state.promises.values()].some(
     (promise) => promise.node === node && promise.stage === "promised" && promise.network === undefined,
   );
 }
 
-/** The same, of what the tags of its replicas mean. */
+/** Its reports may have come into the log while some machine did not know pins. */
 function isUnpinned({ state, fleet }: StewardStep, node: NodeId): boolean {
   return namesBehind(fleet, knownSince.pins).length === 0 && lacksPins(state, node);
 }

@@ -41,10 +41,3 @@ test("a weak machine leaves it to a much greater one, which never gives it back 
   const great = running().feed(withRoom({ a: 1, b: 1, c: 1 }, { a: 4 }));
   expect(great.pass(longestMs).took("transfer-leadership")).toEqual([]);
 });
-
-test("while a machine does not know why another one is to lead, nothing changes", () => {
-  const { alive, ...rest } = withRoom({ a: 0.05, b: 0.5, c: 0.5 });
-  const older = alive.map((one) => (one.id === "b" ? { ...one, protocol: 1 } : one));
-  const bench = running().feed({ ...rest, alive: older });
-  expect(bench.pass(longestMs).took("transfer-leadership")).toEqual([]);
-});

@@ -3,10 +3,8 @@
  * times as much free as would make it give up in its turn, and waits as long before it does, so that nothing goes back and forth.
  */
 import type { NodeId } from "../../model/ids.ts";
-import { knownSince } from "../../model/protocol.ts";
 import type { Resources } from "../../model/spec.ts";
 import type { Instant } from "../machine.ts";
-import { namesBehind } from "./fleet.ts";
 import type { Candidate } from "./messages.ts";
 import { turnOf } from "./places/balance.ts";
 import type { StewardStep } from "./steward-step.ts";
@@ -62,7 +60,7 @@ function betterSteward(
   voters: readonly NodeId[],
 ): Succession | undefined {
   const own = fleet.alive.get(self);
-  if (own === undefined || namesBehind(fleet, knownSince.handOver).length > 0) return undefined;
+  if (own === undefined) return undefined;
   const roomy = voters
     .flatMap((id) => fleet.alive.get(id) ?? [])
     .filter((one) => one.id !== self && one.isClosed !== true && one.isLeaving !== true)

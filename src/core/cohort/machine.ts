@@ -218,14 +218,12 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     this.#effects.push({ kind: "propose", proposal: command.proposal, command });
   }
 
-  /** Where all members know how, it keeps what runs when it is made smaller, and the version before. */
+  /** It keeps what runs when it is made smaller, and the version before. The entry says so, because stored ones without these words did not. */
   #asLogged(change: UserChange): UserChange {
     if (change.kind === "met") return this.#meetingAsLogged(change);
     if (change.kind !== "scale" && change.kind !== "declare") return change;
-    const isKnown = namesBehind(this.#fleet ?? nobody, knownSince.closedSlots).length === 0;
     const replicas = change.kind === "scale" ? change.replicas : change.spec.replicas;
     const isSmaller = replicas < (this.#state?.spec.replicas ?? 0);
-    if (!isKnown) return change;
     const endsFailure =
       this.#state?.rollout?.failure !== undefined &&
       namesBehind(this.#fleet ?? nobody, knownSince.endsFailure).length === 0;

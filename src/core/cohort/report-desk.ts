@@ -17,15 +17,6 @@ type Batches = readonly {
   readonly reports: readonly InstanceReport[];
 }[];
 
-/** As members of an earlier release read it. */
-function asBefore({ node, reports }: Batches[number]): Batches[number] {
-  const known = reports.map(({ network: _network, ...report }) => ({
-    ...report,
-    containers: report.containers.map(({ needsChange: _needsChange, ...container }) => container),
-  }));
-  return { node, reports: known };
-}
-
 /** Without what some member would drop. Every report passes here on its way into a state, also one that is taken over. */
 export function reportAsLogged(
   known: Pick<StewardStep, "fleet" | "state">,
@@ -102,7 +93,7 @@ export class ReportDesk {
     this.#waiting.clear();
     if (batches.length === 0) return;
     for (const { reports } of batches) for (const { promise } of reports) this.#inFlight.add(promise);
-    step.propose({ kind: "report", batches: isAllKnown(step) ? batches : batches.map(asBefore) });
+    step.propose({ kind: "report", batches });
   }
 
   committed(step: StewardStep, batches: Batches): void {
@@ -174,7 +165,7 @@ function isForTheLog(step: StewardStep, promise: PromiseRecord, report: Instance
     report.ready === promise.ready &&
     (report.phase !== "running" || wellnessOf(report) === wellnessOf(promise));
   const isExplained = !report.ready && report.message !== undefined && promise.message === undefined;
-  const isMoved = networkWords(report) !== networkWords(promise) && isAllKnown(step);
+  const isMoved = networkWords(report) !== networkWords(promise);
   const isPinned = pinCount(report) > pinCount(promise) && knowsPins(step);
   const isLimited =
     report.containers.some(
@@ -191,10 +182,7 @@ function networkWords({ network }: Pick<InstanceReport, "network">): string {
  * Whoever may read the log knows all fields of a report. Where the state has what an earlier release does not know, its
  * machines have no part in the cohort: one that joins late takes nothing away.
  */
-function isAllKnown(
-  { fleet, state }: Pick<StewardStep, "fleet" | "state">,
-  version = Math.max(knownSince.needsChange, knownSince.network),
-): boolean {
+function isAllKnown({ fleet, state }: Pick<StewardStep, "fleet" | "state">, version: number): boolean {
   return protocolOfState(state) >= version || namesBehind(fleet, version).length === 0;
 }
 

@@ -11,9 +11,8 @@ import type { Prerequisites } from "../../model/order.ts";
 import type { Pin } from "../../model/pin.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { ContainerReport, InstancePhase } from "../../model/promise.ts";
-import { knownSince, protocolOfSpec } from "../../model/protocol.ts";
+import { knownSince, oldestProtocol, protocolOfSpec } from "../../model/protocol.ts";
 import type { DeploymentSpec, PortSpec, ReplicaTemplate } from "../../model/spec.ts";
-import { hashAlone } from "../../model/spec-version.ts";
 import type { Relations } from "./lineages/ancestry.ts";
 import type { Rollout } from "./versions/versions.ts";
 
@@ -124,22 +123,14 @@ export interface CohortState {
 
 /** The version of the protocol that a member has to know to read this state as the others do. */
 export function protocolOfState(state: CohortState): number {
-  const { spec, templateHash, closed, replacements, promises, rollout, relations } = state;
-  const isRestarted = templateHash !== hashAlone(templateHash);
-  const hasNetwork = [...promises.values()].some(({ network }) => network !== undefined);
+  const { spec, promises, pins } = state;
   const hasHits = [...promises.values()].some(({ containers }) =>
     containers.some(({ limitHits }) => limitHits),
   );
   return Math.max(
     protocolOfSpec(spec),
-    isRestarted ? knownSince.restart : 1,
-    closed.size > 0 ? knownSince.closedSlots : 1,
-    replacements.size > 0 ? knownSince.replacements : 1,
-    rollout === undefined ? 1 : knownSince.versions,
-    hasNetwork ? knownSince.network : 1,
-    hasHits ? knownSince.limitHits : 1,
-    relations === undefined ? 1 : knownSince.foundingAnew,
-    state.pins.size > 0 ? knownSince.pins : 1,
+    hasHits ? knownSince.limitHits : oldestProtocol,
+    pins.size > 0 ? knownSince.pins : oldestProtocol,
   );
 }
 

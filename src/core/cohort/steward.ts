@@ -13,7 +13,7 @@ import { isEverywhere, placeText } from "../../model/place.ts";
 import type { Instant } from "../machine.ts";
 import { Balance } from "./places/balance.ts";
 import { CallDesk } from "./places/call-desk.ts";
-import { charterOf, charterWithDeclaration, versionWithDeclaration } from "./charter.ts";
+import { charterWithDeclaration, versionWithDeclaration } from "./charter.ts";
 import type { CohortCommand } from "./commands.ts";
 import { Errands } from "./errands.ts";
 import { slotsEverywhere } from "./places/everywhere.ts";
@@ -193,12 +193,12 @@ export class Steward {
   fleetChanged(before: KnownFleet | undefined, step: StewardStep): void {
     this.#calls.fleetChanged(before, step);
     for (const node of this.#returns.look(step.state, before, step.fleet)) this.#errands.inquire(node);
-    const isNews = (version: number): boolean =>
+    const arePinsNews =
       before !== undefined &&
-      namesBehind(before, version).length > 0 &&
-      namesBehind(step.fleet, version).length === 0;
+      namesBehind(before, knownSince.pins).length > 0 &&
+      namesBehind(step.fleet, knownSince.pins).length === 0;
     // What holders have said already without being logged is to be said again.
-    if (isNews(knownSince.network) || isNews(knownSince.pins)) this.#inquireAll(step);
+    if (arePinsNews) this.#inquireAll(step);
   }
 
   configChanged(config: GroupConfig): void {
@@ -413,12 +413,9 @@ export class Steward {
   }
 
   #publish(step: StewardStep): void {
-    const { state, fleet } = step;
-    const isKnown = namesBehind(fleet, knownSince.foundingAnew).length === 0;
-    const version = isKnown ? versionWithDeclaration(state) : state.charterVersion;
+    const version = versionWithDeclaration(step.state);
     if (version === this.#publishedVersion) return;
     this.#publishedVersion = version;
-    const charter = isKnown ? charterWithDeclaration(state) : charterOf(state);
-    step.emit({ kind: "publish-charter", charter });
+    step.emit({ kind: "publish-charter", charter: charterWithDeclaration(step.state) });
   }
 }

@@ -104,7 +104,7 @@ function plan(situation: Situation): string | undefined {
 test("a machine that does not know what the state holds does not become a member", () => {
   const situation = { alive: "abc", voters: "a" };
   const free = { cpuMillis: 0, memoryBytes: 0 };
-  const alive = [..."abc"].map((id) => ({ id, name: id, free, protocol: id === "b" ? 1 : 2 }));
+  const alive = [..."abc"].map((id) => ({ id, name: id, free, protocol: id === "b" ? 2 : 3 }));
   const learnersOf = (state: CohortState): readonly NodeId[] | undefined =>
     planVoters({
       ...{
@@ -118,7 +118,7 @@ test("a machine that does not know what the state holds does not become a member
       fleet: fleetOf({ alive, suspect: [], dead: [] }),
     })?.addLearners;
   expect(learnersOf(stateIn(situation))).toEqual(["b", "c"]);
-  expect(learnersOf({ ...stateIn(situation), templateHash: "t+2" })).toEqual(["c"]);
+  expect(learnersOf({ ...stateIn(situation), pins: new Map([["t", []]]) })).toEqual(["c"]);
 });
 
 test("the wanted number is 1, 3 or 5", () => {

@@ -2,14 +2,12 @@
 import type { UserChange } from "../../core/cohort/commands.ts";
 import type { Charter } from "../../model/charter.ts";
 import { shortId, type NodeId } from "../../model/ids.ts";
-import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { ok, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import { behindProblem, knownSince } from "../../model/protocol.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { keepsData } from "../../model/template.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { membersBehind } from "../fleet/fleet-picture.ts";
 import type { DeploymentKey, WriteOptions } from "../node-api.ts";
 import { hasDataAmong, hasOnly, lostData, type LostDataPorts, type NamedVolume } from "./lost-data.ts";
 
@@ -44,8 +42,6 @@ export class GivingUp {
     if (!lost.ok) return lost;
     const change = { kind: "forget-data", node: lost.value.node } as const;
     if (charter !== undefined) {
-      const behind = membersBehind(this.#ports.membership.everybody(), knownSince.forgetData);
-      if (behind.length > 0) return refused(behindProblem(behind));
       const outcome = await this.#ports.change(charter, options, change);
       if (!outcome.ok) return outcome;
     }

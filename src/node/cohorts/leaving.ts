@@ -1,7 +1,5 @@
 /** What a node does for its deployments before its agent ends: nothing, a halt, or leaving the fleet. */
 import { ProblemError } from "../../model/problem.ts";
-import { knownSince } from "../../model/protocol.ts";
-import { membersBehind } from "../fleet/fleet-picture.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { OwnCondition } from "../fleet/own-condition.ts";
 import type { Following } from "../following/following.ts";
@@ -54,12 +52,11 @@ async function handWorkOver(
   condition.leaving(true);
   const isOther = membership.members().some(({ id, status }) => status === "alive" && id !== peers.self);
   if (!isOther) return;
-  const isKnown = membersBehind(membership.everybody(), knownSince.replacements).length === 0;
-  if (isKnown && !isForced) await giveAway(ports);
+  if (!isForced) await giveAway(ports);
   const stuck = await handOver({ ...ports, fleet: membership });
   if (stuck.length > 0 && !isForced) {
     condition.leaving(false);
     throw new ProblemError(neededProblem(name, stuck));
   }
-  if (isKnown) await takeOutAll(ports, peers.self, "its node leaves the fleet");
+  await takeOutAll(ports, peers.self, "its node leaves the fleet");
 }

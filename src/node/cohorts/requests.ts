@@ -11,11 +11,11 @@ import { refused, ok, type Outcome } from "../../model/outcome.ts";
 import type { TagAnswer } from "../../model/pin.ts";
 import { givenUpProblem, type Problem } from "../../model/problem.ts";
 import { namesInOtherCase } from "../../model/place.ts";
-import { behindProblem, knownSince, protocolOfSpec } from "../../model/protocol.ts";
+import { behindProblem, knownSince, oldestProtocol, protocolOfSpec } from "../../model/protocol.ts";
 import { replicasMax, type DeploymentSpec } from "../../model/spec.ts";
 import { isSameVersion } from "../../model/spec-version.ts";
 import type { CohortView, DeploymentView } from "../../model/views.ts";
-import { deploymentIdOf, templateHashOf } from "../../wire/digest.ts";
+import { deploymentIdOf, sha256Hex, templateHashOf } from "../../wire/digest.ts";
 import { askForChange } from "./ask-for-change.ts";
 import { askForView } from "./ask-for-view.ts";
 import { membersBehind } from "../fleet/fleet-picture.ts";
@@ -37,7 +37,7 @@ import type {
   WriteAnswer,
   WriteOptions,
 } from "../node-api.ts";
-import { attemptId, attemptsMax, keepingRestart, labelledAsRestarted } from "./restart-label.ts";
+import { keepingRestart } from "./restart-label.ts";
 import type { Recovery } from "../founding/recovery.ts";
 import { shareData } from "./shared-data.ts";
 import { askSteward } from "./steward-route.ts";
@@ -58,6 +58,8 @@ const writeDeadlineMs = 1_950;
 const readDeadlineMs = 400;
 const conflictPauseMs = 100;
 const conflictsMax = 15;
+/** Each attempt lost to another declaration; more than so many at a time is somebody's loop. */
+const attemptsMax = 10;
 
 export class Requests implements DeploymentsApi {
   readonly givingUp: GivingUp;
@@ -87,8 +89,11 @@ export class Requests implements DeploymentsApi {
     // A steward that minds the case would move the replica away again and again.
     const forNames = namesInOtherCase(spec.place, this.#ports.membership.everybody())
       ? knownSince.namesInAnyCase
-      : 1;
-    const behind = this.#behind(Math.max(protocolOfSpec(spec), forNames));
+      : oldestProtocol;
+    const behind = membersBehind(
+      this.#ports.membership.everybody(),
+      Math.max(protocolOfSpec(spec), forNames),
+    );
     if (behind.length > 0) return refused(behindProblem(behind));
     const deployment = deploymentIdOf(spec.namespace, spec.name);
     const { createOnly, basis } = options;
@@ -206,35 +211,8 @@ export class Requests implements DeploymentsApi {
     const living = await livingCharter(this.#ports, key);
     if (!living.ok) return living;
     const charter = living.value;
-    const isPinned = options.pins !== undefined;
-    if (isPinned || this.#behind(knownSince.restart).length === 0) {
-      const pins = await nextPins(this.#ports, undefined, await this.#heldBy(charter), options);
-      const outcome = await this.#change(charter, options, { kind: "restart", ...pins });
-      if (isPinned || outcome.ok || outcome.error.code !== "unsupported") return outcome;
-    }
-    return this.#restartByLabel(charter, options);
-  }
-
-  /** Whatever else is declared meanwhile stays declared. */
-  async #restartByLabel(charter: Charter, options: WriteOptions): Promise<Outcome<WriteAnswer, Problem>> {
-    const { requestId } = options;
-    for (let attempt = 1; ; attempt += 1) {
-      const view = await this.#view(charter, "deployment");
-      if (view === undefined) return refused(noSteward(charter, this.#ports.view, new Map()));
-      const spec = labelledAsRestarted(view.spec, this.#ports.clock.wallMs());
-      const outcome = await this.#change(
-        charter,
-        { ...options, requestId: attemptId(requestId, attempt) },
-        {
-          kind: "declare",
-          spec,
-          templateHash: templateHashOf(spec.template),
-          createOnly: false,
-          basis: { templateHash: view.templateHash, replicas: view.spec.replicas },
-        },
-      );
-      if (outcome.ok || outcome.error.code !== "changed" || attempt === attemptsMax) return outcome;
-    }
+    const pins = await nextPins(this.#ports, undefined, await this.#heldBy(charter), options);
+    return this.#change(charter, options, { kind: "restart", ...pins });
   }
 
   /**
@@ -267,11 +245,6 @@ export class Requests implements DeploymentsApi {
     if (!living.ok) return living;
     const charter = living.value;
     return this.#oneByOne(charter.deployment, async () => this.#ports.recover(charter, mayRunTwice));
-  }
-
-  /** Names of the machines that do not know a version of the protocol. */
-  #behind(version: number): readonly string[] {
-    return membersBehind(this.#ports.membership.everybody(), version);
   }
 
   /** A look at the charter and the founding that follows from it: two at once would found two cohorts. */
@@ -307,9 +280,7 @@ export class Requests implements DeploymentsApi {
   ): Promise<Outcome<WriteAnswer, Problem>> {
     const living = await livingCharter(this.#ports, key);
     if (!living.ok) return living;
-    const charter = living.value;
-    const behind = this.#behind(knownSince.versions);
-    return behind.length > 0 ? refused(behindProblem(behind)) : this.#change(charter, options, change);
+    return this.#change(living.value, options, change);
   }
 
   /** Of one that is on its way out already, the cohort says that nothing changes by it. */
@@ -441,4 +412,9 @@ export class Requests implements DeploymentsApi {
       note: "no steward answers; this is what this member knew last",
     };
   }
+}
+
+/** A refusal is remembered with the id of what it refused: each further attempt has its own, the same when a request is repeated. */
+function attemptId(requestId: string, attempt: number): string {
+  return attempt === 1 ? requestId : sha256Hex(`${requestId} ${attempt}`);
 }

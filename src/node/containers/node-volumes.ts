@@ -4,8 +4,6 @@ import type { DeploymentId } from "../../model/ids.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { allVolumeMountsOf, type SharedVolume, type VolumeMount } from "../../model/template.ts";
-import { assert } from "../../model/assert.ts";
-import { knownSince } from "../../model/protocol.ts";
 import type { VolumesView, VolumeView } from "../../model/views.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { VolumeError, type VolumeStore } from "../../ports/volume-store.ts";
@@ -59,14 +57,11 @@ export class NodeVolumes implements VolumesApi {
 
   async listAll(): Promise<VolumesView> {
     const { peers, membership } = this.#ports;
-    const { answers, unreachable } = await askMembers(membership.everybody(), async ({ id, name, meta }) => {
-      if (id !== peers.self) assert(meta.protocolVersions[1] >= knownSince.volumes, "it knows the question");
-      return {
-        node: id,
-        nodeName: name,
-        volumes: id === peers.self ? await this.list() : await volumesOn(peers, id),
-      };
-    });
+    const { answers, unreachable } = await askMembers(membership.everybody(), async ({ id, name }) => ({
+      node: id,
+      nodeName: name,
+      volumes: id === peers.self ? await this.list() : await volumesOn(peers, id),
+    }));
     return { nodes: answers.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)), unreachable };
   }
 

@@ -2,7 +2,6 @@
 import type { MarksChange } from "../../model/node-marks.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import { knownSince } from "../../model/protocol.ts";
 import { methods } from "../../wire/calls.ts";
 import type { MarkedNode } from "../node-api.ts";
 import type { OwnMarks } from "./own-marks.ts";
@@ -23,14 +22,10 @@ export class AllMarks {
   /** `wanted` is the node's name, or the start of its id. */
   async change(wanted: string, change: MarksChange): Promise<Outcome<MarkedNode, Problem>> {
     const { peers, marks } = this.#ports;
-    const told = await tellNode(
-      this.#ports,
-      { wanted, version: knownSince.labels },
-      {
-        here: async () => marks.change(change),
-        there: async (node) => peers.call(node, methods.marks, change, askTimeoutMs),
-      },
-    );
+    const told = await tellNode(this.#ports, wanted, {
+      here: async () => marks.change(change),
+      there: async (node) => peers.call(node, methods.marks, change, askTimeoutMs),
+    });
     if (!told.ok) return told;
     const { member, answer } = told.value;
     return answer.ok ? ok({ node: member.id, name: member.name, ...answer.value }) : answer;

@@ -2,9 +2,7 @@
  * Invites of the whole fleet. Every member lets machines in by any of them, so all have to know which were taken back:
  * whoever is there is told at once, and who was not, or has joined since, asks some others before it lets anybody in.
  */
-import { assert } from "../../model/assert.ts";
 import { ProblemError } from "../../model/problem.ts";
-import { behindProblem, knownSince } from "../../model/protocol.ts";
 import type { InvitesView } from "../../model/views.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -16,7 +14,6 @@ import type { EndingInvite, InviteBook } from "../identity/invite-book.ts";
 import { inviteTtlMsMax } from "../identity/invite.ts";
 import { askMembers, askTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
-import { membersBehind } from "./fleet-picture.ts";
 import type { Membership } from "./membership.ts";
 
 export interface FleetInvitesPorts {
@@ -62,22 +59,18 @@ export class FleetInvites {
 
   async list(): Promise<InvitesView> {
     const { membership } = this.#ports;
-    const { answers, unreachable } = await askMembers(membership.everybody(), async ({ id, name, meta }) => {
-      assert(meta.protocolVersions[1] >= knownSince.invites, "it knows the question");
-      return (await this.#knownTo(id)).good.map((one) => ({ ...one, node: id, nodeName: name }));
-    });
+    const { answers, unreachable } = await askMembers(membership.everybody(), async ({ id, name }) =>
+      (await this.#knownTo(id)).good.map((one) => ({ ...one, node: id, nodeName: name })),
+    );
     return { invites: answers.flat().toSorted((a, b) => a.madeAtMs - b.madeAtMs), unreachable };
   }
 
   /** `wanted` is an id, or the start of one that is listed. Rejects with ProblemError. */
   async takeBack(wanted: string): Promise<{ readonly id: string; readonly unreachable: readonly string[] }> {
     const { membership, peers, clock, book } = this.#ports;
-    const members = membership.everybody();
-    const behind = membersBehind(members, knownSince.invites);
-    if (behind.length > 0) throw new ProblemError(behindProblem(behind));
     const invite = await this.#find(wanted);
     await book.takeBack(invite, clock.wallMs());
-    const others = members.filter(({ id }) => id !== peers.self);
+    const others = membership.everybody().filter(({ id }) => id !== peers.self);
     const { unreachable } = await askMembers(others, ({ id }) =>
       peers.call(id, methods.takeBackInvite, invite, askTimeoutMs),
     );
@@ -91,7 +84,6 @@ export class FleetInvites {
     const others = membership
       .everybody()
       .filter((one) => one.id !== peers.self && one.status === "alive")
-      .filter(({ meta }) => meta.protocolVersions[1] >= knownSince.invites)
       // Each invite asks its own few, whichever member is asked to let somebody in.
       .toSorted((a, b) => Number(b.id > id) - Number(a.id > id) || (a.id < b.id ? -1 : 1));
     const { answers } = await askMembers(others.slice(0, askedMax), (one) => this.#knownTo(one.id));

@@ -3,6 +3,7 @@ import type { Candidate, Members, NamedNode } from "../../core/cohort/messages.t
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberCondition, MemberMeta, MemberRecord } from "../../model/member.ts";
 import { marksBytesMax, type NodeMarks } from "../../model/node-marks.ts";
+import { isBehind, isOutdated } from "../../model/protocol.ts";
 import type { Resources } from "../../model/spec.ts";
 import type { AgentOptions } from "../options.ts";
 import { bytesOf } from "./own-marks.ts";
@@ -36,7 +37,9 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnPicture)
   const dead: NamedNode[] = [];
   for (const { id, name, status, meta } of members.map((member) => judged(member, own.self))) {
     const zone = meta.zone === undefined ? {} : { zone: meta.zone };
-    const node = { id, name, protocol: meta.protocolVersions[1], ...zone };
+    const [, protocol] = meta.protocolVersions;
+    // Nothing waits for an outdated one.
+    const node = { id, name, ...(isOutdated(protocol) ? {} : { protocol }), ...zone };
     const free = { cpuMillis: meta.freeCpuMillis, memoryBytes: meta.freeMemoryBytes };
     const condition = id === own.self ? own.condition : meta.condition;
     const marks = id === own.self ? own.marks : meta;
@@ -68,10 +71,10 @@ function capacityOf({ capacityCpuMillis, capacityMemoryBytes }: MemberMeta): Pic
   return { capacity: { cpuMillis: capacityCpuMillis, memoryBytes: capacityMemoryBytes } };
 }
 
-/** Names of those that do not know a version of the protocol; who left would come back as a new member. */
+/** Names of those that do not know a version of the protocol. Who left would come back as a new member, and who is outdated takes no part. */
 export function membersBehind(members: readonly MemberRecord[], version: number): readonly string[] {
   return members
-    .filter(({ status, meta }) => status !== "left" && meta.protocolVersions[1] < version)
+    .filter(({ status, meta }) => status !== "left" && isBehind(meta.protocolVersions[1], version))
     .map(({ name }) => name)
     .toSorted();
 }

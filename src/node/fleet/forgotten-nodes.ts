@@ -8,7 +8,6 @@ import { isKnownTo, type ForgottenNode, type KeyChain } from "../../model/key-ch
 import type { MemberRecord } from "../../model/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import { behindProblem, knownSince } from "../../model/protocol.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/calls.ts";
@@ -16,7 +15,6 @@ import { changesIn } from "../../wire/key-chain.ts";
 import type { Keyring } from "../identity/keyring.ts";
 import type { ForgetOptions, ForgottenView } from "../node-api.ts";
 import type { Peers } from "../peers/peers.ts";
-import { membersBehind } from "./fleet-picture.ts";
 import { nodeToForget } from "./node-to-forget.ts";
 import type { Membership } from "./membership.ts";
 
@@ -88,8 +86,6 @@ export class ForgottenNodes {
     const staying = membership
       .everybody()
       .filter(({ id, status }) => status !== "left" && id !== forgotten.id && !keyring.isForgotten(id));
-    const behind = membersBehind(staying, knownSince.keyChanges);
-    if (behind.length > 0) return refused(behindProblem(behind));
     const alive = staying.filter(({ status }) => status === "alive");
     if (!force && alive.length * 2 <= staying.length) return refused(minorityProblem(alive, staying));
     const wanted = Math.floor((force ? alive.length : staying.length) / 2) + 1;

@@ -28,6 +28,7 @@ import { FormerAddresses } from "./former-addresses.ts";
 import { toldApart } from "./names.ts";
 import { MemberCache } from "./member-cache.ts";
 import { Newcomer } from "./newcomer.ts";
+import { Outdated } from "./outdated.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
 import { Turn, type Work } from "../turn/turn.ts";
 
@@ -60,6 +61,7 @@ export type MembershipListener = (event: MembershipEvent) => void;
 
 export class Membership {
   readonly former: FormerAddresses;
+  readonly outdated: Outdated;
   readonly #ports: MembershipPorts;
   readonly #options: MemberOptions;
   readonly #machine: MembershipMachine;
@@ -103,6 +105,7 @@ export class Membership {
       options.membership,
     );
     this.#cache = new MemberCache(ports);
+    this.outdated = new Outdated({ ...ports, record: (id) => this.#machine.member(id) }, options.id);
     this.#newcomer = new Newcomer({
       ...ports,
       others: () => this.everybody().filter(({ id }) => id !== options.id),
@@ -227,7 +230,7 @@ export class Membership {
         ...earlier,
         status: waitedMs < searchMs ? ("suspect" as const) : ("dead" as const),
       }));
-    return toldApart([...this.#machine.members(), ...unheard]);
+    return toldApart([...this.outdated.allCounted(this.#machine.members()), ...unheard]);
   }
 
   /** When it will count as dead whom nobody has said anything of: nothing else tells. */
@@ -274,7 +277,7 @@ export class Membership {
 
   /** Everybody known, this node included. */
   members(): readonly MemberRecord[] {
-    return toldApart(this.#machine.members());
+    return toldApart(this.outdated.allCounted(this.#machine.members()));
   }
 
   member(id: NodeId): MemberRecord | undefined {
@@ -283,7 +286,7 @@ export class Membership {
 
   /** One member as the others see it, at no cost; only its name may be another's too. */
   record(id: NodeId): MemberRecord | undefined {
-    return this.#machine.member(id);
+    return this.outdated.counted(this.#machine.member(id));
   }
 
   /** When a datagram of its own came last. */
@@ -291,10 +294,10 @@ export class Membership {
     return this.#heardAt.get(id);
   }
 
-  /** Where to reach a node, if it is known. */
+  /** Where to reach a node, if it is known and may be spoken to. */
   peer(id: NodeId): PeerAddress | undefined {
     const member = this.#machine.member(id);
-    return member === undefined ? undefined : { id, addresses: member.addresses };
+    return member === undefined || this.outdated.has(id) ? undefined : { id, addresses: member.addresses };
   }
 
   /** Another node to go through, while this one does not reach `id` itself. */
@@ -329,12 +332,12 @@ export class Membership {
       return;
     }
     this.#heardAt.set(message.from.id, this.#ports.clock.now());
-    this.#lane.feed({ kind: "datagram", from, message });
+    this.#lane.feed({ kind: "datagram", from, message: this.outdated.message(message) });
   }
 
   /** Answers another member's full state with this node's. */
   async receivePushPull(payload: Uint8Array): Promise<Uint8Array> {
-    const theirs = decodeAs(fullStateSchema, payload);
+    const theirs = this.outdated.state(decodeAs(fullStateSchema, payload));
     this.#hasMet = true;
     this.#refusal = undefined;
     const requestId = this.#nextRequest++;
@@ -381,7 +384,8 @@ export class Membership {
       });
       this.#hasMet = true;
       this.#refusal = undefined;
-      this.#lane.feed({ kind: "push-pull-response", state: decodeAs(fullStateSchema, answer) });
+      const theirs = this.outdated.state(decodeAs(fullStateSchema, answer));
+      this.#lane.feed({ kind: "push-pull-response", state: theirs });
     } catch (error) {
       // Where machines get new addresses, another one may have this by now: the next try asks who it is.
       if (error instanceof TransportError && error.info.code === "identity") this.#seeds.delete(to);
@@ -408,6 +412,7 @@ export class Membership {
 
   #publish(event: MembershipEvent): void {
     this.#log(event);
+    if ("member" in event) this.outdated.note(event.member);
     // From now on the machine knows better, and may forget.
     if ("member" in event) this.#remembered.delete(event.member.id);
     if (event.kind === "member-joined" || event.kind === "member-updated") this.#remember(event.member);

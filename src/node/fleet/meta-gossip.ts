@@ -65,7 +65,7 @@ export class MetaGossip {
     this.#tell();
   }
 
-  /** What this node claims of the fleet's addresses; undefined while not every node knows the field. */
+  /** What this node claims of the fleet's addresses; undefined while it has none. */
   blockIs(block: number | undefined): void {
     if (block === this.#block || this.#isClosed) return;
     this.#block = block;
@@ -85,7 +85,7 @@ export class MetaGossip {
     this.#tell();
   }
 
-  /** Undefined before the fleet's keys have changed, which they do only when every node knows of it. */
+  /** Undefined before the fleet's keys have changed. */
   keysAre(mark: string | undefined): void {
     if (mark === this.#keys || this.#isClosed) return;
     this.#keys = mark;
@@ -94,23 +94,19 @@ export class MetaGossip {
 
   #tell(): void {
     const { free, marks, promises, membership, tell } = this.#ports;
-    const members = membership.everybody();
-    const isKnownTo = (version: number): boolean => membersBehind(members, version).length === 0;
     // An older node drops the field on its way, and this one would correct it again and again.
-    const isKnown = isKnownTo(Math.max(knownSince.condition, knownSince.labels));
-    const canRest = isKnownTo(knownSince.rest);
-    const isNew = membership.isNew && isKnownTo(knownSince.newcomers);
-    const knowsSurroundings = isKnownTo(knownSince.surroundings);
+    const knowsSurroundings = membersBehind(membership.everybody(), knownSince.surroundings).length === 0;
     const block = knowsSurroundings || (this.#block ?? 0) < usualBlocks ? this.#block : undefined;
     const meta = gossipedMeta(this.#options, free(), {
-      ...(isKnown && this.#condition !== undefined ? { condition: this.#condition } : {}),
-      ...(isKnown ? { ...toldMarks(marks()), promises: promises() } : {}),
+      ...(this.#condition === undefined ? {} : { condition: this.#condition }),
+      ...toldMarks(marks()),
+      promises: promises(),
       ...(block === undefined ? {} : block < usualBlocks ? { block } : { farBlock: block }),
       ...(block === undefined || this.#wireguard === undefined ? {} : { wireguard: this.#wireguard }),
       ...(this.#keys === undefined ? {} : { keys: this.#keys }),
       ...(knowsSurroundings ? this.#surroundings : {}),
-      ...(canRest ? { life: this.#life } : {}),
-      ...(isNew ? { isNew } : {}),
+      life: this.#life,
+      ...(membership.isNew ? { isNew: true } : {}),
     });
     // It ends by itself.
     if (membership.isNew) this.changed();

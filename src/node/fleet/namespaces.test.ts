@@ -1,7 +1,5 @@
 import { expect, test } from "bun:test";
 import type { IndexEntry } from "../../core/directory/record.ts";
-import type { MemberRecord } from "../../model/member.ts";
-import { protocolVersions } from "../../model/protocol.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
@@ -25,25 +23,14 @@ function diskOf(records: Map<string, Uint8Array>): Pick<Store, "get" | "commit">
 
 /** A node that alone keeps what `index` holds; undefined: nobody answers. */
 function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())) {
-  const state = { index, release: protocolVersions };
+  const state = { index };
   const entries = (): readonly IndexEntry[] | undefined =>
     state.index && Array.from(state.index, ([name, version]) => namespaceEntry(name, version));
-  const member = (): MemberRecord => ({
-    id: self,
-    name: "n1",
-    addresses: [],
-    incarnation: 0,
-    status: "alive",
-    meta: {
-      ...{ version: "", architecture: "", capacityCpuMillis: 0, capacityMemoryBytes: 0 },
-      ...{ freeCpuMillis: 0, freeMemoryBytes: 0, protocolVersions: state.release },
-    },
-  });
   const listeners: (() => void)[] = [];
   const namespaces = new Namespaces({
     ...{ clock, store, logger },
     peers: { self, handle: quiet, call: async () => Promise.reject(new Error("nobody is there")) },
-    membership: { everybody: () => [member()], isSettled: true },
+    membership: { isSettled: true },
     groups: { allMade: async () => [] },
     directory: {
       index: async () => entries(),
@@ -77,13 +64,6 @@ test("a new namespace is entered as a closed one, and one that was there stays a
     ]),
   );
   expect(namespaces.open).toEqual(["shop"]);
-});
-
-test("while an earlier release is there a new one is left to the charter, which enters it open", async () => {
-  const { namespaces, state } = fleet(new Map());
-  state.release = [1, 1];
-  expect(await namespaces.admit("blog")).toBeUndefined();
-  expect(state.index?.size).toBe(0);
 });
 
 test("two whose packets could not be told apart are not let in", async () => {

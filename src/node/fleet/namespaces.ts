@@ -11,7 +11,6 @@ import type { NodeId } from "../../model/ids.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import { behindProblem, knownSince } from "../../model/protocol.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
@@ -20,7 +19,6 @@ import { namespaceKeyOf, namespaceNumberOf } from "../../wire/digest.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Directory } from "./directory.ts";
 import { namespaceEntry, namespacesKey } from "./charter-records.ts";
-import { membersBehind } from "./fleet-picture.ts";
 import type { Membership } from "./membership.ts";
 import { digestOfVersions, NamespaceMemory, type NamespaceVersions } from "./namespace-memory.ts";
 
@@ -54,7 +52,7 @@ export interface NamespacesPorts {
   >;
   /** Cohorts that this node is in. */
   readonly groups: { allMade(): Promise<readonly { readonly charter: Charter }[]> };
-  readonly membership: Pick<Membership, "everybody" | "isSettled">;
+  readonly membership: Pick<Membership, "isSettled">;
 }
 
 const isOpenVersion = (version: number): boolean => version % 2 === 0;
@@ -141,8 +139,8 @@ export class Namespaces implements NamespacesApi {
   }
 
   /**
-   * Enters a namespace that is new, as a closed one, when its first deployment is about to be founded. While an earlier release is
-   * there, which knows no closed ones, it is left to the charter's publication. Undefined when nothing speaks against it.
+   * Enters a namespace that is new, as a closed one, when its first deployment is about to be founded.
+   * Undefined when nothing speaks against it.
    */
   async admit(namespace: string): Promise<Problem | undefined> {
     if (this.#known?.has(namespace) === true) return undefined;
@@ -155,7 +153,6 @@ export class Namespaces implements NamespacesApi {
         message: `packets of the namespace ${namespace} could not be told from those of ${twin}: of 65,535 names two are alike`,
         next: "choose another name for the namespace",
       };
-    if (this.#behind().length > 0) return undefined;
     // On its way to the guardians before the charter is, and on this node's disk: nobody has to wait for their answers.
     this.#enter(namespace, 1).catch((error: unknown) => {
       this.#ports.logger.warn("a namespace was not entered yet", { namespace, error: String(error) });
@@ -183,8 +180,6 @@ export class Namespaces implements NamespacesApi {
   }
 
   async set(namespace: string, isOpen: boolean): Promise<Outcome<NamespaceChange, Problem>> {
-    const behind = this.#behind();
-    if (behind.length > 0) return refused(behindProblem(behind));
     await this.#read();
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const version = this.#known?.get(namespace);
@@ -221,10 +216,6 @@ export class Namespaces implements NamespacesApi {
           ? "one begins with its first deployment"
           : `muster namespace ls shows those that there are: ${names.slice(0, 5).join(", ")}${names.length > 5 ? " and others" : ""}`,
     };
-  }
-
-  #behind(): readonly string[] {
-    return membersBehind(this.#ports.membership.everybody(), knownSince.network);
   }
 
   async #enter(namespace: string, version: number): Promise<void> {
@@ -308,11 +299,9 @@ export class Namespaces implements NamespacesApi {
     guardian: NodeId | undefined,
     known: NamespaceVersions,
   ): Promise<[string, number][] | "none" | undefined> {
-    const { membership, peers } = this.#ports;
-    const member = membership.everybody().find(({ id }) => id === guardian);
-    if (member === undefined || member.meta.protocolVersions[1] < knownSince.network) return undefined;
+    if (guardian === undefined) return undefined;
     const question = { digest: digestOfVersions(known) };
-    return peers.call(member.id, methods.namespaces, question, askTimeoutMs).then(
+    return this.#ports.peers.call(guardian, methods.namespaces, question, askTimeoutMs).then(
       ({ versions }) => versions ?? "none",
       () => undefined,
     );

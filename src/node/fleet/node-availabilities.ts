@@ -2,7 +2,6 @@
 import type { Availability } from "../../model/member.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import { knownSince } from "../../model/protocol.ts";
 import { methods } from "../../wire/calls.ts";
 import type { NodeAvailability } from "../node-api.ts";
 import type { OwnAvailability } from "./availability.ts";
@@ -26,15 +25,11 @@ export class NodeAvailabilities {
   /** `wanted` is the node's name, or the start of its id. */
   async set(wanted: string, availability: Availability): Promise<Outcome<NodeAvailability, Problem>> {
     const { peers, availability: own } = this.#ports;
-    const told = await tellNode(
-      this.#ports,
-      { wanted, version: knownSince.availability },
-      {
-        here: async () => own.set(availability),
-        there: async (node) =>
-          void (await peers.call(node, methods.availability, { availability }, askTimeoutMs)),
-      },
-    );
+    const told = await tellNode(this.#ports, wanted, {
+      here: async () => own.set(availability),
+      there: async (node) =>
+        void (await peers.call(node, methods.availability, { availability }, askTimeoutMs)),
+    });
     if (!told.ok) return told;
     const { id, name } = told.value.member;
     return ok({ node: id, name, availability });

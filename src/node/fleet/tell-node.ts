@@ -2,9 +2,7 @@
 import { calledSo, type MemberRecord } from "../../model/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import { behindProblem } from "../../model/protocol.ts";
 import type { Peers } from "../peers/peers.ts";
-import { membersBehind } from "./fleet-picture.ts";
 import type { Membership } from "./membership.ts";
 
 export interface TellNodePorts {
@@ -14,19 +12,15 @@ export interface TellNodePorts {
 
 export const askTimeoutMs = 5_000;
 
-/** `wanted` is the node's name, or the start of its id; `version` that of the protocol which all have to know, for the word to reach them. */
+/** `wanted` is the node's name, or the start of its id. */
 export async function tellNode<Answer>(
   { membership, peers }: TellNodePorts,
-  { wanted, version }: { readonly wanted: string; readonly version: number },
+  wanted: string,
   words: { readonly here: () => Promise<Answer>; readonly there: (node: string) => Promise<Answer> },
 ): Promise<Outcome<{ readonly member: MemberRecord; readonly answer: Answer }, Problem>> {
-  const members = membership.everybody();
-  const found = findMember(members, wanted);
+  const found = findMember(membership.everybody(), wanted);
   if (!found.ok) return found;
   const member = found.value;
-  // Nodes of an earlier release drop the word on its way to the others.
-  const behind = membersBehind(members, version);
-  if (behind.length > 0) return refused(behindProblem(behind));
   try {
     return ok({ member, answer: await (member.id === peers.self ? words.here() : words.there(member.id)) });
   } catch (error) {

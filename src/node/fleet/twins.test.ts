@@ -40,17 +40,12 @@ test.each([
   expect(stays.said).toEqual([expect.stringContaining("it is a copy of this one"), "original"]);
 });
 
-test("where nobody answers nothing is said; an earlier release cannot say who was first", async () => {
-  const failing = (code: "remote" | "unreachable") =>
-    machine("a:1", 1, () => {
-      const info = code === "remote" ? { code, peer: id, detail: "no such method" } : { code, peer: id };
-      throw new TransportError("failed", info);
-    });
-  const [gone, old] = [failing("unreachable"), failing("remote")];
+test("where nobody answers nothing is said", async () => {
+  const gone = machine("a:1", 1, () => {
+    throw new TransportError("failed", { code: "unreachable", peer: id });
+  });
   await gone.twins.ask(["b:1"]);
-  await old.twins.ask(["b:1"]);
   expect(gone.said).toEqual([]);
-  expect(old.said).toEqual([expect.stringContaining("under an earlier release")]);
 });
 
 test("only a machine with this identity may ask", () => {

@@ -7,7 +7,7 @@ import * as v from "valibot";
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { TransportError, type Address, type Transport } from "../../ports/transport.ts";
+import { type Address, type Transport } from "../../ports/transport.ts";
 import { decodeAs, encode } from "../../wire/codec.ts";
 
 /** Asked only of whoever has this very identity. */
@@ -59,16 +59,6 @@ export class Twins {
       const answer = await transport.call({ id: this.#self.id, addresses }, twinMethod, own, { timeoutMs });
       this.#settle(decodeAs(verdictSchema, answer).isCopy, addresses[0] ?? "");
     } catch (error) {
-      // It proved to have this identity before it was asked.
-      if (error instanceof TransportError && error.info.code === "remote") {
-        logger.warn(
-          "another machine runs with this node's identity, under an earlier release: end one of the two",
-          {
-            at: addresses.join(", "),
-          },
-        );
-        return;
-      }
       logger.debug("no other machine with this identity", { at: addresses.join(", "), error: String(error) });
     } finally {
       this.#isAsking = false;

@@ -4,7 +4,6 @@
  * A deployment that publishes ports is followed by every node without being asked to; any other by those that say so.
  */
 import { endpointsOf } from "../../core/cohort/endpoints.ts";
-import { knows } from "../../core/cohort/fleet.ts";
 import { foundingTerm } from "../../core/cohort/founding.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
@@ -20,7 +19,6 @@ import {
 import { createRng } from "../../core/rng.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
-import { knownSince } from "../../model/protocol.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
@@ -159,7 +157,7 @@ export class Following {
     const known = [
       ...alive.map((node) => ({ ...node, isSuspect: false })),
       ...suspect.map((node) => ({ ...node, isSuspect: true })),
-    ].filter((node) => knows(node, knownSince.network));
+    ];
     const isPart = known.some(({ id }) => id === this.#self);
     const nodes = isPart ? known.map(({ id, isSuspect }) => ({ id, isSuspect })) : [];
     this.#lane.feed({ kind: "members", nodes });

@@ -4,7 +4,6 @@
  *
  * A5  A node whose own link is down, or whose gateway is silent, founds nothing: it may be the one that is lost.
  * A6  Every living node that is asked has answered. Who forgot what it had acknowledged has nothing to say.
- * A7  Nothing is founded anew while a machine is in the fleet that does not know of lineages.
  * A8  What may run only once is not founded anew, unless a person says so: a machine that is taken for dead may run it.
  */
 import { applyCommand } from "../../core/cohort/apply.ts";
@@ -39,7 +38,6 @@ import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
 
 export interface FoundAnewPorts extends FoundingPorts {
   readonly view: FleetView;
-  readonly isKnown: () => boolean;
   readonly machineNetwork: Pick<MachineNetwork, "isLinked" | "askGateways">;
   readonly transport: Pick<Transport, "addresses">;
 }
@@ -124,10 +122,8 @@ export class FoundAnew {
     { deployment, group }: Pick<FoundAnewEffect, "deployment" | "group">,
     isAsked = false,
   ): Promise<void> {
-    const { directory, groups, logger, isKnown, machineNetwork, transport, peers } = this.#ports;
+    const { directory, groups, logger, machineNetwork, transport, peers } = this.#ports;
     const own = transport.addresses().map((address) => address.replace(/:\d+$/, "").replace(/^\[|\]$/g, ""));
-    // A7
-    if (!isKnown()) return;
     // A5
     const wasLinked = this.#isLinked;
     this.#isLinked = machineNetwork.isLinked(own);
@@ -168,11 +164,9 @@ export class FoundAnew {
 
   /** Because a person asks for it, who may know that the machines which are lost run nothing. */
   async byWord(charter: Charter, mayRunTwice: boolean): Promise<Outcome<WriteAnswer, Problem>> {
-    const { peers, isKnown } = this.#ports;
+    const { peers } = this.#ports;
     const { group, voters } = charter;
     const name = deploymentName(charter);
-    if (!isKnown())
-      return refused({ code: "unsupported", message: "some machines run a release that does not know this" });
     if (await isLed(peers, group, voters))
       return refused({
         code: "conflict",

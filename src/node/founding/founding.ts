@@ -3,7 +3,7 @@
  * The declaration is inside the first snapshot, so the answer "accepted" is durable on a majority of the cohort
  * without one log entry.
  */
-import { fleetOf, knows, namesBehind } from "../../core/cohort/fleet.ts";
+import { fleetOf, knows } from "../../core/cohort/fleet.ts";
 import { firstAwards, foundingTerm } from "../../core/cohort/founding.ts";
 import { ancestryAfter } from "../../core/cohort/lineages/founded-anew.ts";
 import { declarationIn, declarationOf } from "../../core/cohort/charter.ts";
@@ -14,7 +14,7 @@ import { defined } from "../../model/assert.ts";
 import type { Charter, Declaration } from "../../model/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { knownSince, protocolOfSpec } from "../../model/protocol.ts";
+import { protocolOfSpec } from "../../model/protocol.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { methods } from "../../wire/calls.ts";
@@ -110,8 +110,7 @@ class Sponsor {
   /** With it the deployment outlives its only voter from the first moment on. */
   #declaration(): { readonly declaration?: Declaration } {
     const { spec, templateHash, left, pins = [] } = this.#request;
-    const { fleet, clock } = this.#ports;
-    if (namesBehind(fleetOf(fleet()), knownSince.foundingAnew).length > 0) return {};
+    const { clock } = this.#ports;
     const declaration =
       left === undefined
         ? declarationIn({ spec, templateHash, pins, specVersion: 1, declaredMs: clock.wallMs() })

@@ -7,32 +7,23 @@ import type { Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { CohortRef } from "../../model/promise.ts";
 import type { WriteAnswer } from "../node-api.ts";
-import { knownSince } from "../../model/protocol.ts";
-import { membersBehind } from "../fleet/fleet-picture.ts";
-import type { Membership } from "../fleet/membership.ts";
 import { FoundAnew, type FoundAnewPorts } from "./found-anew.ts";
 import type { Group } from "../cohorts/group.ts";
 import { Reunion, type ReunionPorts } from "./reunion.ts";
 
-export interface RecoveryPorts extends Omit<FoundAnewPorts & ReunionPorts, "isKnown" | "forgotten"> {
-  readonly membership: Membership;
-}
+export type RecoveryPorts = Omit<FoundAnewPorts & ReunionPorts, "forgotten">;
 
 export class Recovery {
   readonly #reunion: Reunion;
   readonly #foundAnew: FoundAnew;
   readonly #isAutomatic: boolean;
-  readonly #isKnown: () => boolean;
   readonly #trying = new Set<GroupId>();
 
   /** `recoverAfterMs` undefined: nothing is founded anew, unless a person asks for it. */
   constructor(ports: RecoveryPorts, { recoverAfterMs }: { readonly recoverAfterMs: number | undefined }) {
-    const isKnown = (): boolean =>
-      membersBehind(ports.membership.everybody(), knownSince.foundingAnew).length === 0;
-    this.#isKnown = isKnown;
-    this.#reunion = new Reunion({ ...ports, isKnown, forgotten: (charter) => this.forgotten(charter) });
+    this.#reunion = new Reunion({ ...ports, forgotten: (charter) => this.forgotten(charter) });
     this.#isAutomatic = recoverAfterMs !== undefined;
-    this.#foundAnew = new FoundAnew({ ...ports, isKnown }, { waitMs: recoverAfterMs ?? 0 });
+    this.#foundAnew = new FoundAnew(ports, { waitMs: recoverAfterMs ?? 0 });
   }
 
   close(): void {
@@ -57,26 +48,26 @@ export class Recovery {
 
   /** False where nothing is to be brought together: whoever asks lets go of what is here. */
   meets(group: GroupId, holding: Charter): boolean {
-    if (holding.group === group || !this.#isKnown()) return false;
+    if (holding.group === group) return false;
     this.#reunion.meet(group, holding);
     return true;
   }
 
   overruled(known: CohortState): void {
-    if (this.#isKnown()) void this.#reunion.overruled(known);
+    void this.#reunion.overruled(known);
   }
 
   /** A steward that knows less than this node has heard of its cohort: it was deposed, or most disks were set back. */
   outranked(steward: NodeId, cohort: CohortRef): void {
-    if (this.#isKnown()) void this.#reunion.outranked(steward, cohort);
+    void this.#reunion.outranked(steward, cohort);
   }
 
   /** False while the steward of the other half has not taken what this one led. */
   async rejoin(group: Group, holding: Charter): Promise<boolean> {
-    return this.#isKnown() && this.#reunion.rejoin(group, holding);
+    return this.#reunion.rejoin(group, holding);
   }
 
   async mayLead(group: Group): Promise<boolean> {
-    return !this.#isKnown() || this.#reunion.mayLead(group);
+    return this.#reunion.mayLead(group);
   }
 }

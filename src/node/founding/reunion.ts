@@ -50,8 +50,6 @@ export interface ReunionPorts {
   readonly membership: { readonly isSettled: boolean };
   /** The voters of a cohort do not know it any more. */
   readonly forgotten: (charter: Pick<Charter, "deployment" | "group">) => void;
-  /** Whether every machine of the fleet knows of lineages that are founded anew. */
-  readonly isKnown: () => boolean;
 }
 
 const askMs = 1_000;

@@ -1,6 +1,7 @@
 /** Joining a fleet, both ends: the machine that asks, and any member, which can admit it. */
 import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
+import { outdatedWords } from "../../model/protocol.ts";
 import type { Admitter } from "../../model/views.ts";
 import type { Address, PeerAddress } from "../../ports/transport.ts";
 import { nodeIdOf } from "../../wire/digest.ts";
@@ -59,7 +60,7 @@ const requestSchema = v.object({
   publicKey: base64url,
   /** Made with the key that is to be certified: nobody gets a certificate for a key that is not theirs. */
   proof: base64url,
-  /** It can take the keys that a fleet had before; the first release cannot. */
+  /** Every release sends it but the first one, which is outdated. */
   knowsKeyChanges: v.exactOptional(v.boolean()),
 });
 const answerSchema = v.object({
@@ -264,15 +265,11 @@ export class JoinService {
   /** Rejects with IdentityError, whose message is meant for whoever asked. */
   async admit(request: Uint8Array): Promise<Uint8Array> {
     const { token, publicKey, proof, knowsKeyChanges } = parseRequest(request);
+    if (knowsKeyChanges !== true) throw new IdentityError("refused", outdatedWords("the machine that asks"));
     const nowMs = this.#ports.wallMs();
     const chain = this.#ports.chain();
     const { rootPem, issuingKeyPem, datagramKey, fingerprint } = issuerOf(this.#identity, chain);
     refuseEarlier(token, chain);
-    if (chain.changes.length > 0 && knowsKeyChanges !== true)
-      throw new IdentityError(
-        "refused",
-        "this machine runs an earlier release, which cannot take the fleet's keys since they have changed; upgrade it first",
-      );
     const fleetKey = new X509Certificate(rootPem).publicKey;
     const invite = verifyInvite(token, { key: fleetKey, fingerprint, nowMs });
     const raw = new Uint8Array(Buffer.from(publicKey, "base64url"));

@@ -12,7 +12,6 @@ import type {
 import { refused, type Outcome } from "../../model/outcome.ts";
 import { absentPlaces } from "../../model/port-place.ts";
 import type { Problem } from "../../model/problem.ts";
-import { knownSince } from "../../model/protocol.ts";
 import type { Fabric } from "../../ports/fabric.ts";
 import type { OverlayWay } from "../../ports/overlay.ts";
 import { methods } from "../../wire/calls.ts";
@@ -74,11 +73,9 @@ export class NetworkRequests implements NetworkApi {
     if (scope === "node") return { nodes: [await this.#own()], unreachable: [], ...open };
     const { answers, unreachable } = await askMembers(
       membership.everybody(),
-      async ({ id, name, addresses, meta }) => {
+      async ({ id, name, addresses }) => {
         const address = addresses[0] === undefined ? {} : { address: addresses[0] };
         if (id === this.#self.id) return { ...(await this.#own()), nodeName: name, ...address };
-        if (meta.protocolVersions[1] < knownSince.network)
-          return { ...outsider(id, name, "it runs an earlier release that has no part in it"), ...address };
         const { json } = await peers.call(id, methods.network, {}, askTimeoutMs);
         return { ...jsonAs(nodeNetworkViewSchema, json), nodeName: name, ...address };
       },

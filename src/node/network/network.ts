@@ -12,7 +12,7 @@ import { fleetNetwork } from "../../model/address.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Ipv4Range } from "../../model/ipv4-range.ts";
 import type { MemberRecord } from "../../model/member.ts";
-import { knownSince } from "../../model/protocol.ts";
+import { isOutdated } from "../../model/protocol.ts";
 import type { PortSpec } from "../../model/spec.ts";
 import type { NameServer } from "../../ports/name-server.ts";
 import type {
@@ -23,7 +23,7 @@ import type {
   PacketQuestion,
   PacketStep,
 } from "../../ports/overlay.ts";
-import { judged, membersBehind } from "../fleet/fleet-picture.ts";
+import { judged } from "../fleet/fleet-picture.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
 import type { Followed, Following } from "../following/following.ts";
@@ -392,28 +392,28 @@ export class Network {
     // Until then it does not know what there is to know.
     const hasMet = membership.isSettled;
     this.#lookAt = hasMet ? membership.judgesAt : clock.now() + meetMs;
-    const behind = membersBehind(members, knownSince.network);
-    const isSilent = behind.length > 0;
-    const keepsSilent = isSilent || !hasMet;
+    // Machines of version 2 stop telling their blocks while they know of an outdated one.
+    const keepsBlocks =
+      !hasMet ||
+      members.some(({ status, meta }) => status !== "left" && isOutdated(meta.protocolVersions[1]));
     const update = (): void => {
-      const changed = this.#peers.update(members, this.#own.block, keepsSilent);
+      const changed = this.#peers.update(members, this.#own.block, keepsBlocks);
       if (changed.length === 0) return;
       this.#arePeersTold = false;
       this.#services.markNodes(new Set(changed));
     };
     update();
     const { block } = this.#own;
-    if (!keepsSilent) this.#own.look({ others: this.#peers.claims, room: this.#surroundings.room(members) });
+    if (hasMet) this.#own.look({ others: this.#peers.claims, room: this.#surroundings.room(members) });
     if (this.#own.block !== block) update();
     this.#surroundings.tellOf(this.#peers.claims);
     const otherBlocks = this.#surroundings.otherBlocks(this.#peers.claims);
     if (!Bun.deepEquals(otherBlocks, this.#otherBlocks)) this.#arePeersTold = false;
     this.#otherBlocks = otherBlocks;
-    if (hasMet) gossip.blockIs(isSilent ? undefined : this.#own.block);
-    if (hasMet)
-      this.#problem = isSilent
-        ? `the network begins when all machines know it, and these run an earlier release: ${behind.join(", ")}`
-        : "the fleet has no block of addresses left";
+    if (hasMet) {
+      gossip.blockIs(this.#own.block);
+      this.#problem = "the fleet has no block of addresses left";
+    }
     if (this.#own.block === undefined) {
       if (hasMet) this.#nameService.refrain();
       return;

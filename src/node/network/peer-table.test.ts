@@ -62,7 +62,7 @@ test("a key is known for as long as its block is", () => {
   const keys = () => table.peers.map(({ key }) => key);
   table.update([keyed, member("2", 3)], 1, false);
   expect(keys()).toEqual(["key", undefined]);
-  // Nobody tells anything while a machine of an earlier release is there.
+  // The key is kept with the block.
   expect(table.update([member("1"), member("2")], 1, true)).toEqual([]);
   expect(keys()).toEqual(["key", undefined]);
   expect(table.update([member("1", 2), member("2", 3)], 1, false)).toEqual(["1".repeat(32)]);
@@ -78,7 +78,7 @@ test("while two claim one block the one that had it first is reached", () => {
   expect(names(table)).toEqual(["n1", "n2", "n3"]);
 });
 
-test("while a machine of an earlier release is there, everybody has the block that it told last", () => {
+test("while blocks are kept, everybody has the block that it told last", () => {
   const table = tableOf();
   table.update([member("1", 7)], 1, false);
   expect(table.update([member("1")], 1, true)).toEqual([]);

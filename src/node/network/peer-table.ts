@@ -51,13 +51,12 @@ export class PeerTable {
   }
 
   /**
-   * `keepsSilent`: nobody tells its block, because a machine of an earlier release is in the fleet, or has done so yet, because this agent has
-   * just started. Each has the one then that it told last.
+   * `keepsBlocks`: a member that tells no block, or is not known, still has the one that it told last.
    * Answers the nodes that came, went or changed; their order and names do not count.
    */
-  update(members: readonly MemberRecord[], own: number | undefined, keepsSilent: boolean): readonly NodeId[] {
+  update(members: readonly MemberRecord[], own: number | undefined, keepsBlocks: boolean): readonly NodeId[] {
     const others = members.filter(({ id, status }) => id !== this.#self && status !== "left");
-    this.#learnBlocks(others, keepsSilent);
+    this.#learnBlocks(others, keepsBlocks);
     const present = others.filter(({ status }) => status !== "dead");
     const presentIds = new Set(present.map(({ id }) => id));
     this.#claims = [...this.#places].map(([id, { block }]) => ({ id, block, isPresent: presentIds.has(id) }));
@@ -68,16 +67,16 @@ export class PeerTable {
     return [...changed.map(({ node }) => node), ...gone];
   }
 
-  #learnBlocks(others: readonly MemberRecord[], keepsSilent: boolean): void {
+  #learnBlocks(others: readonly MemberRecord[], keepsBlocks: boolean): void {
     const known = new Set(others.map(({ id }) => id));
     let isNews = false;
     for (const id of this.#places.keys())
-      if (!known.has(id) && !keepsSilent) isNews = this.#places.delete(id);
+      if (!known.has(id) && !keepsBlocks) isNews = this.#places.delete(id);
     for (const { id, meta } of others) {
       const { block = meta.farBlock, wireguard: key } = meta;
       const before = this.#places.get(id);
       if (block === before?.block && (block === undefined || key === before?.key)) continue;
-      if (block === undefined && keepsSilent) continue;
+      if (block === undefined && keepsBlocks) continue;
       isNews = true;
       if (block === undefined) this.#places.delete(id);
       else this.#places.set(id, key === undefined ? { block } : { block, key });

@@ -159,8 +159,8 @@ export class ServiceTable {
 }
 
 /**
- * While a machine of an earlier release is there, and right after an upgrade, nodes do not say by which addresses the others reach their
- * replicas. Until one is reached, the published port leads to each node's own replica, as it did.
+ * A cohort that the first release stored does not say by which addresses its replicas are reached, until their nodes have reported anew.
+ * Until one is reached, the published port leads to each node's own replica.
  */
 function isUntold(endpoints: DeploymentEndpoints | undefined, { replicas }: OverlayService): boolean {
   return replicas.length === 0 && endpoints?.replicas.some(({ network }) => network === undefined) === true;

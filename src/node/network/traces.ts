@@ -9,7 +9,6 @@ import { labelOf } from "../../model/label.ts";
 import type { TraceStepView, TraceView } from "../../model/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import { knownSince } from "../../model/protocol.ts";
 import { isCaller, type Reach } from "../../model/reach.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
@@ -188,10 +187,7 @@ export class Traces {
     const lost = (detail: string, advice: string): readonly TraceStepView[] => [
       { nodeName, at: "agent", passes: false, detail, advice },
     ];
-    const member = this.#members().find(({ id }) => id === node);
     if (this.#isDead(node)) return lost("the machine is dead", whenDead);
-    if (member !== undefined && member.meta.protocolVersions[1] < knownSince.packets)
-      return lost("it runs an earlier release that cannot follow packets", "upgrade it");
     try {
       return (await ask(this.#ports.peers, node, asked)).map((step) => ({ nodeName, ...step }));
     } catch (error) {

@@ -11,11 +11,10 @@ import { waitingUpdateWords } from "../../../model/obstacle.ts";
 import { pinsField } from "../../../model/pin.ts";
 import type { Refusal } from "../../../model/placement.ts";
 import { isEverywhere, misfit, preference } from "../../../model/place.ts";
-import { knownSince } from "../../../model/protocol.ts";
 import { deploymentName } from "../../../model/spec.ts";
 import { keepsOwnData, sharedVolumesOf } from "../../../model/template.ts";
 import type { Instant } from "../../machine.ts";
-import { knows, nodeName } from "../fleet.ts";
+import { nodeName } from "../fleet.ts";
 import type { PreparationAnswer } from "../messages.ts";
 import { heldInZones, isFull } from "./misplaced.ts";
 import { noPlace, noReasons, refusedData, type Reasons } from "./reasons.ts";
@@ -66,9 +65,6 @@ export class Preparation {
     const { id, node, replica } = outdated;
     const { state, fleet, now, options } = step;
     const { templateHash } = state;
-    const own = fleet.alive.get(node);
-    // It cannot be asked: it is replaced as that release replaces it.
-    if (own !== undefined && !knows(own, knownSince.prepare)) return node;
     const before = this.#question;
     const isThere = before !== undefined && (before.node === node || fleet.alive.has(before.node));
     const isSame = isThere && before.promise === id && before.templateHash === templateHash;
@@ -166,7 +162,7 @@ function nextOf(
   const isLast = isFull(state, own);
   const beside = (node: NodeId): number => others.filter((promise) => promise.node === node).length;
   return [...fleet.alive.values()]
-    .filter((one) => !refusedBy.has(one.id) && one.isLeaving !== true && knows(one, knownSince.prepare))
+    .filter((one) => !refusedBy.has(one.id) && one.isLeaving !== true)
     .filter((one) => (isBound ? one.id === own : one.isClosed !== true))
     .filter((one) => misfit(place, one) === undefined)
     .map((one) => ({

@@ -1,7 +1,5 @@
 /** The steward's side of replacements that serve before the old replica stops: when one begins, and how it ends. */
 import type { PromiseId } from "../../../model/ids.ts";
-import { knownSince } from "../../../model/protocol.ts";
-import { namesBehind, type KnownFleet } from "../fleet.ts";
 import type { Pace } from "../reconcile.ts";
 import { canUpdateBeside } from "../../../model/template.ts";
 import { replacementSteps } from "./replacements.ts";
@@ -13,7 +11,7 @@ export class Succession {
   #crampedHash: string | undefined;
 
   /** Whether an outdated replica that serves may go on until the next one does. */
-  canBegin({ state, fleet }: StewardStep, { templateHash }: PromiseRecord): boolean {
+  canBegin({ state }: StewardStep, { templateHash }: PromiseRecord): boolean {
     const old = state.templates.get(templateHash);
     const order = state.spec.update?.order;
     return (
@@ -21,8 +19,7 @@ export class Succession {
       this.#crampedHash !== state.templateHash &&
       old !== undefined &&
       canUpdateBeside(old, order) &&
-      canUpdateBeside(state.spec.template, order) &&
-      isKnownToAll(fleet)
+      canUpdateBeside(state.spec.template, order)
     );
   }
 
@@ -32,11 +29,11 @@ export class Succession {
     pace: Pick<Pace, "isTried" | "isWatched">,
     { isInVain, toGo }: { readonly isInVain: boolean; readonly toGo: ReadonlyMap<PromiseId, string> },
   ): void {
-    const { state, fleet, isLost } = step;
+    const { state, isLost } = step;
     const reasonOf = ({ id }: PromiseRecord): string | undefined => toGo.get(id);
     const isGoing = ({ id }: PromiseRecord): boolean => toGo.has(id);
     const { begin, idle, done, kept } = replacementSteps(state, { isGoing, isLost }, pace);
-    if (begin.length > 0 && !step.isInFlight("replace") && isKnownToAll(fleet))
+    if (begin.length > 0 && !step.isInFlight("replace"))
       for (const [reason = "", promises] of Map.groupBy(begin, reasonOf))
         step.propose({ kind: "replace", replicas: promises.map(({ replica }) => replica), reason });
     if (idle.length > 0 && !step.isInFlight("release"))
@@ -76,8 +73,4 @@ function crampedUpdates(
       );
     })
     .map(([slot]) => slot);
-}
-
-function isKnownToAll(fleet: KnownFleet): boolean {
-  return namesBehind(fleet, knownSince.replacements).length === 0;
 }

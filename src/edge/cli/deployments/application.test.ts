@@ -141,19 +141,6 @@ test("a service that is renamed takes its published port along with --prune", as
   expect(await names()).toEqual(["after", "mine"]);
 });
 
-test("while a machine of an earlier release is there, a project is applied without what it cannot note", async () => {
-  const { deployments } = node.agent;
-  const declare = deployments.declare.bind(deployments);
-  spyOn(deployments, "declare").mockImplementation(async (spec, options) =>
-    spec.application === undefined
-      ? declare(spec, options)
-      : { ok: false, error: { code: "unsupported", message: "n2 runs an earlier release" } },
-  );
-  const { code, errors } = await node.muster("apply -f -", project("new"));
-  expect(code).toBe(0);
-  expect(errors).toContain("note: shop/new: that it is a part of shop is not noted: n2 runs an earlier");
-});
-
 test("restart, stop and delete take all of a namespace", async () => {
   expect(await node.muster("restart --all -n shop --wait")).toMatchObject({
     code: 0,

@@ -1,8 +1,4 @@
-import type { Pin } from "../../../model/pin.ts";
-import { ProblemError } from "../../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
-import type { WriteAnswer } from "../../../node/node-api.ts";
-import type { MusterClient } from "../../client/muster-client.ts";
 import { parseSpan } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
@@ -48,7 +44,7 @@ export function registerApply(program: Program, context: CliContext): void {
       const write = async (spec: DeploymentSpec): Promise<Write> => {
         const tags = tagsOf(spec);
         const answer = await withMissing(spec, notMadeYet(missing, spec, there), () =>
-          declare(client, spec, tags.pins),
+          client.declare(spec, { createOnly: false, pins: tags.pins }),
         );
         return {
           key: spec,
@@ -80,22 +76,4 @@ export function registerApply(program: Program, context: CliContext): void {
         untried: [...declared.untried, ...pruned.untried],
       });
     });
-}
-
-/** While machines of an earlier release are there, nobody can note what a deployment is a part of: it runs all the same. */
-async function declare(
-  client: MusterClient,
-  spec: DeploymentSpec,
-  pins: readonly Pin[],
-): Promise<WriteAnswer> {
-  const { application, ...alone } = spec;
-  try {
-    return await client.declare(spec, { createOnly: false, pins });
-  } catch (error) {
-    if (application === undefined || !(error instanceof ProblemError) || error.problem.code !== "unsupported")
-      throw error;
-    const answer = await client.declare(alone, { createOnly: false, pins });
-    const note = `that it is a part of ${application} is not noted: ${error.problem.message}; apply again once they are upgraded`;
-    return { ...answer, notes: [...answer.notes, note] };
-  }
 }

@@ -1,6 +1,6 @@
 /** What of Compose files waits until the last machine is upgraded. */
 import { ProblemError } from "../../../model/problem.ts";
-import { protocolOfSpec } from "../../../model/protocol.ts";
+import { isBehind, protocolOfSpec } from "../../../model/protocol.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { ReadSpecs } from "./manifest-files.ts";
@@ -21,7 +21,7 @@ export async function specsForFleet(client: MusterClient, files: ReadSpecs): Pro
       const needed = protocolOfSpec(spec);
       // An agent that does not tell is behind itself.
       const behind = nodes.filter(({ status, protocol, self }) =>
-        protocol === undefined ? self : status !== "left" && protocol < needed,
+        protocol === undefined ? self : status !== "left" && isBehind(protocol, needed),
       );
       if (behind.length === 0 || (await hasAlready(client, spec, needed))) return spec;
       const names = behind.map(({ name }) => name).join(", ");

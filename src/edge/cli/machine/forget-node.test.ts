@@ -48,18 +48,3 @@ test.each([
   expect([code > 0, errors]).toEqual([true, expect.stringContaining(refusal)]);
   expect(node.world.nodes.map(({ keys }) => keys.changes.length)).toEqual([0, 0, 0, 0]);
 });
-
-test("nothing changes while a machine of an earlier release is there", async () => {
-  const [, , third, fourth] = node.world.nodes;
-  for (const one of [third, fourth]) if (one !== undefined) node.world.powerOff(one);
-  await isDead("n3");
-  await isDead("n4");
-  if (fourth !== undefined) {
-    fourth.protocolVersions = [1, 1];
-    await node.world.startAgent(fourth);
-  }
-  const deadline = Date.now() + 20_000;
-  while (!/n4.* alive/.test((await node.muster("nodes")).out) && Date.now() < deadline) await Bun.sleep(20);
-  const { code, errors } = await node.muster("node forget n3 --yes");
-  expect([code, errors]).toEqual([1, expect.stringContaining("n4 runs an earlier release")]);
-});

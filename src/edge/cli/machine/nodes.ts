@@ -1,5 +1,7 @@
 import { shortId } from "../../../model/ids.ts";
+import { isOutdated, outdatedWords } from "../../../model/protocol.ts";
 import type { NodeView } from "../../../model/views.ts";
+import { withoutUnseen } from "../../manifest/plain-text.ts";
 import { formatBytes, formatCpu } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { connect, show, type Program } from "../root.ts";
@@ -8,7 +10,10 @@ import { formatTable } from "../terminal/table.ts";
 export function registerNodes(program: Program, context: CliContext): void {
   program.command("nodes").action(async (_options, command) => {
     const flags = command.optsWithGlobals();
-    await show(context, flags, await connect(flags, context).nodes(), formatNodes);
+    const nodes = await connect(flags, context).nodes();
+    await show(context, flags, nodes, formatNodes);
+    for (const { name } of nodes.filter(needsUpgrade))
+      await context.console.complain(withoutUnseen(`note: ${outdatedWords(name)}\n`));
   });
 }
 
@@ -16,6 +21,10 @@ export function labelWords(labels: NodeView["labels"]): string {
   return Object.entries(labels)
     .map(([key, value]) => `${key}=${value}`)
     .join(",");
+}
+
+function needsUpgrade({ status, protocol }: NodeView): boolean {
+  return status !== "left" && protocol !== undefined && isOutdated(protocol);
 }
 
 function formatNodes(nodes: readonly NodeView[]): string {
@@ -29,7 +38,7 @@ function formatNodes(nodes: readonly NodeView[]): string {
     nodes.map((node) => [
       node.self ? `${node.name} *` : node.name,
       shortId(node.id),
-      node.condition ?? node.status,
+      needsUpgrade(node) ? "outdated" : (node.condition ?? node.status),
       node.addresses[0] ?? "",
       `${formatCpu(node.free.cpuMillis)} of ${formatCpu(node.capacity.cpuMillis)}`,
       `${formatBytes(node.free.memoryBytes)} of ${formatBytes(node.capacity.memoryBytes)}`,

@@ -1,0 +1,90 @@
+/**
+ * Machines whose release is too old to share a fleet with this one.
+ *
+ * Membership goes on probing such a machine: so all members know its name, agree on it with those of the last release, and see when it
+ * has been upgraded. To everything above membership it is dead, and nothing that it says reaches there.
+ */
+import type { FullState, Message } from "../../core/membership/protocol.ts";
+import type { NodeId } from "../../model/ids.ts";
+import type { MemberRecord } from "../../model/member.ts";
+import { isOutdated, outdatedWords } from "../../model/protocol.ts";
+import type { Logger } from "../../ports/logger.ts";
+import type { Transport, TransportHandlers } from "../../ports/transport.ts";
+import { encode } from "../../wire/codec.ts";
+import { directoryChannel } from "./directory.ts";
+
+export interface OutdatedPorts {
+  readonly transport: Pick<Transport, "post">;
+  readonly logger: Logger;
+  /** As gossip has it. */
+  readonly record: (id: NodeId) => MemberRecord | undefined;
+}
+
+export class Outdated {
+  readonly #ports: OutdatedPorts;
+  readonly #self: NodeId;
+  readonly #logged = new Set<NodeId>();
+
+  constructor(ports: OutdatedPorts, self: NodeId) {
+    this.#ports = ports;
+    this.#self = self;
+  }
+
+  has(id: NodeId): boolean {
+    return this.#is(this.#ports.record(id));
+  }
+
+  /** The member as this node counts it. */
+  counted<Found extends MemberRecord | undefined>(member: Found): Found {
+    return this.#is(member) && member?.status !== "left" ? { ...member, status: "dead" } : member;
+  }
+
+  allCounted(members: readonly MemberRecord[]): readonly MemberRecord[] {
+    return members.map((member) => this.counted(member));
+  }
+
+  /** Logs once that the member is outdated. */
+  note(member: MemberRecord): void {
+    const { id, name, status } = member;
+    if (!this.#is(member) || status !== "alive") this.#logged.delete(id);
+    else if (!this.#logged.has(id)) {
+      this.#logged.add(id);
+      this.#ports.logger.warn(outdatedWords(name), { member: id });
+    }
+  }
+
+  /** Without the records of others that an outdated sender passes on: it has dropped the fields that it does not know. */
+  message(message: Message): Message {
+    const { id } = message.from;
+    if (!this.has(id)) return message;
+    const updates = message.updates.filter((one) => one.kind !== "alive" || one.record.id === id);
+    return { ...message, updates };
+  }
+
+  /** The same of a full state, whose sender is told to upgrade. */
+  state(state: FullState): FullState {
+    const own = state.members.find(({ record }) => record.id === state.from.id);
+    if (own === undefined || !this.#is(own.record)) return state;
+    // The first release logs no refusal. It does log, word for word, a message that it cannot read.
+    this.#ports.transport.post(own.record, directoryChannel, encode(outdatedWords("this machine")));
+    return { ...state, members: [own] };
+  }
+
+  /** Handlers that take nothing from an outdated machine but datagrams and the call `except`. */
+  turnAway(handlers: TransportHandlers, except: string): TransportHandlers {
+    return {
+      datagram: (from, payload) => handlers.datagram(from, payload),
+      post: (from, channel, payload) => (this.has(from) ? undefined : handlers.post(from, channel, payload)),
+      call: async (from, method, payload) => {
+        if (method !== except && this.has(from)) throw new Error(outdatedWords("the machine that asks"));
+        return handlers.call(from, method, payload);
+      },
+      open: (from, method, header, stream) =>
+        this.has(from) ? stream.abort() : handlers.open(from, method, header, stream),
+    };
+  }
+
+  #is(member: MemberRecord | undefined): boolean {
+    return member !== undefined && member.id !== this.#self && isOutdated(member.meta.protocolVersions[1]);
+  }
+}
