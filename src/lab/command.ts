@@ -1,4 +1,5 @@
 /** Runs the system's own tools (ip, nft, nsenter) with argument arrays, never through a shell. */
+import { runProgram } from "../linux/run-program.ts";
 import { LabError } from "./errors.ts";
 
 export interface CommandOptions {
@@ -15,23 +16,14 @@ export async function command(
 export async function command(args: readonly string[], options?: CommandOptions): Promise<string>;
 export async function command(
   args: readonly string[],
-  options: CommandOptions = {},
+  { mayFail, ...options }: CommandOptions = {},
 ): Promise<string | undefined> {
-  const child = Bun.spawn([...args], {
-    stdin: options.input === undefined ? "ignore" : new Blob([options.input]),
-    stdout: "pipe",
-    stderr: "pipe",
-  });
-  const [output, complaint, exitCode] = await Promise.all([
-    child.stdout.text(),
-    child.stderr.text(),
-    child.exited,
-  ]);
-  if (exitCode === 0) return output;
-  if (options.mayFail === true) return undefined;
-  throw new LabError(`${args.join(" ")}: ${complaint.trim() || `exit code ${exitCode}`}`, {
+  const { exitCode, stdout, stderr } = await runProgram(args, options);
+  if (exitCode === 0) return stdout;
+  if (mayFail === true) return undefined;
+  throw new LabError(`${args.join(" ")}: ${stderr.trim() || `exit code ${exitCode}`}`, {
     code: "command-failed",
     command: args.join(" "),
-    output: complaint.trim(),
+    output: stderr.trim(),
   });
 }

@@ -1,7 +1,7 @@
 /** What a write says of the tags in its spec. It is no part of the spec: the same file applies to whatever they mean. */
-import * as v from "valibot";
 import { isTag, pinsField, type Pin } from "../../model/pin.ts";
 import { ProblemError } from "../../model/problem.ts";
+import { parseJson } from "../../wire/json.ts";
 import { pinsSchema } from "../../wire/nouns.ts";
 import type { HeaderDoc } from "./endpoint.ts";
 
@@ -14,8 +14,8 @@ export const pinsHeader: HeaderDoc = {
 export function pinsOf(headers: Headers): { readonly pins?: readonly Pin[] } {
   const text = headers.get("muster-pins");
   if (text === null) return {};
-  const read = v.safeParse(v.pipe(v.string(), v.parseJson(), pinsSchema), text);
-  if (read.success && read.output.every(({ image }) => isTag(image))) return pinsField(read.output);
+  const pins = parseJson(pinsSchema, text);
+  if (pins?.every(({ image }) => isTag(image)) === true) return pinsField(pins);
   throw new ProblemError({
     code: "invalid-request",
     message:

@@ -1,4 +1,5 @@
 /** The fleet of a backup, in the place of a new one: a short-lived child brings its keys to the disk (restore-child.ts). */
+import { runProgram } from "../../linux/run-program.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import type { RestoreOrder } from "./restore-child.ts";
 
@@ -28,22 +29,15 @@ export class RestoredFleet {
   }
 
   async #carryOut(order: RestoreOrder): Promise<void> {
-    const child = Bun.spawn([...this.#selfCommand, "internal-restore"], {
-      stdin: new Blob([JSON.stringify(order)]),
-      stdout: "pipe",
-      stderr: "pipe",
-      timeout: patienceMs,
-      // Out of reach of the terminal's Ctrl-C: the agent finishes its start and then ends in order,
-      // and needs the identity whole.
+    const { exitCode, stdout, stderr } = await runProgram([...this.#selfCommand, "internal-restore"], {
+      input: JSON.stringify(order),
+      timeoutMs: patienceMs,
+      // After a Ctrl-C the agent finishes its start and then ends in order, and needs the identity whole.
       detached: true,
       env: {},
     });
-    const [answer, complaint, code] = await Promise.all([
-      child.stdout.text(),
-      child.stderr.text(),
-      child.exited,
-    ]);
-    if (code !== 0) throw new ProblemError(problemIn(answer, complaint.trim() || `it ended with ${code}`));
+    if (exitCode !== 0)
+      throw new ProblemError(problemIn(stdout, stderr.trim() || `it ended with ${exitCode}`));
   }
 }
 

@@ -1,7 +1,8 @@
 /** Runs a program for what it says, bounded in time. */
+import { runProgram } from "../../linux/run-program.ts";
 import type { Answer } from "./machine-facts.ts";
 
-const patienceMs = 10_000;
+const timeoutMs = 10_000;
 
 /** Where a program is; undefined when it is not installed. */
 export function findProgram(name: string): string | undefined {
@@ -16,20 +17,8 @@ export async function tryProgram(
   const [name, ...args] = command;
   const path = findProgram(name);
   if (path === undefined) return undefined;
-  const child = Bun.spawn([path, ...args], {
-    stdin: Buffer.from(input),
-    stdout: "pipe",
-    stderr: "pipe",
-    timeout: patienceMs,
-    killSignal: "SIGKILL",
-    env: { ...process.env, LC_ALL: "C" },
-  });
-  const [out, said] = await Promise.all([
-    new Response(child.stdout).text(),
-    new Response(child.stderr).text(),
-  ]);
-  const exitCode = await child.exited;
-  if (child.signalCode === "SIGKILL")
-    return { exitCode, out, said: `${said}\n${name} did not end within ${patienceMs / 1000} s` };
-  return { exitCode, out, said };
+  const env = { ...process.env, LC_ALL: "C" };
+  const { exitCode, isKilled, stdout, stderr } = await runProgram([path, ...args], { input, env, timeoutMs });
+  const late = isKilled ? `\n${name} did not end within ${timeoutMs / 1000} s` : "";
+  return { exitCode, out: stdout, said: stderr + late };
 }

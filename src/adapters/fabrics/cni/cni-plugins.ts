@@ -1,5 +1,7 @@
 /** Runs the plugins of a network for one replica, as the specification has it (CNI 1.0.0, sections 2 to 5). */
 import * as v from "valibot";
+import { runProgram, type ProgramEnd } from "../../../linux/run-program.ts";
+import { parseJson } from "../../../wire/json.ts";
 import { findPlugin, type CniNetwork, type CniPlugin } from "./cni-network.ts";
 
 export interface CniTarget {
@@ -58,7 +60,7 @@ export class CniPlugins {
     const { capabilities: _, ...own } = plugin;
     const { name, cniVersion } = network;
     const request = { ...own, name, cniVersion, ...(result === undefined ? {} : { prevResult: result }) };
-    const child = Bun.spawn([findPlugin(plugin.type, this.#directories)], {
+    const end = await runProgram([findPlugin(plugin.type, this.#directories)], {
       env: {
         PATH: process.env["PATH"],
         CNI_COMMAND: command,
@@ -67,26 +69,18 @@ export class CniPlugins {
         CNI_IFNAME: cniInterface,
         CNI_PATH: this.#directories.join(":"),
       },
-      stdin: Buffer.from(JSON.stringify(request)),
-      stdout: "pipe",
-      stderr: "pipe",
-      timeout: timeoutMs,
-      killSignal: "SIGKILL",
-      maxBuffer: answerBytesMax,
+      input: JSON.stringify(request),
+      timeoutMs,
+      outputBytesMax: answerBytesMax,
     });
-    const [answer, said] = await Promise.all([child.stdout.text(), child.stderr.text()]);
-    const status = await child.exited;
-    if (status === 0) return answer;
-    throw new Error(`CNI plugin ${plugin.type}, ${command}: ${complaintOf(answer, said, status)}`);
+    if (end.exitCode === 0) return end.stdout;
+    throw new Error(`CNI plugin ${plugin.type}, ${command}: ${complaintOf(end)}`);
   }
 }
 
-function complaintOf(answer: string, said: string, status: number): string {
-  try {
-    const { msg, details } = v.parse(failureSchema, JSON.parse(answer));
-    return details === undefined || details === "" ? msg : `${msg} (${details})`;
-  } catch {
-    const text = said.trim().slice(0, complaintLengthMax);
-    return text === "" ? `status ${status}` : text;
-  }
+function complaintOf({ exitCode, stdout, stderr }: ProgramEnd): string {
+  const failure = parseJson(failureSchema, stdout);
+  if (failure === undefined) return stderr.trim().slice(0, complaintLengthMax) || `status ${exitCode}`;
+  const { msg, details = "" } = failure;
+  return details === "" ? msg : `${msg} (${details})`;
 }

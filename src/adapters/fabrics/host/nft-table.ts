@@ -1,4 +1,5 @@
 /** The node's one nftables table: published ports, and masquerading of what leaves the machine. */
+import { runProgram } from "../../../linux/run-program.ts";
 import { replicaGateway, type Endpoint } from "../../../ports/fabric.ts";
 import type { PortSpec } from "../../../model/spec.ts";
 import { addressBytes, ipv4Bytes, ipv6Bytes } from "./kernel/addresses.ts";
@@ -39,17 +40,9 @@ const nftTimeoutMs = 30_000;
 export async function runNft(script: string): Promise<void> {
   const nft = Bun.which("nft", { PATH: process.env["PATH"] ?? "" });
   if (nft === null) throw new Error("the program nft is not installed; install the package nftables");
-  const child = Bun.spawn([nft, "-f", "-"], {
-    stdin: Buffer.from(script),
-    stdout: "ignore",
-    stderr: "pipe",
-    timeout: nftTimeoutMs,
-    killSignal: "SIGKILL",
-  });
-  const said = await new Response(child.stderr).text();
-  if ((await child.exited) === 0) return;
-  if (child.signalCode === "SIGKILL") throw new Error(`nft did not end within ${nftTimeoutMs / 1000} s`);
-  throw new Error(`nft: ${said.trim()}`);
+  const end = await runProgram([nft, "-f", "-"], { input: script, timeoutMs: nftTimeoutMs });
+  if (end.isKilled) throw new Error(`nft did not end within ${nftTimeoutMs / 1000} s`);
+  if (end.exitCode !== 0) throw new Error(`nft: ${end.stderr.trim()}`);
 }
 
 /**

@@ -5,6 +5,7 @@
 import { homedir } from "node:os";
 import * as v from "valibot";
 import { isErrno } from "../../../linux/files.ts";
+import { runProgram } from "../../../linux/run-program.ts";
 
 export type Login =
   | { readonly kind: "password"; readonly user: string; readonly password: string }
@@ -29,23 +30,18 @@ export async function askHelper(name: string, registry: string, signal: AbortSig
   const program = `docker-credential-${name}`;
   if (!/^[\w.-]+$/.test(name)) return { trouble: `"${program}" is no name of a credential helper` };
   try {
-    const child = Bun.spawn([program, "get"], {
+    const { exitCode, stdout, stderr } = await runProgram([program, "get"], {
       // Services have no HOME, where most helpers keep their store.
       env: { HOME: homedir(), ...process.env },
-      stdin: Buffer.from(registry),
-      stdout: "pipe",
-      stderr: "pipe",
-      timeout: timeoutMs,
-      killSignal: "SIGKILL",
-      maxBuffer: answerBytesMax,
+      input: registry,
+      timeoutMs,
+      outputBytesMax: answerBytesMax,
       signal,
     });
-    const [output, errors] = await Promise.all([child.stdout.text(), child.stderr.text()]);
-    const status = await child.exited;
-    if (status === 0) return { login: parseAnswer(output) };
-    if (/credentials not found/i.test(output)) return {};
-    const complaint = (output.trim() || errors.trim()).slice(0, complaintLengthMax);
-    return { trouble: `the helper ${program} failed: ${complaint === "" ? `status ${status}` : complaint}` };
+    if (exitCode === 0) return { login: parseAnswer(stdout) };
+    if (/credentials not found/i.test(stdout)) return {};
+    const complaint = (stdout.trim() || stderr.trim()).slice(0, complaintLengthMax);
+    return { trouble: `the helper ${program} failed: ${complaint || `status ${exitCode}`}` };
   } catch (error) {
     const isAbsent = isErrno(error, "ENOENT");
     const detail = isAbsent ? "it is not on the agent's PATH" : "its answer cannot be read";

@@ -2,6 +2,7 @@
 import * as v from "valibot";
 import { lacksImageWords, refusesImageWords } from "../../../model/missing-image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
+import { parseJson } from "../../../wire/json.ts";
 import { type Exchange, TransientFailure } from "./registry-http.ts";
 
 /** distribution-spec, "Error Codes". Some servers send `details` alone, which distribution's own client reads, too. */
@@ -55,9 +56,9 @@ export async function wordsOf(exchange: Exchange): Promise<string> {
 }
 
 function complaintIn(text: string): string | undefined {
-  const complaint = v.safeParse(v.pipe(v.string(), v.parseJson(), complaintSchema), text);
-  if (!complaint.success) return undefined;
-  const { errors, details } = complaint.output;
+  const complaint = parseJson(complaintSchema, text);
+  if (complaint === undefined) return undefined;
+  const { errors, details } = complaint;
   return [...errors.map(({ message, code }) => message || code), details].filter(Boolean).join("; ");
 }
 

@@ -11,6 +11,7 @@ import { writeSync } from "node:fs";
 import * as v from "valibot";
 import { ImageError, type PullProgress } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
+import { parseJson } from "../../../wire/json.ts";
 import { SystemClock } from "../../system/system-clock.ts";
 import { SystemEntropy } from "../../system/system-entropy.ts";
 import { asFiles } from "../oci/blob-file.ts";
@@ -35,7 +36,7 @@ const reportIntervalMs = 100;
 
 /** Entry of the child process. Ends when the agent closes the channel, or dies. Returns the exit status. */
 export async function registryMain(args: readonly string[]): Promise<number> {
-  const options = parseOptions(args[0] ?? "");
+  const options = parseJson(registryOptionsSchema, args[0] ?? "");
   if (options === undefined || process.send === undefined) {
     writeSync(2, "internal-registry is for the agent's own use\n");
     return 2;
@@ -140,16 +141,6 @@ class ByteCount {
     if (this.#bytes !== 0) this.#report(this.#bytes);
     this.#bytes = 0;
     this.#reportedAt = performance.now();
-  }
-}
-
-function parseOptions(text: string): v.InferOutput<typeof registryOptionsSchema> | undefined {
-  try {
-    const json: unknown = JSON.parse(text);
-    const result = v.safeParse(registryOptionsSchema, json);
-    return result.success ? result.output : undefined;
-  } catch {
-    return undefined;
   }
 }
 

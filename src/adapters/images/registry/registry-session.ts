@@ -2,6 +2,7 @@
 import * as v from "valibot";
 import { refusesImageWords } from "../../../model/missing-image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
+import { parseJson } from "../../../wire/json.ts";
 import { chooseChallenge } from "./challenge.ts";
 import type { FoundLogin } from "./credential-helper.ts";
 import type { DockerCredentials } from "./credentials.ts";
@@ -214,12 +215,7 @@ function unauthorized(
 }
 
 function parseToken(bytes: Uint8Array): string | undefined {
-  try {
-    const json: unknown = JSON.parse(new TextDecoder().decode(bytes));
-    const parsed = v.parse(tokenSchema, json);
-    // Either may be there and empty.
-    return parsed.access_token || parsed.token || undefined;
-  } catch {
-    return undefined;
-  }
+  const answer = parseJson(tokenSchema, new TextDecoder().decode(bytes));
+  // Either may be there and empty.
+  return answer?.access_token || answer?.token || undefined;
 }

@@ -1,8 +1,8 @@
 /** The agent's side of the copying child: bytes to and from it, and its failures as errors of the port. */
-import * as v from "valibot";
 import { isErrno } from "../../../linux/files.ts";
 import { RuntimeError } from "../../../ports/container-runtime.ts";
-import { copyFailureSchema, type CopyFailure, type CopyRequest } from "./copy-request.ts";
+import { parseJson } from "../../../wire/json.ts";
+import { copyFailureSchema, type CopyRequest } from "./copy-request.ts";
 
 export interface CopyTarget {
   /** The words that start the child; its request comes after them. */
@@ -76,18 +76,12 @@ function wordsOf(
 }
 
 function failureOf({ id, path }: CopyTarget, said: string): RuntimeError {
-  const { isBadPath, detail } = parseFailure(said);
+  const { isBadPath, detail } = parseJson(copyFailureSchema, said) ?? {
+    isBadPath: false,
+    detail: said.trim() || "the copying child ended without a word",
+  };
   const message = `copy ${path} of ${id}: ${detail}`;
   return isBadPath
     ? new RuntimeError(message, { code: "bad-path", id, path, detail })
     : new RuntimeError(message, { code: "failed", id, detail });
-}
-
-function parseFailure(said: string): CopyFailure {
-  try {
-    const line: unknown = JSON.parse(said);
-    return v.parse(copyFailureSchema, line);
-  } catch {
-    return { isBadPath: false, detail: said.trim() || "the copying child ended without a word" };
-  }
 }

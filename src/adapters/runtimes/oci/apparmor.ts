@@ -4,6 +4,7 @@
  * It still holds where a fault of the OCI runtime leaves a setting of the machine writable.
  */
 import { readIfThere } from "../../../linux/files.ts";
+import { runProgram } from "../../../linux/run-program.ts";
 import { isWithin } from "../../../model/tree-path.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -95,10 +96,6 @@ function isOpen(
 async function loadProfile(parser: AppArmorOptions["parser"]): Promise<string | undefined> {
   const [program] = parser;
   if (Bun.which(program) === null) return `${program} is not installed; it is in the package apparmor`;
-  const child = Bun.spawn([...parser], {
-    stdio: [Buffer.from(profile), "ignore", "pipe"],
-    timeout: loadTimeoutMs,
-  });
-  const said = (await child.stderr.text()).trim();
-  return (await child.exited) === 0 ? undefined : said;
+  const { exitCode, stderr } = await runProgram(parser, { input: profile, timeoutMs: loadTimeoutMs });
+  return exitCode === 0 ? undefined : stderr.trim();
 }

@@ -2,6 +2,7 @@
 import { chmodSync, chownSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { SystemCallError } from "../../../linux/libc.ts";
+import { runProgram } from "../../../linux/run-program.ts";
 import { isWithin } from "../../../model/tree-path.ts";
 import type { ContainerMount, ContainerSpec } from "../../../ports/container-runtime.ts";
 import type { BundleMetas } from "../monitored/bundle-metas.ts";
@@ -236,10 +237,7 @@ function shiftedTree(
 async function applyNetworkSettings({ id, sysctls }: ContainerSpec, namespace: string): Promise<void> {
   const all = { ...networkSettings(lastGroup), ...sysctls };
   const settings = Object.entries(all).map(([name, value]) => `${name}=${value}`);
-  const child = Bun.spawn(["nsenter", `--net=${namespace}`, "sysctl", "-q", "-w", ...settings], {
-    stdio: ["ignore", "ignore", "pipe"],
-    timeout: settingsTimeoutMs,
-  });
-  const said = await new Response(child.stderr).text();
-  if ((await child.exited) !== 0) throw badSpec(id, `settings of the network were refused: ${said.trim()}`);
+  const words = ["nsenter", `--net=${namespace}`, "sysctl", "-q", "-w", ...settings];
+  const { exitCode, stderr } = await runProgram(words, { timeoutMs: settingsTimeoutMs });
+  if (exitCode !== 0) throw badSpec(id, `settings of the network were refused: ${stderr.trim()}`);
 }

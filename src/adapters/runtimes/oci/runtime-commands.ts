@@ -3,6 +3,7 @@
  */
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { runProgram, type ProgramEnd } from "../../../linux/run-program.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { BundleMetas } from "../monitored/bundle-metas.ts";
@@ -28,10 +29,7 @@ export interface RuntimeCommandsOptions {
 /** A runtime that hangs must not hold its container's next step up for ever. */
 const commandTimeoutMs = 60_000;
 
-export interface CommandResult {
-  readonly exitCode: number;
-  readonly stderr: string;
-}
+type CommandResult = Pick<ProgramEnd, "exitCode" | "stderr">;
 
 export class RuntimeCommands {
   readonly #ports: RuntimeCommandsPorts;
@@ -72,13 +70,8 @@ export class RuntimeCommands {
     return [...program.command, `--root=${this.#options.stateDirectory}`];
   }
 
-  async run(program: RuntimeProgram, args: readonly string[]): Promise<CommandResult> {
-    const child = Bun.spawn([...this.words(program), ...args], {
-      stdio: ["ignore", "ignore", "pipe"],
-      timeout: commandTimeoutMs,
-    });
-    const stderr = await new Response(child.stderr).text();
-    return { exitCode: await child.exited, stderr };
+  run(program: RuntimeProgram, args: readonly string[]): Promise<CommandResult> {
+    return runProgram([...this.words(program), ...args], { timeoutMs: commandTimeoutMs });
   }
 
   /** Of a container that is being made: its start will follow. */

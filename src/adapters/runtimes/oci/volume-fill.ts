@@ -16,6 +16,7 @@ import { rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { isErrno } from "../../../linux/files.ts";
 import type { KeyedLock } from "../../../linux/keyed-lock.ts";
+import { runProgram } from "../../../linux/run-program.ts";
 import type { ContainerMount, ContainerSpec } from "../../../ports/container-runtime.ts";
 import type { BundlePaths } from "../monitored/bundle.ts";
 import { followInside } from "../monitored/inside-path.ts";
@@ -144,10 +145,7 @@ function hasMoved(from: string, to: string): boolean {
 }
 
 export async function copyTree(id: string, from: string, to: string): Promise<void> {
-  const child = Bun.spawn(["cp", "--archive", "--no-target-directory", "--", from, to], {
-    stdio: ["ignore", "ignore", "pipe"],
-  });
-  const said = await new Response(child.stderr).text();
-  if ((await child.exited) !== 0)
-    throw badSpec(id, `what the image has could not be copied to a volume: ${said.trim()}`);
+  const { exitCode, stderr } = await runProgram(["cp", "--archive", "--no-target-directory", "--", from, to]);
+  if (exitCode !== 0)
+    throw badSpec(id, `what the image has could not be copied to a volume: ${stderr.trim()}`);
 }

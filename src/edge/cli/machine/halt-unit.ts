@@ -6,6 +6,7 @@
  * agent that hangs needs and a database may exceed. And units that are written already stay as they are in an upgrade.
  */
 import { existsSync, readFileSync } from "node:fs";
+import { runProgram } from "../../../linux/run-program.ts";
 import { quoted } from "./systemd-unit.ts";
 
 export interface HaltUnitOptions {
@@ -62,11 +63,7 @@ export async function isShuttingDown(): Promise<boolean> {
 }
 
 async function run(...words: readonly string[]): Promise<string> {
-  const child = Bun.spawn([...words], { stdio: ["ignore", "pipe", "pipe"], timeout: timeoutMs });
-  const [out, errors] = await Promise.all([
-    new Response(child.stdout).text(),
-    new Response(child.stderr).text(),
-  ]);
-  if ((await child.exited) !== 0) throw new Error(`${words[0]}: ${errors.trim() || "no answer"}`);
-  return out.trim();
+  const { exitCode, stdout, stderr } = await runProgram(words, { timeoutMs });
+  if (exitCode !== 0) throw new Error(`${words[0]}: ${stderr.trim() || "no answer"}`);
+  return stdout.trim();
 }

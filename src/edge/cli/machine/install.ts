@@ -2,6 +2,7 @@
 import { chmod, mkdir, readFile, rename, unlink, writeFile } from "node:fs/promises";
 import { existsSync } from "node:fs";
 import { dirname, isAbsolute, join, resolve } from "node:path";
+import { runProgram } from "../../../linux/run-program.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
@@ -191,15 +192,11 @@ function nameOf(path: string): string {
 }
 
 async function systemctl(...words: readonly string[]): Promise<void> {
-  const child = Bun.spawn(["systemctl", ...words], {
-    stdio: ["ignore", "pipe", "pipe"],
-    timeout: systemctlTimeoutMs,
-  });
-  const [errors, code] = await Promise.all([new Response(child.stderr).text(), child.exited]);
-  if (code === 0) return;
+  const { exitCode, stderr } = await runProgram(["systemctl", ...words], { timeoutMs: systemctlTimeoutMs });
+  if (exitCode === 0) return;
   throw new CommandFailure({
     code: "internal",
-    message: `systemctl ${words.join(" ")} ended with ${code}: ${errors.trim()}`,
+    message: `systemctl ${words.join(" ")} ended with ${exitCode}: ${stderr.trim()}`,
     next: "systemctl status muster and journalctl -u muster say more",
   });
 }

@@ -10,6 +10,7 @@ import {
   unlinkSync,
 } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
+import { runProgram } from "../../../linux/run-program.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { disarm, type Disarmed } from "./harmless-archive.ts";
 import { inDirectory, withoutLinksAbove } from "./typed-path.ts";
@@ -142,11 +143,8 @@ async function merge(from: Buffer, directory: string, shown: string): Promise<vo
 }
 
 async function copyWhole(from: string, to: string): Promise<void> {
-  const child = Bun.spawn(["cp", "--archive", "--no-target-directory", "--", from, to], {
-    stdio: ["ignore", "ignore", "pipe"],
-  });
-  const complaint = new Response(child.stderr).text();
-  if ((await child.exited) !== 0) throw failure((await complaint).trim());
+  const { exitCode, stderr } = await runProgram(["cp", "--archive", "--no-target-directory", "--", from, to]);
+  if (exitCode !== 0) throw failure(stderr.trim());
 }
 
 function below(directory: Buffer | string, name: Buffer): Buffer {

@@ -2,6 +2,7 @@
  * The end of an endpoint in the kernel. A namespace is removed by letting go of its file: the kernel then takes the links away by itself;
  * asked to delete one, it blocks the caller for some 40 ms. Where a process still holds the namespace, `ip link delete` runs as a program.
  */
+import { runProgram } from "../../../../linux/run-program.ts";
 import { type Clock, pause } from "../../../../ports/clock.ts";
 import type { EndpointRecord } from "./endpoint-records.ts";
 import type { Ground } from "../ground.ts";
@@ -34,11 +35,8 @@ export async function removeEndpoint(record: EndpointRecord, ground: Ground, clo
 }
 
 async function deleteLink(link: string, isGone: () => boolean): Promise<void> {
-  const child = Bun.spawn(["ip", "link", "delete", link], {
-    stdio: ["ignore", "ignore", "pipe"],
-    timeout: deleteTimeoutMs,
-    killSignal: "SIGKILL",
+  const { exitCode, stderr } = await runProgram(["ip", "link", "delete", link], {
+    timeoutMs: deleteTimeoutMs,
   });
-  const said = await new Response(child.stderr).text();
-  if ((await child.exited) !== 0 && !isGone()) throw new Error(`delete link ${link}: ${said.trim()}`);
+  if (exitCode !== 0 && !isGone()) throw new Error(`delete link ${link}: ${stderr.trim()}`);
 }

@@ -10,12 +10,13 @@
 import { renameSync } from "node:fs";
 import { mkdir, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
-import * as v from "valibot";
 import { isErrno } from "../../../../linux/files.ts";
+import { runProgram } from "../../../../linux/run-program.ts";
 import { defined } from "../../../../model/assert.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
 import { Permits } from "../../../../linux/permits.ts";
 import { KeyedLock } from "../../../../linux/keyed-lock.ts";
+import { parseJson } from "../../../../wire/json.ts";
 import { renameDurably } from "../durable-file.ts";
 import { digestMismatch } from "../digest.ts";
 import { Rounds } from "./rounds.ts";
@@ -182,9 +183,9 @@ export class LayerStore {
   /** By a program of its own, since it may take as long as the disk is busy. */
   async #sync(): Promise<void> {
     const { directory } = this.#options;
-    const child = Bun.spawn(["sync", "-f", directory], { stdio: ["ignore", "ignore", "pipe"] });
-    const detail = (await child.stderr.text()).slice(0, stderrBytesMax).trim();
-    if ((await child.exited) === 0) return;
+    const { exitCode, stderr } = await runProgram(["sync", "-f", directory]);
+    if (exitCode === 0) return;
+    const detail = stderr.slice(0, stderrBytesMax).trim();
     throw new ImageError(`layers cannot be written to the disk of ${directory}: ${detail}`, {
       code: "failed",
       detail,
@@ -192,27 +193,12 @@ export class LayerStore {
   }
 
   async #runChild(request: UnpackRequest, signal: AbortSignal): Promise<UnpackReport> {
-    const child = Bun.spawn([...this.#options.unpackCommand, JSON.stringify(request)], {
-      stdin: "ignore",
-      stdout: "pipe",
-      stderr: "pipe",
-      env: {},
-    });
-    const kill = () => child.kill("SIGKILL");
-    signal.addEventListener("abort", kill, { once: true });
-    try {
-      const [output, complaint] = await Promise.all([child.stdout.text(), child.stderr.text()]);
-      const status = await child.exited;
-      signal.throwIfAborted();
-      return (
-        parseReport(output) ?? {
-          outcome: "failed",
-          detail: `the unpacking process ended with ${status}: ${complaint.slice(0, stderrBytesMax).trim()}`,
-        }
-      );
-    } finally {
-      signal.removeEventListener("abort", kill);
-    }
+    signal.throwIfAborted();
+    const words = [...this.#options.unpackCommand, JSON.stringify(request)];
+    const { exitCode, stdout, stderr } = await runProgram(words, { env: {}, signal });
+    signal.throwIfAborted();
+    const detail = `the unpacking process ended with ${exitCode}: ${stderr.slice(0, stderrBytesMax).trim()}`;
+    return parseJson(unpackReportSchema, stdout) ?? { outcome: "failed", detail };
   }
 }
 
@@ -232,16 +218,6 @@ export function diskFull(path: string): ImageError {
     code: "disk-full",
     path,
   });
-}
-
-function parseReport(output: string): UnpackReport | undefined {
-  try {
-    const json: unknown = JSON.parse(output);
-    const result = v.safeParse(unpackReportSchema, json);
-    return result.success ? result.output : undefined;
-  } catch {
-    return undefined;
-  }
 }
 
 /** The names under which a layer may be kept. */

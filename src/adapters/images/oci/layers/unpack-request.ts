@@ -24,7 +24,7 @@ export const unpackReportSchema = v.variant("outcome", [
 
 export type UnpackReport = v.InferOutput<typeof unpackReportSchema>;
 
-const unpackRequestSchema = v.object({
+export const unpackRequestSchema = v.object({
   blobPath: v.string(),
   /** Exists and is empty. */
   directory: v.string(),
@@ -36,14 +36,3 @@ const unpackRequestSchema = v.object({
 });
 
 export type UnpackRequest = v.InferOutput<typeof unpackRequestSchema>;
-
-/** Undefined when the text is none. */
-export function parseUnpackRequest(text: string): UnpackRequest | undefined {
-  try {
-    const json: unknown = JSON.parse(text);
-    const result = v.safeParse(unpackRequestSchema, json);
-    return result.success ? result.output : undefined;
-  } catch {
-    return undefined;
-  }
-}

@@ -12,11 +12,12 @@ import type { Readable } from "node:stream";
 import { createGunzip, createZstdDecompress } from "node:zlib";
 import { SystemCallError } from "../../../../linux/libc.ts";
 import { ArchiveError, displayName, TarReader } from "../../../../linux/tar-reader.ts";
+import { parseJson } from "../../../../wire/json.ts";
 import { LayerWriter } from "./layer-writer.ts";
 import { TreeCalls, openFlags } from "./tree-calls.ts";
 import { LowerLayers, LowerLayersNeeded } from "./lower-layers.ts";
 import { markBytes, packingOf } from "../../../../model/packing.ts";
-import { parseUnpackRequest, type UnpackReport, type UnpackRequest } from "./unpack-request.ts";
+import { unpackRequestSchema, type UnpackReport, type UnpackRequest } from "./unpack-request.ts";
 
 const chunkBytes = 256 * 1024;
 /** Lets the agent and the workloads go first. */
@@ -24,7 +25,7 @@ const niceness = 5;
 
 /** Entry of the child process. Returns the exit status. */
 export async function unpackMain(args: readonly string[]): Promise<number> {
-  const request = parseUnpackRequest(args[0] ?? "");
+  const request = parseJson(unpackRequestSchema, args[0] ?? "");
   if (request === undefined) {
     writeSync(2, "internal-unpack is for the agent's own use\n");
     return 2;

@@ -7,6 +7,7 @@
  * below it, so that systemd could start no next agent while containers run (`status=219/CGROUP`, seen with 252).
  */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { runProgram } from "../../../../linux/run-program.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import { sendSignal, SIGKILL } from "../processes.ts";
 import { cgroupProcesses, readCgroupTree, removeNodeCgroup, type CgroupTree } from "./cgroups.ts";
@@ -80,8 +81,7 @@ function keeperOf(scope: string): string {
 /** Empty when there is no such unit. */
 async function groupOfUnit(unit: string, { controlProgram }: GroupPlaceOptions): Promise<string> {
   const words = [controlProgram, "show", "--property=ControlGroup", "--value", unit];
-  const child = Bun.spawn(words, { stdin: "ignore", stdout: "pipe", stderr: "ignore" });
-  return (await new Response(child.stdout).text()).trim();
+  return (await runProgram(words)).stdout.trim();
 }
 
 async function startScope(
