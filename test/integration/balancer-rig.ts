@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { canonicalIpv6 } from "../../src/adapters/fabrics/host/kernel/addresses.ts";
 import { FabricSpace } from "../../src/adapters/fabrics/host/fabric-space.ts";
 import { fabricTableRules } from "../../src/adapters/fabrics/host/fabric-table.ts";
+import { heldAddresses } from "../../src/adapters/fabrics/host/kernel/routing.ts";
 import { interfaceGroup, machineLink, tableName } from "../../src/adapters/fabrics/host/own-names.ts";
 import { Balancer, serviceRanges } from "../../src/adapters/fabrics/host/services/balancer.ts";
 import { writeSetting } from "../../src/adapters/fabrics/host/kernel/machine-network.ts";
@@ -89,7 +90,7 @@ export class BalancerRig {
         machine: {
           runNft,
           openNetlink: (family) => new NetlinkSocket(this.#libc, family),
-          forgetDatagrams: (port) => filter.forgetDatagrams(port, node.addresses()),
+          forgetDatagrams: (port) => filter.forgetDatagrams(port, heldAddresses(node)),
         },
       },
       { statePath: join(this.#directory, "state"), table, ranges: serviceRanges },

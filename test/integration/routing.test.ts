@@ -10,8 +10,13 @@ import {
   deleteRoute,
   deleteRule,
   isAdded,
+  isOurs,
+  listAddresses,
+  listedKey,
   listRoutes,
+  listRules,
   replaceRoute,
+  routeIn,
   routeKey,
   type Route,
 } from "../../src/adapters/fabrics/host/kernel/routing.ts";
@@ -42,15 +47,15 @@ describe.if(canRun("routing", networkPrograms))("routing", () => {
     { to: "10.2.0.0/23", link, via: "fe80::9", source: "10.1.0.1" },
     { to: "10.3.0.1/32", link, metric: 7 },
     { to: "0.0.0.0/0", link, via: "10.9.9.9", isOnLink: true, table: 1_000 },
-    { to: "169.254.1.1/32", link, kind: "local" },
+    { to: "169.254.1.1/32", link, type: "local" },
     { to: "fd12::/32", link, via: "fe80::9", metric: 2_048 },
     { to: "::/0", link, via: "fe80::9", table: 101 },
-    { to: "::1/128", link, kind: "local", metric: 4_096 },
+    { to: "::1/128", link, type: "local", metric: 4_096 },
   ];
 
   test("a route is found again by its key, and goes with its value", async () => {
     const known = () =>
-      new Set([4, 6].flatMap((version) => [...listRoutes(socket, version === 4 ? 4 : 6).keys()]));
+      new Set([4, 6].flatMap((version) => listRoutes(socket, version === 4 ? 4 : 6).map(listedKey)));
     for (const route of routes()) {
       expect(known().has(routeKey(route))).toBeFalse();
       addRoute(socket, route);
@@ -73,16 +78,22 @@ describe.if(canRun("routing", networkPrograms))("routing", () => {
     socket.beExact();
     for (const version of [4, 6] as const) {
       const wanted = routes().filter(({ to }) => to.includes(":") === (version === 6));
-      const ours = () => [...listRoutes(socket, version, link)].filter(([, { isOurs }]) => isOurs);
-      expect(
-        ours()
-          .map(([key]) => key)
-          .toSorted(),
-      ).toEqual(wanted.map(routeKey).toSorted());
-      expect(listRoutes(socket, version, link + 1_000).size).toBe(0);
-      for (const [, listed] of ours()) deleteListedRoute(socket, listed);
+      const ours = () => listRoutes(socket, version, link).filter(isOurs);
+      expect(ours().map(listedKey).toSorted()).toEqual(wanted.map(routeKey).toSorted());
+      expect(listRoutes(socket, version, link + 1_000)).toEqual([]);
+      for (const listed of ours()) deleteListedRoute(socket, listed);
       expect(ours()).toEqual([]);
     }
+  });
+
+  test("what somebody else made is read, and goes with the value that was read", async () => {
+    await run("ip", "address", "add", "fd34:0:0:0::1/64", "dev", "one");
+    await run("ip", "route", "add", "10.4.0.0/24", "dev", "one", "table", "1000");
+    expect(listAddresses(socket)).toContainEqual({ address: "fd34::1/64", link });
+    const made = () => listRoutes(socket, 4).flatMap((listed) => routeIn(listed) ?? []);
+    expect(made()).toEqual([{ to: "10.4.0.0/24", link, table: 1_000, metric: 0 }]);
+    for (const route of made()) deleteRoute(socket, route);
+    expect(made()).toEqual([]);
   });
 
   test("a rule is there once, and goes with its value", async () => {
@@ -95,6 +106,7 @@ describe.if(canRun("routing", networkPrograms))("routing", () => {
         false,
       ]);
       expect(await list()).toContain("from all fwmark 0x100/0x100 lookup 1000");
+      expect(listRules(socket, version)).toContainEqual({ ...rule, mask: 0x100 });
       deleteRule(socket, rule);
       deleteRule(socket, rule);
       expect(await list()).toBe(before);

@@ -13,6 +13,7 @@ import { Joint } from "./joint.ts";
 import { openNetworkCalls } from "./kernel/network-calls.ts";
 import { NetlinkSocket } from "./kernel/netlink.ts";
 import { NetworkNamespaces } from "./kernel/network-namespace.ts";
+import { heldAddresses } from "./kernel/routing.ts";
 import { runNft } from "./nft-table.ts";
 import { NodeTable } from "./node-table.ts";
 import { interfaceGroup, interfacePrefix, tableName } from "./own-names.ts";
@@ -72,7 +73,7 @@ export function openGround({ clock, log, records, place }: GroundPorts, options:
       packetFilter,
       side: machineSide,
       records: () => records.all(),
-      ownAddresses: () => machine.addresses(),
+      ownAddresses: () => heldAddresses(machine),
     },
     { ...options, table: tableName(key), interfaceGroup: interfaceGroup(key), interfacePrefix },
   );

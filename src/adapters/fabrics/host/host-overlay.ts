@@ -26,6 +26,7 @@ import { CardCure } from "./card-cure.ts";
 import { uplink } from "./fabric-table.ts";
 import type { KeptFabric } from "./kept-fabric.ts";
 import { LeftReplicas } from "./endpoints/left-replicas.ts";
+import { heldAddresses } from "./kernel/routing.ts";
 import { mendEach } from "./mending.ts";
 import { dropTable } from "./nft-table.ts";
 import { interfacePrefix, tableName, wireguardLink } from "./own-names.ts";
@@ -288,7 +289,7 @@ export class HostOverlay implements Overlay {
           fabric: space,
           machine: {
             ...machineSide,
-            forgetDatagrams: (published) => packetFilter.forgetDatagrams(published, machine.addresses()),
+            forgetDatagrams: (published) => packetFilter.forgetDatagrams(published, heldAddresses(machine)),
           },
         },
         {

@@ -20,6 +20,8 @@ import {
   addRule,
   deleteAddress,
   isAdded,
+  isOurs,
+  listedKey,
   listRoutes,
   routeKey,
   type ListedRoute,
@@ -153,9 +155,10 @@ export class Joint {
   /** What there is of such routes, and others that somebody made. */
   routes(): ReadonlyMap<string, ListedRoute> {
     const link = this.#index();
-    const own = routeKey(toLoopback(link));
-    const found = ([4, 6] as const).flatMap((version) => [...listRoutes(this.#ports.lists, version, link)]);
-    return new Map(found.filter(([key, { isOurs }]) => isOurs && key !== own));
+    const found = ([4, 6] as const).flatMap((version) => listRoutes(this.#ports.lists, version, link));
+    const routes = new Map(found.filter(isOurs).map((listed) => [listedKey(listed), listed]));
+    routes.delete(routeKey(toLoopback(link)));
+    return routes;
   }
 
   #index(): number {
@@ -213,5 +216,5 @@ export class Joint {
 
 /** Several agents have the same route, each by its own link. */
 function toLoopback(link: number): Route {
-  return { to: "::1/128", link, kind: "local", metric: metricLast };
+  return { to: "::1/128", link, type: "local", metric: metricLast };
 }

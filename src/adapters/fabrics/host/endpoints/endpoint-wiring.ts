@@ -23,7 +23,9 @@ import {
   addRoute,
   deleteListedRoute,
   deleteRoute,
+  heldAddresses,
   isAdded,
+  listedKey,
   listRoutes,
   replaceRoute,
   routeKey,
@@ -83,7 +85,7 @@ export class EndpointWiring {
     const { libc, namespaces } = this.#ports;
     const replica = namespaces.within(networkNamespace, () => new NetlinkSocket(libc));
     try {
-      const held = replica.addresses();
+      const held = heldAddresses(replica);
       return addressFamilies.filter((family) =>
         held.has(addressBytes({ ipv4, ipv6 }[family]).toString("hex")),
       );
@@ -218,7 +220,7 @@ function routesOf({ ipv4, ipv6, fleetIpv4 }: EndpointRecord, link: number): read
 }
 
 function keysOf(socket: NetlinkSocket): ReadonlySet<string> {
-  return new Set([...listRoutes(socket, 4).keys(), ...listRoutes(socket, 6).keys()]);
+  return new Set([...listRoutes(socket, 4), ...listRoutes(socket, 6)].map(listedKey));
 }
 
 function wireReplica(replica: NetlinkSocket, { ipv4, ipv6 }: EndpointRecord): void {

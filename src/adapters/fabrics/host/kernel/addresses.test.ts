@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../../../model/assert.ts";
 import { parseIpv4Range } from "../../../../model/ipv4-range.ts";
-import { canonicalIpv6, ipv6Bytes, isIpv6, pickIpv4 } from "./addresses.ts";
+import { addressBytes, addressText, canonicalIpv6, ipv6Bytes, isIpv6, pickIpv4 } from "./addresses.ts";
 
 describe("IPv4 range", () => {
   test("its base is the network's address", () => {
@@ -51,4 +51,17 @@ describe("IPv6", () => {
     test(`"${text}" is none`, () => {
       expect(isIpv6(text)).toBe(false);
     });
+});
+
+test("the text of an address's bytes is its canonical one", () => {
+  for (const text of [
+    "10.0.0.255",
+    "::",
+    "::1",
+    "fd12::",
+    "fd10:0:1:0:a:b:c:d",
+    "1:0:0:2::3",
+    "1:2:3:4:5:6:7:8",
+  ])
+    expect(addressText(addressBytes(text))).toBe(text);
 });

@@ -34,6 +34,15 @@ export function addressBytes(text: string): Buffer {
   return text.includes(":") ? ipv6Bytes(text) : ipv4Bytes(text);
 }
 
+/** Of either family; the one text that `canonicalIpv6` makes, too. */
+export function addressText(bytes: Buffer): string {
+  if (bytes.length === 4) return bytes.join(".");
+  let text = bytes.readUInt16BE(0).toString(16);
+  for (let at = 2; at < 16; at += 2) text += `:${bytes.readUInt16BE(at).toString(16)}`;
+  // Lists have thousands, and only groups of zeros in a row are written in a shorter way.
+  return text.includes("0:0") ? canonicalIpv6(text) : text;
+}
+
 /** Any textual form but those with an embedded IPv4 address or a zone. */
 export function ipv6Bytes(text: string): Buffer {
   const groups = expandIpv6(text);

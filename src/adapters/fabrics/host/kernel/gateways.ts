@@ -3,11 +3,10 @@
  * The kernel knows by its table of neighbours, and asks when it is told to. Of IPv4 alone; a gateway that nobody has talked to is not judged.
  */
 import type { NetworkCalls } from "./network-calls.ts";
-import { attribute, netlinkFlag, NetlinkSocket } from "./netlink.ts";
+import { attribute, netlinkFlag, NetlinkSocket, netlinkType } from "./netlink.ts";
 import { tableText } from "./uplink.ts";
 
 /** rtnetlink(7), neighbour.h. */
-const newNeighbour = 28;
 const stateProbe = 0x10;
 const flagUse = 0x01;
 const familyIpv4 = 2;
@@ -59,7 +58,7 @@ export function askGateways(libc: NetworkCalls): void {
       try {
         socket.change(
           `ask ${link}'s gateway`,
-          newNeighbour,
+          netlinkType.newNeighbour,
           netlinkFlag.replace,
           header,
           attribute(toDestination, address),

@@ -39,6 +39,9 @@ export const netlinkType = {
   newRoute: 24,
   deleteRoute: 25,
   getRoute: 26,
+  newNeighbour: 28,
+  deleteNeighbour: 29,
+  getNeighbour: 30,
   newRule: 32,
   deleteRule: 33,
   getRule: 34,
@@ -210,18 +213,6 @@ export class NetlinkSocket {
     if (reply === undefined) return undefined;
     const mtu = findAttribute(reply, headerBytes + 16, 4);
     return { index: reply.readInt32LE(headerBytes + 4), mtuBytes: mtu?.readUInt32LE(0) ?? 0 };
-  }
-
-  /** Of all links, both families, each as hexadecimal bytes. */
-  addresses(): ReadonlySet<string> {
-    const found = new Set<string>();
-    for (const message of this.list("list addresses", netlinkType.getAddress, Buffer.alloc(8))) {
-      // A point-to-point link has its own end in IFA_LOCAL; IPv6 knows only IFA_ADDRESS.
-      const address =
-        findAttribute(message, headerBytes + 8, 2) ?? findAttribute(message, headerBytes + 8, 1);
-      if (address !== undefined) found.add(address.toString("hex"));
-    }
-    return found;
   }
 
   close(): void {

@@ -23,9 +23,9 @@ export function isOfGate(preference: number): boolean {
 
 const routes: readonly Route[] = [
   // The fabric answers a replica's question for the gateway's hardware address by its routes, and no table sees that.
-  { to: `${replicaGateway.ipv4}/32`, link: 0, kind: "throw", table: closedTable },
-  { to: "0.0.0.0/0", link: 0, kind: "blackhole", table: closedTable },
-  { to: "::/0", link: 0, kind: "blackhole", table: closedTable },
+  { to: `${replicaGateway.ipv4}/32`, link: 0, type: "throw", table: closedTable },
+  { to: "0.0.0.0/0", link: 0, type: "blackhole", table: closedTable },
+  { to: "::/0", link: 0, type: "blackhole", table: closedTable },
 ];
 
 /**

@@ -1,18 +1,14 @@
 /** Where the kernel would send a packet, in the network namespace of a socket. */
 import { cString } from "../../../../linux/libc.ts";
 import { linkAttribute, linkHeader, linkIsUp } from "../kernel/links.ts";
-import { askForRoute } from "../tunnel/underlay.ts";
 import { attribute, findAttribute, netlinkType, type NetlinkSocket } from "../kernel/netlink.ts";
+import { findRoute } from "../kernel/routing.ts";
 
 const headerBytes = 16;
 
 /** The name of the interface that leads to an address; undefined where none does. */
 export function linkTowards(socket: NetlinkSocket, address: Buffer): string | undefined {
-  const header = Buffer.alloc(12);
-  header.writeUInt8(address.length === 4 ? 2 : 10, 0);
-  header.writeUInt8(address.length * 8, 1);
-  const route = askForRoute(socket, header, attribute(1, address));
-  const index = route === undefined ? undefined : findAttribute(route, headerBytes + 12, 4)?.readInt32LE(0);
+  const index = findRoute(socket, address)?.link;
   if (index === undefined) return undefined;
   const link = socket.ask("ask for a link", netlinkType.getLink, linkHeader(index));
   const name = link === undefined ? undefined : findAttribute(link, headerBytes + 16, linkAttribute.name);

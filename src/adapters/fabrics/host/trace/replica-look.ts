@@ -7,6 +7,7 @@ import { ipv6Bytes } from "../kernel/addresses.ts";
 import { heldPlaces, listenersOf, socketDiagnosis } from "../kernel/diagnosed-sockets.ts";
 import type { Ground } from "../ground.ts";
 import { netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
+import { heldAddresses } from "../kernel/routing.ts";
 import { isLinkUp, linkTowards } from "./kernel-ways.ts";
 import { askForEcho, inMilliseconds } from "./real-packets.ts";
 
@@ -126,7 +127,7 @@ function linkFault(socket: NetlinkSocket, { ipv6 }: Endpoint): PacketStep | unde
   });
   if (isLinkThere === undefined) return fault(`the replica has no ${linkInside}`);
   if (!isLinkThere) return fault(`${linkInside} is down`);
-  if (!socket.addresses().has(ipv6Bytes(ipv6).toString("hex")))
+  if (!heldAddresses(socket).has(ipv6Bytes(ipv6).toString("hex")))
     return fault(`${linkInside} has lost the address ${ipv6}`);
   return undefined;
 }

@@ -5,9 +5,9 @@
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import type { OverlayPeer, OverlayPlace } from "../../../../ports/overlay.ts";
+import { tableMain } from "../kernel/routing.ts";
 import type { KernelEntry } from "./kernel-entry.ts";
-import { mainTable } from "./kernel-entry.ts";
-import { addressBytes, securedAddress } from "./tunnel-entries.ts";
+import { addressBytes, addressOf } from "./tunnel-entries.ts";
 import { overheadBytes } from "./underlay.ts";
 import { Wireguard, type WireguardOptions, type WireguardPorts } from "./wireguard.ts";
 import { keepWireguardKey, readToldKey, toldKey } from "./wireguard-key.ts";
@@ -100,7 +100,7 @@ export class Encryption {
       peers.flatMap(({ node, address: machine, key }) => {
         const told = key === undefined ? undefined : readToldKey(key);
         if (told === undefined) return [];
-        const address = readable(securedAddress(place.fleetPrefix, node));
+        const address = addressOf(place.fleetPrefix, node, "tunnel");
         return [{ key: told.publicKey, port: told.port, machine, address }];
       }),
     );
@@ -111,11 +111,11 @@ export class Encryption {
     const link = this.#link;
     if (this.#index === undefined) return [];
     return [
-      { kind: "address", link, address: securedAddress(fleetPrefix, node) },
+      { kind: "address", link, address: `${addressOf(fleetPrefix, node, "tunnel")}/128` },
       ...peers.flatMap((peer): KernelEntry[] => {
         if (peer.key === undefined || addressBytes(peer.address) === undefined) return [];
-        const to = securedAddress(fleetPrefix, peer.node);
-        return [{ kind: "route", to, prefixLength: 128, table: mainTable, metric, link }];
+        const to = `${addressOf(fleetPrefix, peer.node, "tunnel")}/128`;
+        return [{ kind: "route", to, table: tableMain, metric, link }];
       }),
     ];
   }
@@ -123,8 +123,4 @@ export class Encryption {
   remove(): void {
     this.#wireguard.remove();
   }
-}
-
-function readable(address: string): string {
-  return (address.match(/.{4}/g) ?? []).join(":");
 }

@@ -4,7 +4,6 @@ import { uint32 } from "../kernel/netlink.ts";
 import { mendEach } from "../mending.ts";
 import type { ElementChange } from "../services/kept-elements.ts";
 import { KeptTable, type FilterSide } from "../services/kept-table.ts";
-import { familyOf } from "./kernel-entry.ts";
 import {
   blockSet,
   entrySet,
@@ -13,7 +12,7 @@ import {
   memberSets,
   type TunnelTableOptions,
 } from "./tunnel-chains.ts";
-import { macOf, markOf, networkBytes } from "./tunnel-entries.ts";
+import { familyOf, macOf, markOf, networkBytes } from "./tunnel-entries.ts";
 
 export interface MemberFilterPorts {
   readonly machine: FilterSide;
@@ -57,7 +56,7 @@ export class MemberFilter {
       [memberSets[4]]: ofFamily(4),
       [memberSets[6]]: ofFamily(6),
       [entrySet]: new Map(marks),
-      [blockSet]: new Map(blocks.map((block) => [networkBytes(block)[0], ""])),
+      [blockSet]: new Map(blocks.map((block) => [networkBytes(block), ""])),
     };
     const what = "let members speak to the tunnel";
     // Each time what is wanted by then: a later call may have overtaken this one while a table was repaired.

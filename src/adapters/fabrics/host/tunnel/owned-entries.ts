@@ -1,6 +1,6 @@
 /** What is wanted in the kernel's tables, by what it is wanted for; changed by differences alone, and repaired. */
 import { SystemCallError } from "../../../../linux/libc.ts";
-import { describe, keyOf, textOf, type KernelEntry } from "./kernel-entry.ts";
+import { describe, isSame, keyOf, type KernelEntry } from "./kernel-entry.ts";
 import type { KernelTables } from "./kernel-tables.ts";
 
 export class OwnedEntries {
@@ -105,8 +105,4 @@ export class OwnedEntries {
 
 function lastOf(claims: ReadonlyMap<string, KernelEntry>): KernelEntry | undefined {
   return [...claims.values()].at(-1);
-}
-
-function isSame(one: KernelEntry | undefined, other: KernelEntry): boolean {
-  return one !== undefined && textOf(one) === textOf(other);
 }

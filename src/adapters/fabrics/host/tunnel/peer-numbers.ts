@@ -4,7 +4,7 @@
  */
 import type { NodeId } from "../../../../model/ids.ts";
 import type { KernelEntry } from "./kernel-entry.ts";
-import { fabricAddress, numberOfTable, peersMax } from "./tunnel-entries.ts";
+import { addressOf, numberOfTable, peersMax } from "./tunnel-entries.ts";
 
 export class PeerNumbers {
   readonly #numbers = new Map<NodeId, number>();
@@ -28,7 +28,7 @@ export class PeerNumbers {
 
   /** The number of a peer, the same each time; undefined when there are more peers than numbers. */
   take(fleetPrefix: string, node: NodeId): number | undefined {
-    const known = this.#numbers.get(node) ?? this.#earlier.get(fabricAddress(fleetPrefix, node));
+    const known = this.#numbers.get(node) ?? this.#earlier.get(addressOf(fleetPrefix, node, "fabric"));
     const number = known ?? this.#free();
     if (number !== undefined) this.#numbers.set(node, number);
     return number;

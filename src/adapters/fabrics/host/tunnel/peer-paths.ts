@@ -2,9 +2,8 @@
 import { nodeAddress } from "../../../../model/address.ts";
 import type { OverlayPeer, OverlayPlace } from "../../../../ports/overlay.ts";
 import type { NetlinkSocket } from "../kernel/netlink.ts";
-import { familyOf } from "./kernel-entry.ts";
 import { PeerEcho, smallestBytes, type Echo, type PeerEchoPorts } from "./peer-echo.ts";
-import { addressBytes, isWithin, securedAddress } from "./tunnel-entries.ts";
+import { addressBytes, familyOf, isWithin, securedAddress } from "./tunnel-entries.ts";
 import { overheadBytes, pathTo, securedBytes } from "./underlay.ts";
 
 /** IPv6 asks for this much of every link (RFC 8200, 5), and the kernel takes its addresses from one that has less. */

@@ -32,12 +32,12 @@ test("every number has a rule of its own, in the group that a jump leads to", ()
       entry.kind === "rule" ? [entry] : [],
     );
     const group = groupEntries(groupOf(number)).flatMap((entry) => (entry.kind === "rule" ? [entry] : []));
-    const jump = group.find(({ action }) => action === "goto");
-    expect(group.some(({ preference }) => preference === jump?.target)).toBe(true);
+    const jump = group.find(({ goto }) => goto !== undefined);
+    expect(group.some(({ preference }) => preference === jump?.goto)).toBe(true);
     for (const rule of own) {
       expect(rule.mark).toBe(markOf(number));
-      expect(rule.mark & (jump?.mask ?? 0)).toBe(jump?.mark ?? -1);
-      expect(rule.preference).toBeGreaterThan(jump?.target ?? Infinity);
+      expect((rule.mark ?? 0) & (jump?.mask ?? 0)).toBe(jump?.mark ?? -1);
+      expect(rule.preference).toBeGreaterThan(jump?.goto ?? Infinity);
       // Behind them are the kernel's own.
       expect(rule.preference).toBeLessThan(30_000);
       rules.add(keyOf(rule));

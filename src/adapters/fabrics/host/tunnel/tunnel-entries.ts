@@ -14,15 +14,10 @@ import { defined } from "../../../../model/assert.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import type { OverlayPeer, OverlayPlace, OverlayReplica } from "../../../../ports/overlay.ts";
 import { senderMark } from "../rules/sender-mark.ts";
-import { formatIpv4, parseIpv4Range } from "../../../../model/ipv4-range.ts";
-import { ipv4Bytes, ipv6Bytes, isIpv6 } from "../kernel/addresses.ts";
-import {
-  mainTable,
-  tunnelLinks,
-  type KernelEntry,
-  type RouteEntry,
-  type TunnelLink,
-} from "./kernel-entry.ts";
+import { formatIpv4, formatIpv4Range, parseIpv4Range, type Ipv4Range } from "../../../../model/ipv4-range.ts";
+import { canonicalIpv6, ipv4Bytes, ipv6Bytes, isIpv6 } from "../kernel/addresses.ts";
+import { tableMain, type RoutingRule } from "../kernel/routing.ts";
+import { tunnelLinks, type KernelEntry, type TunnelLink } from "./kernel-entry.ts";
 
 /** The lowest eight bits of a packet's mark belong to the balancer. */
 const markShift = 8;
@@ -78,24 +73,15 @@ export function numberOfTable(table: number): number | undefined {
  * packet from an address that it has itself, as those of the fabric's other links are.
  */
 export function ownEntries(place: OverlayPlace, links: readonly TunnelLink[]): readonly KernelEntry[] {
-  const addresses = [fabricAddress(place.fleetPrefix, place.node), firstOf(place.block)];
+  const addresses = [
+    `${addressOf(place.fleetPrefix, place.node, "fabric")}/128`,
+    `${firstOf(place.block)}/32`,
+  ];
   return [
     ...links.flatMap((link) => addresses.map((address) => ({ kind: "address" as const, link, address }))),
-    ...ruleForBoth({
-      preference: senderPreference,
-      mark: senderMark,
-      mask: senderMark,
-      action: "table",
-      target: mainTable,
-    }),
-    ...ruleForBoth({
-      preference: unmarkedPreference,
-      mark: 0,
-      mask: markMask,
-      action: "table",
-      target: mainTable,
-    }),
-    ...ruleForBoth({ preference: restPreference, mark: 0, mask: 0, action: "table", target: mainTable }),
+    ...ruleForBoth({ preference: senderPreference, mark: senderMark, table: tableMain }),
+    ...ruleForBoth({ preference: unmarkedPreference, mark: 0, mask: markMask, table: tableMain }),
+    ...ruleForBoth({ preference: restPreference, table: tableMain }),
   ];
 }
 
@@ -103,38 +89,26 @@ export function ownEntries(place: OverlayPlace, links: readonly TunnelLink[]): r
 export function peerEntries(fleetPrefix: string, peer: ReachedPeer, number: number): readonly KernelEntry[] {
   const link = linkOf(peer);
   const mac = macOf(peer.node);
-  const ipv6 = fabricAddress(fleetPrefix, peer.node);
+  const ipv6 = addressOf(fleetPrefix, peer.node, "fabric");
   const ipv4 = firstOf(peer.block);
-  const route = (to: string, prefixLength: number, table = mainTable): RouteEntry => {
-    const via = to.length === 8 ? ipv4 : ipv6;
-    return { kind: "route", to, prefixLength, table, metric: nodeMetric, link, via };
-  };
+  const route = { kind: "route", link, table: tableMain, metric: nodeMetric } as const;
+  const byIpv6 = { ...route, via: ipv6, isOnLink: true } as const;
+  const byIpv4 = { ...byIpv6, via: ipv4 };
   const table = firstTable + number;
   const group = groupOf(number);
   const anchor = peerPreference + group * (groupSize + 1);
   const member = anchor + 1 + (number % groupSize);
-  const { via: _, ...direct } = route(ipv6, 128);
+  const machine = peer.isSecured ? addressOf(fleetPrefix, peer.node, "tunnel") : peer.address;
   return [
-    {
-      kind: "forwarding",
-      link,
-      mac,
-      machine: peer.isSecured ? securedAddress(fleetPrefix, peer.node) : bytesOf(peer.address),
-    },
+    { kind: "forwarding", link, mac, address: isIpv6(machine) ? canonicalIpv6(machine) : machine },
     { kind: "neighbour", link, address: ipv6, mac },
     { kind: "neighbour", link, address: ipv4, mac },
-    direct,
-    route(bytesOf(nodeAddress(fleetPrefix, peer.node, "machine")), 128),
-    route(...networkBytes(peer.block)),
-    route("0".repeat(32), 0, table),
-    route("0".repeat(8), 0, table),
-    ...ruleForBoth({
-      preference: member,
-      mark: markOf(number),
-      mask: markMask,
-      action: "table",
-      target: table,
-    }),
+    { ...route, to: `${ipv6}/128` },
+    { ...byIpv6, to: `${addressOf(fleetPrefix, peer.node, "machine")}/128` },
+    { ...byIpv4, to: formatIpv4Range(rangeOf(peer.block)) },
+    { ...byIpv6, to: "::/0", table },
+    { ...byIpv4, to: "0.0.0.0/0", table },
+    ...ruleForBoth({ preference: member, mark: markOf(number), mask: markMask, table }),
   ];
 }
 
@@ -148,14 +122,8 @@ export function groupEntries(group: number): readonly KernelEntry[] {
   const anchor = peerPreference + group * (groupSize + 1);
   const mark = markOf(group << groupBits);
   return [
-    ...ruleForBoth({ preference: anchor, mark: 0, mask: markMask, action: "nothing", target: 0 }),
-    ...ruleForBoth({
-      preference: groupPreference + group,
-      mark,
-      mask: groupMask,
-      action: "goto",
-      target: anchor,
-    }),
+    ...ruleForBoth({ preference: anchor, mark: 0, mask: markMask }),
+    ...ruleForBoth({ preference: groupPreference + group, mark, mask: groupMask, goto: anchor }),
   ];
 }
 
@@ -165,22 +133,34 @@ export function replicaEntries(
   peer: ReachedPeer,
   replica: OverlayReplica,
 ): readonly KernelEntry[] {
-  const route = (to: string, via: string): RouteEntry => ({
-    kind: "route",
-    to,
-    prefixLength: to.length * 4,
-    table: mainTable,
-    metric: replicaMetric,
-    link: linkOf(peer),
-    via,
-  });
-  const ipv4 = bytesOf(replica.ipv4);
-  const ipv6 = route(bytesOf(replica.ipv6), fabricAddress(fleetPrefix, peer.node));
-  return isWithin(ipv4, peer.block) ? [ipv6] : [ipv6, route(ipv4, firstOf(peer.block))];
+  const route = (to: string, via: string): KernelEntry => {
+    return {
+      kind: "route",
+      to,
+      via,
+      isOnLink: true,
+      link: linkOf(peer),
+      table: tableMain,
+      metric: replicaMetric,
+    };
+  };
+  const ipv6 = route(`${canonicalIpv6(replica.ipv6)}/128`, addressOf(fleetPrefix, peer.node, "fabric"));
+  if (isWithin(bytesOf(replica.ipv4), peer.block)) return [ipv6];
+  return [ipv6, route(`${ipv4Bytes(replica.ipv4).join(".")}/32`, firstOf(peer.block))];
 }
 
 export function isReplicaRoute(entry: KernelEntry): boolean {
   return entry.kind === "route" && entry.metric === replicaMetric;
+}
+
+/** As entries have it. */
+export function addressOf(fleetPrefix: string, node: NodeId, part: "fabric" | "machine" | "tunnel"): string {
+  return canonicalIpv6(nodeAddress(fleetPrefix, node, part));
+}
+
+/** Of an address in hexadecimal digits. */
+export function familyOf(address: string): 4 | 6 {
+  return address.length === 8 ? 4 : 6;
 }
 
 /** In hexadecimal digits. */
@@ -204,7 +184,7 @@ function bytesOf(address: string): string {
 
 /** `ipv4` in hexadecimal digits. */
 export function isWithin(ipv4: string, block: string): boolean {
-  const { base, size } = defined(parseIpv4Range(block), "a node's block is a range of addresses");
+  const { base, size } = rangeOf(block);
   const value = Number.parseInt(ipv4, 16);
   return value >= base && value < base + size;
 }
@@ -214,28 +194,24 @@ function linkOf(peer: ReachedPeer): TunnelLink {
   return tunnelLinks[isIpv6(peer.address) ? 6 : 4];
 }
 
+function rangeOf(block: string): Ipv4Range {
+  return defined(parseIpv4Range(block), "a node's block is a range of addresses");
+}
+
 function firstOf(block: string): string {
-  const { base } = defined(parseIpv4Range(block), "a node's block is a range of addresses");
-  return (base + 1).toString(16).padStart(8, "0");
+  return formatIpv4(rangeOf(block).base + 1);
 }
 
 /** The second address of a node's block is its machine's. */
 export function machineIpv4(block: string): string {
-  return formatIpv4(defined(parseIpv4Range(block), "a node's block is a range of addresses").base + 2);
+  return formatIpv4(rangeOf(block).base + 2);
 }
 
-/** Its first address in hexadecimal digits, and the length of its prefix. */
-export function networkBytes(block: string): [string, number] {
-  const { base, size } = defined(parseIpv4Range(block), "a node's block is a range of addresses");
-  return [base.toString(16).padStart(8, "0"), 32 - Math.log2(size)];
+/** Its first address in hexadecimal digits. */
+export function networkBytes(block: string): string {
+  return rangeOf(block).base.toString(16).padStart(8, "0");
 }
 
-function ruleForBoth(rule: {
-  readonly preference: number;
-  readonly mark: number;
-  readonly mask: number;
-  readonly action: "table" | "goto" | "nothing";
-  readonly target: number;
-}): readonly KernelEntry[] {
-  return ([4, 6] as const).map((family) => ({ kind: "rule", family, ...rule }));
+function ruleForBoth(rule: Omit<RoutingRule, "version">): readonly KernelEntry[] {
+  return ([4, 6] as const).map((version) => ({ kind: "rule", version, ...rule }));
 }

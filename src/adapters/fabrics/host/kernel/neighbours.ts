@@ -1,0 +1,70 @@
+/** Lasting entries that pair a hardware address with an IP address on a link, as values (rtnetlink(7)). */
+import { addressBytes, addressText } from "./addresses.ts";
+import { attribute, findAttribute, netlinkFlag, netlinkType, type NetlinkSocket } from "./netlink.ts";
+import { familyOf, ignoringGone } from "./routing.ts";
+
+const headerBytes = 16;
+const neighbourHeaderBytes = 12;
+const familyBridge = 7;
+const permanent = 0x80;
+/** The device's own table of forwarding, not that of a bridge it may be in. */
+const ofDevice = 2;
+
+export interface Neighbour {
+  /** `neighbour`: packets to the address go to `mac`. `forwarding`: a VXLAN device sends frames for `mac` to the address. */
+  readonly kind: "neighbour" | "forwarding";
+  /** Index of the interface. */
+  readonly link: number;
+  readonly address: string;
+  /** In hexadecimal digits. */
+  readonly mac: string;
+}
+
+export function replaceNeighbour(socket: NetlinkSocket, neighbour: Neighbour): void {
+  const flags = netlinkFlag.create | netlinkFlag.replace;
+  socket.change(`add ${textOf(neighbour)}`, netlinkType.newNeighbour, flags, ...messageOf(neighbour));
+}
+
+/** Harmless when there is none. */
+export function deleteNeighbour(socket: NetlinkSocket, neighbour: Neighbour): void {
+  ignoringGone(() =>
+    socket.change(`delete ${textOf(neighbour)}`, netlinkType.deleteNeighbour, 0, ...messageOf(neighbour)),
+  );
+}
+
+/** The permanent neighbours of all links, and the forwarding entries of these. */
+export function listNeighbours(socket: NetlinkSocket, links: readonly number[]): readonly Neighbour[] {
+  const headers = [headerOf(0, 0), ...links.map((link) => headerOf(familyBridge, link))];
+  const messages = headers.flatMap((header) =>
+    socket.list("list neighbours", netlinkType.getNeighbour, header),
+  );
+  return messages.flatMap((message) => {
+    const kind = message.readUInt8(headerBytes) === familyBridge ? "forwarding" : "neighbour";
+    if (kind === "neighbour" && (message.readUInt16LE(headerBytes + 8) & permanent) === 0) return [];
+    const [address, mac] = [1, 2].map((type) =>
+      findAttribute(message, headerBytes + neighbourHeaderBytes, type),
+    );
+    if (address === undefined || mac === undefined) return [];
+    const link = message.readInt32LE(headerBytes + 4);
+    return { kind, link, address: addressText(address), mac: mac.toString("hex") };
+  });
+}
+
+function textOf({ kind, address }: Neighbour): string {
+  return `${kind} entry ${address}`;
+}
+
+function messageOf({ kind, link, address, mac }: Neighbour): readonly Buffer[] {
+  const bytes = addressBytes(address);
+  const header = headerOf(kind === "forwarding" ? familyBridge : familyOf(bytes), link);
+  header.writeUInt16LE(permanent, 8);
+  header.writeUInt8(kind === "forwarding" ? ofDevice : 0, 10);
+  return [header, attribute(1, bytes), attribute(2, Buffer.from(mac, "hex"))];
+}
+
+function headerOf(family: number, link: number): Buffer {
+  const header = Buffer.alloc(neighbourHeaderBytes);
+  header.writeUInt8(family, 0);
+  header.writeInt32LE(link, 4);
+  return header;
+}
