@@ -125,7 +125,7 @@ run() {
     cross) step cross bun run scripts/build.ts --target "$other" ;;
     # These share nothing that a machine has once, such as its rules for packets: each processor gets files of its own.
     unit) suite unit --parallel src examples ;;
-    house) suite house test/tidy.test.ts ;;
+    house) suite house test/tidy.test.ts test/releases ;;
     contract) suite contract test/contract ;;
     # With the dot it is a path; without, a pattern that files in src match too.
     simulation) suite simulation --parallel ./sim ;;

@@ -21,7 +21,7 @@ import { canOverlap } from "./template.ts";
 /** The oldest version that this release shares a fleet with. Nothing is held back for it: every member knows it. */
 export const oldestProtocol = 2;
 
-/** Lowest and highest version that this release knows; each node gossips its own. Version 2 is closed: what is new is 3. */
+/** Lowest and highest version that this release knows; each node gossips its own. Version 2 is closed (test/releases): what is new is 3. */
 export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 3];
 
 /** Whether a machine whose newest version is `protocol` has to be upgraded before it takes part in anything. */

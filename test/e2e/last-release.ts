@@ -5,11 +5,10 @@
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
+import { lastRelease } from "../releases/releases.ts";
 import { mustRun, run } from "./binary.ts";
 
-/** What a fleet is upgraded from. A new release moves this forward. */
-const commit = "06ab7e343904ddb23bc612cb2a392a95df1d87f2";
-
+const { commit } = lastRelease;
 const root = join(import.meta.dir, "../..");
 const directory = join(root, "dist/releases");
 const program = join(directory, `muster-${commit.slice(0, 12)}`);

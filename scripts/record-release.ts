@@ -1,0 +1,6 @@
+/** As root: writes the files of the last release in test/releases. docs/releasing.md says when. */
+import { buildRelease } from "../test/e2e/last-release.ts";
+import { record } from "../test/releases/record.ts";
+import { lastRelease } from "../test/releases/releases.ts";
+
+await record(lastRelease, await buildRelease());

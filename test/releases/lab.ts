@@ -1,0 +1,140 @@
+/** The lab that a release stores a fleet in, and that today's program opens the fleet in. */
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import * as v from "valibot";
+import { labName, mustRun, until } from "../e2e/binary.ts";
+
+export const machines = ["n1", "n2", "n3"] as const;
+export type Machine = (typeof machines)[number];
+
+const replicaSchema = v.object({
+  replica: v.number(),
+  promise: v.string(),
+  nodeName: v.string(),
+  phase: v.string(),
+  ready: v.boolean(),
+});
+const deploymentsSchema = v.array(
+  v.object({
+    namespace: v.string(),
+    name: v.string(),
+    spec: v.looseObject({ replicas: v.number() }),
+    templateHash: v.string(),
+    replicas: v.array(replicaSchema),
+    freshness: v.object({ source: v.string() }),
+  }),
+);
+type Deployments = v.InferOutput<typeof deploymentsSchema>;
+
+const nodesSchema = v.array(
+  v.object({ id: v.string(), name: v.string(), labels: v.unknown(), taints: v.optional(v.unknown()) }),
+);
+const eventSchema = v.object({ kind: v.string(), index: v.number() });
+
+export class Lab {
+  readonly #program: string;
+  /** Has a data directory for each machine, by its name. */
+  readonly directory: string;
+
+  private constructor(program: string, directory: string) {
+    this.#program = program;
+    this.directory = directory;
+  }
+
+  /** Machines and command lines run `program`. */
+  static async up(program: string): Promise<Lab> {
+    const lab = new Lab(program, join(await mkdtemp(join(tmpdir(), "muster-stored-")), "lab"));
+    await lab.#lab("down");
+    await lab.#lab("up", String(machines.length));
+    return lab;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#lab("down");
+    await rm(join(this.directory, ".."), { recursive: true, force: true });
+  }
+
+  async powerOff(): Promise<void> {
+    await Promise.all(machines.map((machine) => this.#lab("kill", machine)));
+  }
+
+  async powerOn(): Promise<void> {
+    await Promise.all(machines.map((machine) => this.#lab("start", machine)));
+  }
+
+  socketPath(machine: Machine): string {
+    return join(this.directory, machine, "muster.sock");
+  }
+
+  /** What the command prints; rejects when it does not end well. */
+  on(machine: Machine, ...words: readonly string[]): Promise<string> {
+    return mustRun([this.#program, ...words], { MUSTER_SOCKET: this.socketPath(machine) });
+  }
+
+  /** All deployments, once their stewards say that each replica is ready or has done its work. */
+  async whole(): Promise<Deployments> {
+    let all: Deployments = [];
+    await until("all deployments are whole", 60_000, async () => {
+      all = v.parse(deploymentsSchema, JSON.parse(await this.on("n1", "ps", "-A", "--json")));
+      const lacking = all.filter(
+        ({ spec, replicas, freshness }) =>
+          freshness.source !== "steward" ||
+          replicas.length !== spec.replicas ||
+          !replicas.every(({ ready, phase }) => ready || phase === "completed"),
+      );
+      return lacking.length === 0 && all.length > 0 ? undefined : JSON.stringify(lacking);
+    });
+    return all;
+  }
+
+  /** Runs a script in each replica that runs; answers what it printed, by `namespace/name/replica`. */
+  async inReplicas(script: string): Promise<Readonly<Record<string, string>>> {
+    const running = (await this.whole()).flatMap(({ namespace, name, replicas }) =>
+      replicas.filter(({ ready }) => ready).map(({ replica }) => `${namespace}/${name}/${replica}`),
+    );
+    const printed = running.map(
+      async (replica) => [replica, await this.on("n1", "exec", replica, "--", "sh", "-c", script)] as const,
+    );
+    return Object.fromEntries(await Promise.all(printed));
+  }
+
+  /** What of a fleet has to be the same after a power cut, whichever release comes up. */
+  async picture() {
+    const deployments = (await this.whole()).map(
+      async ({ namespace, name, spec, templateHash, replicas }) => {
+        const events = (await this.on("n1", "events", `${namespace}/${name}`, "--json")).trim().split("\n");
+        const history = events.map((line) => v.parse(eventSchema, JSON.parse(line)));
+        return {
+          spec,
+          templateHash,
+          // A promise of the same id has not run again.
+          completed: replicas.filter(({ phase }) => phase === "completed").map(({ promise }) => promise),
+          history: Object.fromEntries(history.map(({ index, kind }) => [`${index} ${kind}`, true])),
+        };
+      },
+    );
+    return {
+      deployments: await Promise.all(deployments),
+      nodes: v.parse(nodesSchema, JSON.parse(await this.on("n1", "nodes", "--json"))),
+      namespaces: v.parse(
+        v.array(v.object({ name: v.string(), isOpen: v.boolean() })),
+        JSON.parse(await this.on("n1", "namespace", "ls", "--json")),
+      ),
+      kept: await this.inReplicas("grep -r . /kept | sort"),
+    };
+  }
+
+  #lab(command: string, ...words: readonly string[]): Promise<string> {
+    return mustRun([
+      this.#program,
+      "lab",
+      command,
+      "--name",
+      labName("stored"),
+      "--dir",
+      this.directory,
+      ...words,
+    ]);
+  }
+}

@@ -1,0 +1,18 @@
+import { afterAll, expect, test } from "bun:test";
+import { runAgainst } from "../../src/edge/cli/cli-bench.ts";
+import { createMemoryNode } from "../memory-node.ts";
+import { offersOf } from "./offers.ts";
+import { fileOf, nameOf, readList, releases } from "./releases.ts";
+
+const node = await createMemoryNode();
+afterAll(() => node.close());
+
+const { socketPath } = node;
+const prints = async (...words: readonly string[]) => (await runAgainst(socketPath, words)).out;
+
+for (const release of releases)
+  test(`all that ${nameOf(release)} offers is still offered`, async () => {
+    const today = new Set(await offersOf({ prints, socketPath }));
+    const lost = (await readList(fileOf(release, "offers.txt"))).filter((line) => !today.has(line));
+    expect(lost, "Scripts and programs rely on these: keep them, with their meaning.").toEqual([]);
+  });

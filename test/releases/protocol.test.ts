@@ -1,0 +1,78 @@
+/** The version of the protocol that the last release knows is closed: today's schemas have all of it, and beyond it only what is named. */
+import { expect, test } from "bun:test";
+import { join } from "node:path";
+import * as v from "valibot";
+import { protocolVersions } from "../../src/model/protocol.ts";
+import { folded, isBelow, linesOf, protocolIn, unfolded } from "./protocol.ts";
+import { fileOf, lastRelease, readList } from "./releases.ts";
+
+const closed = lastRelease.protocol;
+const open = closed + 1;
+const released = new Set(unfolded(await readList(fileOf(lastRelease, "protocol.txt"))));
+const named = await readList(join(import.meta.dir, "open-version.txt"));
+const today = await protocolIn(join(import.meta.dir, "../.."));
+const added = today.lines.filter((line) => !released.has(line));
+
+/** A name is a piece of a line, and covers all that lies below it. */
+function covers(name: string, line: string): boolean {
+  return line.endsWith(name) || isBelow(line.slice(line.indexOf(name)), name);
+}
+
+/** Without the lines that lie below another one of them. */
+function topmost(lines: readonly string[]): readonly string[] {
+  return lines.filter((line) => !lines.some((other) => isBelow(line, other)));
+}
+
+test(`what version ${closed} lacks is named as version ${open}`, () => {
+  const advice = `Version ${closed} is closed: its machines drop these, or stumble over them.
+Hold them back until all machines know version ${open} (knownSince in src/model/protocol.ts), add a row to docs/protocols/upgrades.md,
+and name them in test/releases/open-version.txt. The end of a line names a field at all its places.`;
+  expect(topmost(added.filter((line) => !named.some((name) => covers(name, line)))), advice).toEqual([]);
+});
+
+test(`all of version ${closed} is still read`, () => {
+  const advice = `Machines of version ${closed} send and store these: keep them in the schemas.
+Where only a schema's name has changed, change it in test/releases/protocol.ts too.`;
+  const lines = new Set(today.lines);
+  expect(topmost([...released].filter((line) => !lines.has(line))), advice).toEqual([]);
+});
+
+test("every schema of src/wire is looked at", () => {
+  const advice =
+    "No known message or record has these: give each a row in `wholes` of test/releases/protocol.ts.";
+  expect(today.unreached, advice).toEqual([]);
+});
+
+test(`all that is named as version ${open} is new, and nodes say that they know that version`, () => {
+  const advice =
+    "No schema has these beyond the closed version: take them out of test/releases/open-version.txt.";
+  expect(
+    named.filter((name) => !added.some((line) => covers(name, line))),
+    advice,
+  ).toEqual([]);
+  if (named.length > 0)
+    expect(protocolVersions[1], "Raise protocolVersions in src/model/protocol.ts.").toBe(open);
+});
+
+test("a list loses nothing by being folded", () => {
+  const some = today.lines.filter((line) => line.startsWith("log-entry"));
+  expect(unfolded(folded(some)).toSorted()).toEqual(some);
+});
+
+test("the lines are the same, however a schema is written", () => {
+  const ports = v.array(v.object({ protocol: v.picklist(["tcp", "udp"]) }));
+  const merged = v.variant("kind", [v.object({ kind: v.picklist(["a", "b"]), ports })]);
+  const split = v.union(
+    ["a", "b"].map((kind) =>
+      v.strictObject({
+        kind: v.literal(kind),
+        ports: v.pipe(
+          v.lazy(() => ports),
+          v.maxLength(8),
+        ),
+      }),
+    ),
+  );
+  expect(linesOf(merged, "m")).toContain("m(kind=b).ports[].protocol=udp");
+  expect(linesOf(split, "m")).toEqual(linesOf(merged, "m"));
+});

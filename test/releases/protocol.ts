@@ -1,0 +1,168 @@
+/**
+ * All that the schemas of src/wire take, a line for each field and each word:
+ *
+ *     log-entry(kind=declare).spec.template.containers[].ports[].protocol=udp
+ *
+ * A line says where a value stands in the bytes, and nothing of how its schema is written. So schemas may be split, merged and moved.
+ */
+import { join } from "node:path";
+import { Glob } from "bun";
+
+/** What is decoded as a whole, and the name that src/wire or src/node exports its schema by. Questions come from `methods`. */
+const wholes = {
+  gossip: "membershipMessageSchema",
+  "full-state": "fullStateSchema",
+  consensus: "groupMessagesSchema",
+  beats: "beatsSchema",
+  directory: "directoryMessageSchema",
+  following: "followingMessageSchema",
+  detour: "detourSchema",
+  "detour-answer": "detourAnswerSchema",
+  "detour-passed-on": "passedOnSchema",
+  "log-entry": "cohortCommandSchema",
+  snapshot: "cohortStateSchema",
+  "stored-hard-state": "hardStateSchema",
+  "stored-promise": "bookRecordSchema",
+  "stored-last-words": "keptWordsSchema",
+  "attach-header": "attachHeaderSchema",
+  "copy-header": "copyHeaderSchema",
+  "copy-frame": "copyFrameSchema",
+  "events-header": "eventsHeaderSchema",
+  "exec-header": "execHeaderSchema",
+  "exec-input": "execInputSchema",
+  "exec-output": "execOutputSchema",
+  "forward-header": "forwardHeaderSchema",
+  "logs-header": "logsHeaderSchema",
+  "log-lines": "logLinesSchema",
+  "cohort-view": "cohortViewSchema",
+  "deployment-view": "deploymentViewSchema",
+  "invites-view": "knownInvitesSchema",
+  "network-view": "nodeNetworkViewSchema",
+  "promises-view": "promiseViewsSchema",
+  "usage-view": "nodeUsageViewSchema",
+  "volumes-view": "volumeViewsSchema",
+};
+
+export interface Protocol {
+  readonly lines: readonly string[];
+  /** Exported schemas with fields that no line comes from. */
+  readonly unreached: readonly string[];
+}
+
+/** `tree` has a `src`: that of this clone, or of a release. */
+export async function protocolIn(tree: string): Promise<Protocol> {
+  const exported = await exportsIn(tree);
+  const roots = [
+    ...Object.entries(wholes).map(([path, name]) => [path, exported.get(name)] as const),
+    ...Object.values(fieldsOf(exported.get("methods")))
+      .map(fieldsOf)
+      .flatMap(({ name, request, response }) => [
+        [`question ${String(name)}`, request] as const,
+        [`answer ${String(name)}`, response] as const,
+      ]),
+  ].filter(([, schema]) => isSchema(schema));
+  const reached = new Set<unknown>();
+  const lines = roots.flatMap(([path, schema]) => [path, ...linesOf(schema, path, reached)]);
+  const isReached = (schema: unknown): boolean =>
+    reached.has(schema) || listOf(fieldsOf(schema)["options"]).some((option) => reached.has(option));
+  const hasFields = (schema: unknown): boolean => linesOf(schema, "").some((line) => line.includes("."));
+  const unreached = [...exported].filter(([, one]) => isSchema(one) && hasFields(one) && !isReached(one));
+  return { lines: [...new Set(lines)].toSorted(), unreached: unreached.map(([name]) => name) };
+}
+
+/** All that src/wire exports, and the schemas of `wholes` that src/node puts together. */
+async function exportsIn(tree: string): Promise<ReadonlyMap<string, unknown>> {
+  const exported = new Map<string, unknown>();
+  for (const file of new Glob("src/{wire,node}/**/*.ts").scanSync(tree)) {
+    const [path, isWire] = [join(tree, file), file.startsWith("src/wire/")];
+    const text = await Bun.file(path).text();
+    const wanted = Object.values(wholes).filter((name) => text.includes(`export const ${name}`));
+    if (file.endsWith(".test.ts") || !(isWire || wanted.length > 0)) continue;
+    for (const [name, value] of Object.entries(await import(path)))
+      if (isWire || wanted.includes(name)) exported.set(name, value);
+  }
+  return exported;
+}
+
+/** What a valibot schema at `path` takes. Every schema on the way is added to `reached`. */
+export function linesOf(schema: unknown, path: string, reached = new Set<unknown>()): readonly string[] {
+  if (!isSchema(schema)) return [];
+  reached.add(schema);
+  const at = (inner: unknown, step = ""): readonly string[] => linesOf(inner, path + step, reached);
+  const { type, pipe, entries, options, literal, key, wrapped, item, items, value, rest, getter } =
+    fieldsOf(schema);
+  if (pipe !== undefined) return listOf(pipe).flatMap((step) => at(step));
+  if (type === "literal") return [`${path}=${String(literal)}`];
+  if (type === "picklist" || type === "enum") return listOf(options).map((word) => `${path}=${String(word)}`);
+  if (typeof getter === "function") return at(getter(undefined));
+  const tag = typeof key === "string" ? key : "kind";
+  return [
+    ...Object.entries(fieldsOf(entries)).flatMap(([name, field]) => [
+      `${path}.${name}`,
+      ...at(field, `.${name}`),
+    ]),
+    ...listOf(options).flatMap((option) => casesOf(option, tag, path, reached)),
+    ...listOf(items).flatMap((one, index) => at(one, `[${index}]`)),
+    ...at(wrapped),
+    ...at(item, "[]"),
+    ...at(value ?? rest, "{}"),
+  ];
+}
+
+/** One of several shapes: its fields stand behind each word of its tag. */
+function casesOf(option: unknown, tag: string, path: string, reached: Set<unknown>): readonly string[] {
+  const words = linesOf(fieldsOf(fieldsOf(option)["entries"])[tag], tag, reached);
+  if (words.length === 0) return linesOf(option, path, reached);
+  const fields = linesOf(option, "", reached).filter((line) => line.split("=")[0] !== `.${tag}`);
+  return words.flatMap((word) => ["", ...fields].map((field) => `${path}(${word})${field}`));
+}
+
+/** Whether a line names a field or a word inside of what `path` names. */
+export function isBelow(line: string, path: string): boolean {
+  return line.startsWith(path) && /[.[({=]/.test(line.charAt(path.length));
+}
+
+const sameAs = " is as ";
+const foldedLinesMin = 4;
+
+/** For a file that people can read: where a template or a report comes again, one line points at its first place. */
+export function folded(lines: readonly string[], firsts = new Map<string, string>()): readonly string[] {
+  const [path, ...rest] = lines;
+  if (path === undefined) return [];
+  const below = rest.filter((line) => isBelow(line, path));
+  const shape = below.map((line) => line.slice(path.length)).join();
+  const first = firsts.get(shape);
+  if (first === undefined && below.length >= foldedLinesMin) firsts.set(shape, path);
+  const own = first === undefined ? [path, ...folded(below, firsts)] : [path + sameAs + first];
+  return [
+    ...own,
+    ...folded(
+      rest.filter((line) => !isBelow(line, path)),
+      firsts,
+    ),
+  ];
+}
+
+export function unfolded(written: readonly string[]): readonly string[] {
+  const lines: string[] = [];
+  for (const [path = "", first] of written.map((line) => line.split(sameAs))) {
+    const below =
+      first === undefined
+        ? []
+        : lines.filter((line) => isBelow(line, first)).map((line) => line.slice(first.length));
+    lines.push(path, ...below.map((end) => path + end));
+  }
+  return lines;
+}
+
+function isSchema(value: unknown): boolean {
+  return fieldsOf(value)["kind"] === "schema";
+}
+
+function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
+  return typeof value === "object" && value !== null ? { ...value } : {};
+}
+
+function listOf(value: unknown): readonly unknown[] {
+  return Array.isArray(value) ? value : [];
+}

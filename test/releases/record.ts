@@ -1,0 +1,110 @@
+/** Writes down, from its own program and sources, what later programs are held to of a release. */
+import { mkdir, mkdtemp, rm, symlink } from "node:fs/promises";
+import { join } from "node:path";
+import { mustRun } from "../e2e/binary.ts";
+import { Lab, machines } from "./lab.ts";
+import { offersOf } from "./offers.ts";
+import { folded, protocolIn } from "./protocol.ts";
+import { fileOf, nameOf, type Release } from "./releases.ts";
+
+const root = join(import.meta.dir, "../..");
+const image = "stored.invalid/shell:1";
+
+export async function record(release: Release, program: string): Promise<void> {
+  // In the clone, so that the sources of the release find their packages.
+  await mkdir(join(root, "dist"), { recursive: true });
+  const scratch = await mkdtemp(join(root, "dist/.record-"));
+  try {
+    await mustRun([
+      "git",
+      "-C",
+      root,
+      "archive",
+      "--output",
+      join(scratch, "src.tar"),
+      release.commit,
+      "src",
+    ]);
+    await mustRun(["tar", "-C", scratch, "-xf", join(scratch, "src.tar")]);
+    const { lines, unreached } = await protocolIn(scratch);
+    if (unreached.length > 0)
+      throw new Error(`give these a row in test/releases/protocol.ts: ${unreached.join(", ")}`);
+    await writeList(release, "protocol.txt", `Version ${release.protocol} of the protocol`, folded(lines));
+
+    await using lab = await Lab.up(program);
+    const offers = await offersOf({
+      prints: (...words) => lab.on("n1", ...words),
+      socketPath: lab.socketPath("n1"),
+    });
+    await writeList(release, "offers.txt", "What the program offers", offers);
+
+    await fill(lab, fileOf(release, "fleet.yaml"), await makeImage(scratch));
+    const picture = fileOf(release, "fleet.json");
+    await Bun.write(picture, JSON.stringify(await lab.picture()));
+    await mustRun([process.execPath, "fmt", "--no-script", picture]);
+    await lab.powerOff();
+    await pack(lab, fileOf(release, "fleet.tar.gz"));
+  } finally {
+    await rm(scratch, { recursive: true });
+  }
+}
+
+async function writeList(
+  release: Release,
+  file: "protocol.txt" | "offers.txt",
+  title: string,
+  lines: readonly string[],
+): Promise<void> {
+  const head = `# ${title}, as of ${nameOf(release)}. Written by scripts/record-release.ts; never edited.`;
+  await Bun.write(fileOf(release, file), `${[head, ...lines].join("\n")}\n`);
+}
+
+/** An OCI layout with nothing but links to /bin/busybox: every disk holds the image, and stays small. */
+async function makeImage(scratch: string): Promise<string> {
+  const [tree, layout] = [join(scratch, "tree"), join(scratch, "image")];
+  await mkdir(join(tree, "bin"), { recursive: true });
+  for (const applet of ["sh", "sleep", "httpd", "grep", "sort"])
+    await symlink("busybox", join(tree, "bin", applet));
+  await mustRun(["umoci", "init", "--layout", layout]);
+  await mustRun(["umoci", "new", "--image", `${layout}:1`]);
+  await mustRun(["umoci", "insert", "--no-history", "--image", `${layout}:1`, tree, "/"]);
+  await mustRun(["umoci", "config", "--no-history", "--image", `${layout}:1`, "--config.env", "PATH=/bin"]);
+  return layout;
+}
+
+/** Gives the fleet a past: the manifest says what it has in the end. */
+async function fill(lab: Lab, manifest: string, layout: string): Promise<void> {
+  const muster = (words: string, ...more: readonly string[]) => lab.on("n1", ...words.split(" "), ...more);
+  for (const machine of machines) await lab.on(machine, "image", "load", layout, "--name", image);
+  await muster("node label n2 disk=fast");
+  await muster("node taint n2 loud");
+  await muster("apply --wait -f", manifest);
+  await muster("scale web 5 --wait");
+  await muster("scale web 3 --wait");
+  await muster("restart web --wait");
+  await muster("namespace open default");
+  await muster(`run --name gone --replicas 0 ${image}`);
+  await muster("delete gone --wait");
+  await lab.inReplicas(
+    'for volume in /kept/*/; do [ ! -d "$volume" ] || echo "written by $HOSTNAME" >"$volume/word"; done',
+  );
+}
+
+/** The disks as the power cut has left them, but for the containers that it has ended: their files name places of this machine. */
+async function pack(lab: Lab, archive: string): Promise<void> {
+  const left = [
+    "muster.sock",
+    "containers/containers/*",
+    "containers/runtime/*",
+    "containers/exits/*",
+    "network/endpoints/*",
+    "network/netns/*",
+    "network/questions",
+  ];
+  const flags = ["--xattrs", "--numeric-owner", "--sort=name", ...left.map((path) => `--exclude=n?/${path}`)];
+  await mustRun(["tar", "-C", lab.directory, ...flags, "-czf", archive, ...machines]);
+  const content = await mustRun(["tar", "-xOzf", archive]);
+  const named = [lab.directory, root].filter((path) => content.includes(path));
+  if (named.length > 0)
+    throw new Error(`${archive} names ${named.join(" and ")}: leave out the files that do`);
+}
