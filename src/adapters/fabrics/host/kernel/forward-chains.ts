@@ -5,6 +5,9 @@
  * A chain stops replicas by its policy, or by a rule without conditions, its own or that of a chain it always goes
  * through; unless rules before that let them out and the answers in. What hangs on other conditions is not judged: published ports
  * count as let in as soon as a rule accepts by a port, an address or a translation.
+ *
+ * The JSON of `nft`, which the doctor reads for arriving packets, would not do here: it leaves out the states that a rule of
+ * iptables names, so a rule for answers looks like one for published ports.
  */
 import type { StoppingChain } from "../../../../model/network-views.ts";
 import { findAttribute } from "./netlink.ts";
