@@ -101,6 +101,11 @@ const arrows: Readonly<Record<string, readonly string[]>> = {
 const exceptions: readonly { readonly from: string; readonly to: string; readonly why: string }[] = [
   { from: "src/node/compose.ts", to: "src/adapters/", why: "the one composition root" },
   {
+    from: "src/core/directory/kinds/",
+    to: "src/wire/",
+    why: "a kind of record has its schema beside its rules",
+  },
+  {
     from: "src/main.ts",
     to: "src/adapters/images/oci/layers/unpack.ts",
     why: "the unpacking child is this program",

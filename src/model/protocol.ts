@@ -52,6 +52,7 @@ export const knownSince = {
   namesInAnyCase: 3,
   longHealthChecks: 3,
   startFirstBesideData: 3,
+  recordKinds: 3,
 } as const;
 
 /**

@@ -193,7 +193,7 @@ export class Agent implements NodeApi {
     const deposed: DirectoryPorts["deposed"] = ({ group }, winner) =>
       void this.#leftovers.standDown(group, winner);
     const ports = { ...this.#ports, turn: this.#turn, peers: this.#peers, deposed };
-    return new Directory(ports, { self: this.#options.id, seed });
+    return new Directory({ ...ports, membership: this.#membership }, { self: this.#options.id, seed });
   }
 
   #answerPeers(handlers: HandlerPorts): GroupMail {

@@ -21,7 +21,7 @@ export type StoreTable =
   | "promises"
   /** What runs that failed here wrote last, sealed. */
   | "last-words"
-  /** Directory records held here as a guardian, by `kind:key`; names of an index each by `index:key:name`. */
+  /** Directory records held here as a guardian, each entry by `kind:key:name`, or by `kind:key` where it is the only one. */
   | "directory"
   /** Last known members, for finding the fleet again after a restart, by node id. */
   | "members"

@@ -19,7 +19,7 @@ import {
 } from "./nouns.ts";
 import { lastWordsAnswerSchema, lastWordsQuestionSchema } from "./last-words.ts";
 import { keyChainSchema } from "./key-chain.ts";
-import { namespaceVersionsSchema } from "./directory.ts";
+import { knownNamespacesSchema } from "./directory.ts";
 import { packetQuestionSchema, packetStepsSchema } from "./packet-questions.ts";
 import {
   countSchema,
@@ -181,7 +181,7 @@ const viewResponseSchema = v.variant("kind", [
 /** Whether the fleet has other namespaces, or other versions of them, than who asks knows. */
 const namespacesRequestSchema = v.object({ digest: v.pipe(v.string(), v.maxLength(64)) });
 /** Nothing, when there is no news. */
-const namespacesResponseSchema = v.object({ versions: v.exactOptional(namespaceVersionsSchema) });
+const namespacesResponseSchema = v.object({ versions: v.exactOptional(knownNamespacesSchema) });
 
 /** Whether this node has a shared volume, or is to have it. */
 const keepsVolumeRequestSchema = v.object({ volume: sharedVolumeSchema });

@@ -59,7 +59,7 @@ export function namespaceNumberOf(namespace: string): number {
   return (Number.parseInt(namespaceKeyOf(namespace).slice(0, 8), 16) % 65_535) + 1;
 }
 
-/** The directory key of a namespace's index; the empty namespace's index names all namespaces. */
+/** The directory key of a namespace's index; that of the empty name is the key of the record of namespaces. */
 export function namespaceKeyOf(namespace: string): string {
   return sha256Hex(`namespace\0${namespace}`).slice(0, idHexDigits);
 }

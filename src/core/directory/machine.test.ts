@@ -32,7 +32,7 @@ function asking() {
   const found = {
     kind: "found",
     sequence,
-    copy: { record: { kind: "charter", key: charter.deployment, charter }, gone: [] },
+    copy: { record: { kind: "charter", key: charter.deployment, entries: [charter] }, gone: [] },
   } as const;
   return { replies, answer: { kind: "message", from: "n2", message: found } as const };
 }
@@ -47,7 +47,7 @@ test("who is asked and says nothing in time is not waited for", () => {
 test("an answer that came while this process stood still counts, though the timer is told first", () => {
   const { replies, answer } = asking();
   expect(replies({ kind: "timeout" }, 60_000)).toEqual([]);
-  expect(replies(answer, 60_001)).toMatchObject([{ requestId: 7, record: { charter } }]);
+  expect(replies(answer, 60_001)).toMatchObject([{ requestId: 7, record: { entries: [charter] } }]);
 });
 
 test("after a standstill nobody is waited for longer than usual", () => {

@@ -4,7 +4,6 @@
  * guardians; replicator.ts keeps the copies equal. docs/protocols/directory.md has the invariants and limits.
  */
 import { assert, unreachable } from "../../model/assert.ts";
-import type { Charter } from "../../model/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant, Machine } from "../machine.ts";
 import type { Rng } from "../rng.ts";
@@ -19,6 +18,7 @@ import type {
   DirectoryOptions,
 } from "./protocol.ts";
 import {
+  foundingOf,
   isNews,
   mergeRecords,
   recordFault,
@@ -39,7 +39,7 @@ interface Put {
   readonly endsAt: Instant;
 }
 
-/** Names in an index: to hash longer ones after each change would take longer than the change. */
+/** Entries in a record: to hash longer ones after each change would take longer than the change. */
 const hashedAtOnceMax = 100;
 
 interface Get {
@@ -123,12 +123,11 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       case "put":
         return this.#put(input.requestId, input.record, now);
       case "claim":
-        return this.#claim(input.requestId, input.charter, now);
+        return this.#claim(input.requestId, input.record, now);
       case "unclaim": {
-        const { charter } = input;
-        this.#claims.release(charter);
-        for (const to of this.#otherGuardians(charter.deployment))
-          this.#outbox.send(to, { kind: "unclaim", charter });
+        const { record } = input;
+        this.#claims.release(record);
+        for (const to of this.#otherGuardians(record.key)) this.#outbox.send(to, { kind: "unclaim", record });
         return;
       }
       case "get":
@@ -152,25 +151,20 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     const waitingFor = this.#otherGuardians(record.key);
     const endsAt = now + this.#options.putTimeoutMs + this.#leewayMs;
     this.#puts.set(sequence, { requestId, record: held.record, waitingFor, ackedBy: new Set(), endsAt });
-    // Of an index the names that were put: what a guardian lacks beside them it learns by comparing.
+    // Only the names that were put: what a guardian lacks beside them it learns by comparing.
     const copies = [this.#replicator.copyOf(held, now, record)];
     for (const to of waitingFor) this.#outbox.send(to, { kind: "store", sequence, copies });
     this.#replicator.expectAnswersBy(endsAt);
   }
 
-  #claim(requestId: number, charter: Charter, now: Instant): void {
+  #claim(requestId: number, record: DirectoryRecord, now: Instant): void {
+    assert(foundingOf(record) !== undefined, "its kind is one that is claimed");
     const sequence = this.#replicator.nextSequence();
-    const key = charter.deployment;
-    const waitingFor = this.#otherGuardians(key);
-    const isGuardian = this.guardiansOf(key).includes(this.#id);
-    const own = isGuardian ? this.#claims.admit(charter, this.#charterHeld(key), now) : undefined;
-    this.#claims.ask(sequence, { requestId, charter, waitingFor }, own, now);
-    for (const to of waitingFor) this.#outbox.send(to, { kind: "claim", sequence, charter });
-  }
-
-  #charterHeld(key: string): Charter | undefined {
-    const record = this.#replicator.get({ kind: "charter", key })?.record;
-    return record?.kind === "charter" ? record.charter : undefined;
+    const waitingFor = this.#otherGuardians(record.key);
+    const isGuardian = this.guardiansOf(record.key).includes(this.#id);
+    const own = isGuardian ? this.#claims.admit(record, this.held(record), now) : undefined;
+    this.#claims.ask(sequence, { requestId, record, waitingFor }, own, now);
+    for (const to of waitingFor) this.#outbox.send(to, { kind: "claim", sequence, record });
   }
 
   #get(requestId: number, ref: RecordRef, now: Instant): void {
@@ -188,14 +182,14 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       case "stored":
         return this.#stored(from, message, now);
       case "claim": {
-        const { sequence, charter } = message;
-        const answer = this.#claims.admit(charter, this.#charterHeld(charter.deployment), now);
+        const { sequence, record } = message;
+        const answer = this.#claims.admit(record, this.held(record), now);
         return this.#outbox.send(from, { kind: "claimed", sequence, ...answer });
       }
       case "claimed":
         return this.#claims.answered(message.sequence, from, message);
       case "unclaim":
-        return this.#claims.release(message.charter);
+        return this.#claims.release(message.record);
       case "fetch": {
         const held = this.#replicator.get(message.ref);
         const copy = held === undefined ? undefined : this.#replicator.copyOf(held, now);
@@ -258,7 +252,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       const record = this.#replicator.get(put.record)?.record ?? put.record;
       this.#outbox.push({ kind: "put-done", requestId, acks: ackedBy.size + 1, record });
     }
-    for (const claim of this.#claims.take(now, (key) => this.#charterHeld(key)))
+    for (const claim of this.#claims.take(now, (ref) => this.held(ref)))
       this.#outbox.push({ kind: "claim-done", ...claim });
     for (const [sequence, get] of this.#gets) {
       if (get.waitingFor.size > 0 && now > get.endsAt + lateMs)

@@ -25,18 +25,18 @@ export type DirectoryMessage =
       readonly newer: readonly Copy[];
     }
   /** The sender is about to publish this founding: has one of its epoch, or a later one, come first? */
-  | { readonly kind: "claim"; readonly sequence: number; readonly charter: Charter }
+  | { readonly kind: "claim"; readonly sequence: number; readonly record: DirectoryRecord }
   /** Whose founding it is here: the sender's own when it is the first. */
   | {
       readonly kind: "claimed";
       readonly sequence: number;
-      readonly charter: Charter;
+      readonly record: DirectoryRecord;
       readonly isPublished: boolean;
     }
-  /** The sender publishes nothing under this claim: somebody else may found the deployment. */
-  | { readonly kind: "unclaim"; readonly charter: Charter }
+  /** The sender publishes nothing under this claim: somebody else may be the founder. */
+  | { readonly kind: "unclaim"; readonly record: DirectoryRecord }
   | { readonly kind: "fetch"; readonly sequence: number; readonly ref: RecordRef }
-  | { readonly kind: "found"; readonly sequence: number; readonly copy: Copy | undefined }
+  | { readonly kind: "found"; readonly sequence: number; readonly copy?: Copy | undefined }
   /**
    * Here is what the sender holds of what the receiver should hold. With `range`, that is all of it between the two
    * refs (in the order of their text, the first excluded), so the receiver also returns what the sender lacks.
@@ -44,7 +44,7 @@ export type DirectoryMessage =
   | {
       readonly kind: "compare";
       readonly digests: readonly Digest[];
-      readonly range: { readonly after: string; readonly through: string } | undefined;
+      readonly range?: { readonly after: string; readonly through: string } | undefined;
     }
   | {
       readonly kind: "compared";
@@ -65,11 +65,11 @@ export type DirectoryInput =
   | { readonly kind: "put"; readonly requestId: number; readonly record: DirectoryRecord }
   /**
    * Asks the guardians whether this founding may be published.
-   * Answered by one `claim-done` with the same requestId and with the charter that may: this one, or another's.
+   * Answered by one `claim-done` with the same requestId and with the record that may: this one, or another's.
    */
-  | { readonly kind: "claim"; readonly requestId: number; readonly charter: Charter }
+  | { readonly kind: "claim"; readonly requestId: number; readonly record: DirectoryRecord }
   /** Takes a claim back. Best effort: it ends by itself. */
-  | { readonly kind: "unclaim"; readonly charter: Charter }
+  | { readonly kind: "unclaim"; readonly record: DirectoryRecord }
   /** Answered by one `reply` with the same requestId. */
   | { readonly kind: "get"; readonly requestId: number; readonly ref: RecordRef }
   | { readonly kind: "message"; readonly from: NodeId; readonly message: DirectoryMessage };
@@ -77,9 +77,9 @@ export type DirectoryInput =
 export type DirectoryEffect =
   /** Best effort; what matters is sent again. */
   | { readonly kind: "send"; readonly to: NodeId; readonly message: DirectoryMessage }
-  /** Of an index these names alone have changed; the others stay as they are. */
+  /** These names alone have changed; the others stay as they are. */
   | { readonly kind: "persist"; readonly record: DirectoryRecord }
-  /** A record, or these names of an index, are no longer held here. Needs no durability of its own. */
+  /** A record, or these names of it, are no longer held here. Needs no durability of its own. */
   | { readonly kind: "unpersist"; readonly record: DirectoryRecord }
   /**
    * `acks` nodes hold the record durably, this one included. `record` is what it has become: compare it with what

@@ -1,55 +1,30 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
+import * as v from "valibot";
 import { nearestIds } from "./guardians.ts";
+import { recordSchema } from "./kinds/record-schema.ts";
+import { recordKinds } from "./kinds/table.ts";
 import { isNews, mergeRecords, recordFault, recordHash, type DirectoryRecord } from "./record.ts";
+import { anyRecord } from "./testing/any-records.ts";
 
 const key = "0123456789abcdef0123456789abcdef";
-const id = fc.constantFrom("a".repeat(32), "b".repeat(32), "c".repeat(32));
-const small = fc.integer({ min: 0, max: 3 });
 
-const charterRecord: fc.Arbitrary<DirectoryRecord> = fc
-  .record({
-    epoch: small,
-    version: small,
-    founder: id,
-    voters: fc.array(id, { maxLength: 2 }),
-    deleted: fc.boolean(),
-  })
-  .map((facts) => ({
-    kind: "charter",
-    key,
-    charter: {
-      deployment: key,
-      namespace: "shop",
-      name: "web",
-      group: `${key}.${facts.epoch}.${facts.founder}`,
-      ...facts,
-    },
-  }));
+for (const kind of recordKinds) {
+  const record = anyRecord({ kind, key });
 
-const indexRecord: fc.Arbitrary<DirectoryRecord> = fc
-  .uniqueArray(
-    fc.record({
-      name: fc.constantFrom("web", "db", "mail"),
-      id,
-      epoch: small,
-      version: small,
-      lineage: fc.constantFrom("a", "b"),
-      isPresent: fc.boolean(),
-    }),
-    { selector: ({ name }) => name, minLength: 1 },
-  )
-  .map((entries) => ({
-    kind: "index",
-    key,
-    entries: entries.toSorted((a, b) => (a.name < b.name ? -1 : 1)),
-  }));
+  test(`${kind}: a record passes its schema, and is news exactly where merging changes the hash`, () => {
+    fc.assert(
+      fc.property(record, record, (a, b) => {
+        expect(v.parse(recordSchema, a)).toEqual(a);
+        expect(recordFault(a)).toBeUndefined();
+        expect(recordHash(a) === recordHash(b)).toBe(Bun.deepEquals(a, b));
+        expect(isNews(a, b)).toBe(recordHash(mergeRecords(a, b)) !== recordHash(a));
+      }),
+      { seed: 7, numRuns: 200 },
+    );
+  });
 
-for (const [name, record] of [
-  ["charters", charterRecord],
-  ["indexes", indexRecord],
-] as const) {
-  test(`merging ${name} is commutative, associative and idempotent`, () => {
+  test(`${kind}: merging is commutative, associative and idempotent`, () => {
     const equal = (a: DirectoryRecord, b: DirectoryRecord): void => {
       expect(a).toEqual(b);
       expect(recordHash(a)).toBe(recordHash(b));
@@ -79,16 +54,16 @@ test("of two foundings at one epoch the one by more nodes wins, then the lower f
   const low = {
     kind: "charter",
     key,
-    charter: { ...charter, group: `${key}.1.c0000001`, founder: "a".repeat(32) },
+    entries: [{ ...charter, group: `${key}.1.c0000001`, founder: "a".repeat(32) }],
   } as const;
   const high = {
     kind: "charter",
     key,
-    charter: { ...charter, group: `${key}.1.c0000000`, founder: "b".repeat(32), version: 9, deleted: true },
+    entries: [{ ...charter, group: `${key}.1.c0000000`, founder: "b".repeat(32), version: 9, deleted: true }],
   } as const;
   expect(mergeRecords(high, low)).toEqual(low);
   expect(mergeRecords(low, high)).toEqual(low);
-  const wide = { ...high, charter: { ...high.charter, group: `${key}.1.b0000000` } } as const;
+  const wide = { ...high, entries: [{ ...high.entries[0], group: `${key}.1.b0000000` }] } as const;
   expect(mergeRecords(low, wide)).toEqual(wide);
   expect(mergeRecords(wide, low)).toEqual(wide);
 });
@@ -118,14 +93,14 @@ test("a lineage that lost does not take a name out", () => {
 test("the hash does not depend on the order of fields", () => {
   const facts = { deployment: key, namespace: "shop", name: "web", group: "g", epoch: 1, version: 1 };
   const rest = { founder: key, voters: [key], deleted: false };
-  const a: DirectoryRecord = { kind: "charter", key, charter: { ...facts, ...rest } };
-  const b: DirectoryRecord = { kind: "charter", key, charter: { ...rest, ...facts } };
+  const a: DirectoryRecord = { kind: "charter", key, entries: [{ ...facts, ...rest }] };
+  const b: DirectoryRecord = { kind: "charter", key, entries: [{ ...rest, ...facts }] };
   expect(recordHash(a)).toBe(recordHash(b));
 });
 
 test.each([
   [{ kind: "index", key: "short", entries: [] } as const, "the key is not 32 hex digits"],
-  [{ kind: "index", key, entries: [] } as const, "an index has at least one name"],
+  [{ kind: "index", key, entries: [] } as const, "a record has at least one entry"],
 ])("a senseless record is refused with its reason", (record, reason) => {
   expect(recordFault(record)).toBe(reason);
 });

@@ -11,6 +11,7 @@ import type { Outbox } from "./outbox.ts";
 import type { Copy, Digest, DirectoryMessage, DirectoryOptions } from "./protocol.ts";
 import {
   difference,
+  entriesIn,
   overlap,
   recordFault,
   recordHash,
@@ -118,11 +119,10 @@ export class Replicator {
       const record = before === undefined ? changed : difference(changed, overlap(before, copy.record));
       outbox.push({ kind: "persist", record });
     }
-    if (before?.kind === "charter" && copy.record.kind === "charter" && held.record.kind === "charter") {
-      const winner = held.record.charter;
-      const loser = winner.group === before.charter.group ? copy.record.charter : before.charter;
-      if (loser.group !== winner.group) outbox.event({ kind: "charter-deposed", loser, winner });
-    }
+    const [winner] = entriesIn("charter", held.record);
+    const met = [...entriesIn("charter", before), ...entriesIn("charter", copy.record)];
+    const loser = met.find(({ group }) => group !== winner?.group);
+    if (winner !== undefined && loser !== undefined) outbox.event({ kind: "charter-deposed", loser, winner });
     if (merged.hasChanged) {
       outbox.event({ kind: "record-changed", record: held.record });
       this.#review(held);
@@ -138,7 +138,7 @@ export class Replicator {
       return undefined;
     }
     const held = this.merge(copy, now);
-    // A part of an index is not all that is held here.
+    // A part of a record is not all that is held here.
     if (held !== undefined && sizeOf(copy.record) === sizeOf(held.record))
       this.confirm(from, { ...refOf(copy.record), hash: recordHash(copy.record) });
     return held;

@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
-import type { DirectoryRecord, IndexEntry } from "./record.ts";
-import { isWholeIndex, joinRows, rowsOf } from "./rows.ts";
+import type { IndexEntry } from "./kinds/deployment-index.ts";
+import type { DirectoryRecord } from "./record.ts";
+import { joinRows, rowsOf } from "./rows.ts";
 
 const key = "0123456789abcdef0123456789abcdef";
 
@@ -16,12 +17,10 @@ test("each name of an index has a row, and they are one record again in any orde
   const record = index(entry("db"), entry("mail"), entry("web"));
   const rows = rowsOf(record);
   expect(rows.map((row) => row.key)).toEqual([`index:${key}:db`, `index:${key}:mail`, `index:${key}:web`]);
-  expect(joinRows(rows.toReversed())).toEqual([record]);
+  expect(joinRows(rows.map((row) => row.record).toReversed())).toEqual([record]);
 });
 
 test("an index in one row, as format 1 has it, is joined with newer rows beside it", () => {
-  const whole = { key: `index:${key}`, record: index(entry("db"), entry("web")) };
-  const rows = [whole, ...rowsOf(index(entry("mail"), entry("web", 2)))];
-  expect(rows.filter(isWholeIndex)).toEqual([whole]);
+  const rows = [index(entry("db"), entry("web")), index(entry("mail")), index(entry("web", 2))];
   expect(joinRows(rows)).toEqual([index(entry("db"), entry("mail"), entry("web", 2))]);
 });

@@ -1,34 +1,40 @@
-/** Records as they are on disk: each name of an index has a row, so that one of many costs no more to write than one of few. */
-import { compareText, mergeRecords, refText, type DirectoryRecord } from "./record.ts";
+/** Records as they are on disk: each entry has a row, so that one of many costs no more to write than one of few. */
+import { compareText } from "./kinds/kind.ts";
+import { kinds, type Entries, type RecordKind } from "./kinds/table.ts";
+import { recordOf, refText, type DirectoryRecord, type RecordRef } from "./record.ts";
 
-export interface Row {
+export interface Row<K extends RecordKind = RecordKind> {
   readonly key: string;
-  readonly record: DirectoryRecord;
+  readonly record: DirectoryRecord<K>;
 }
 
-export function rowsOf(record: DirectoryRecord): readonly Row[] {
-  if (record.kind === "charter") return [{ key: refText(record), record }];
-  return record.entries.map((entry) => ({
-    key: `${refText(record)}:${entry.name}`,
-    record: { ...record, entries: [entry] },
-  }));
+export function rowsOf<K extends RecordKind>(record: DirectoryRecord<K>): readonly Row<K>[] {
+  return record.entries.map((entry) => {
+    const name = kinds[record.kind].name(entry);
+    return {
+      key: name === "" ? refText(record) : `${refText(record)}:${name}`,
+      record: recordOf(record, [entry]),
+    };
+  });
 }
 
-/** Stores of format 1 have the names of an index in one row. */
-export function isWholeIndex({ key, record }: Row): boolean {
-  return record.kind === "index" && key === refText(record);
+/** The records that rows are parts of. Entries of one name are merged. */
+export function joinRows(parts: readonly DirectoryRecord[]): readonly DirectoryRecord[] {
+  return Array.from(Map.groupBy(parts, refText).values()).flatMap(([first, ...others]) =>
+    first === undefined ? [] : [joined(first, [first, ...others])],
+  );
 }
 
-export function joinRows(rows: readonly Row[]): readonly DirectoryRecord[] {
-  const isPart = ({ key, record }: Row): boolean => key !== refText(record);
-  const records = new Map(rows.filter((row) => !isPart(row)).map(({ key, record }) => [key, record]));
-  for (const [text, parts] of Map.groupBy(rows.filter(isPart), ({ record }) => refText(record))) {
-    const entries = parts
-      .flatMap(({ record }) => (record.kind === "index" ? record.entries : []))
-      .toSorted((a, b) => compareText(a.name, b.name));
-    const index = { kind: "index", key: text.slice("index:".length), entries } as const;
-    const whole = records.get(text);
-    records.set(text, whole === undefined ? index : mergeRecords(whole, index));
-  }
-  return [...records.values()];
+function joined<K extends RecordKind>(
+  ref: RecordRef<K>,
+  parts: readonly DirectoryRecord<K>[],
+): DirectoryRecord<K> {
+  const { name, merge } = kinds[ref.kind];
+  const byName = new Map<string, Entries[K]>();
+  for (const { entries } of parts)
+    for (const entry of entries) byName.set(name(entry), merge(byName.get(name(entry)) ?? entry, entry));
+  return recordOf(
+    ref,
+    [...byName.values()].sort((a, b) => compareText(name(a), name(b))),
+  );
 }

@@ -6,7 +6,7 @@ import {
   difference,
   entryOf,
   hasTombstones,
-  indexEntriesMax,
+  entriesMax,
   isNews,
   mergeRecords,
   namesOf,
@@ -109,7 +109,7 @@ export class Shelf {
     return { held: known, hasChanged, before };
   }
 
-  /** Of an index only the names that `about` has. */
+  /** Only the names that `about` has. */
   copyOf({ record: held, goneSince }: Held, now: Instant, about = held): Copy {
     const record = about === held ? held : overlap(held, about);
     const gone = Array.from(tombstoneTexts(record).keys(), (name) => ({
@@ -165,9 +165,9 @@ export class Shelf {
   }
 }
 
-/** An index of so many names lets go of tombstones before their time, until it has come down to the lower size. */
-const crowdedSize = indexEntriesMax * 0.9;
-const roomySize = indexEntriesMax * 0.7;
+/** A record of so many names lets go of tombstones before their time, until it has come down to the lower size. */
+const crowdedSize = entriesMax * 0.9;
+const roomySize = entriesMax * 0.7;
 /** Holders know the age of a tombstone to within its way between them. */
 const ageErrorMs = 1_000;
 
@@ -185,11 +185,11 @@ function crowdOut(held: Held): readonly string[] {
 }
 
 export function sizeOf(record: DirectoryRecord): number {
-  return record.kind === "charter" ? 1 : record.entries.length;
+  return record.entries.length;
 }
 
 function hasName(record: DirectoryRecord, name: string): boolean {
-  return record.kind === "charter" || entryOf(record.entries, name) !== undefined;
+  return entryOf(record, name) !== undefined;
 }
 
 /** The earliest that either copy knows for the very same tombstone, of the names that the copy speaks of. */

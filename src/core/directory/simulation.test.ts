@@ -8,7 +8,7 @@ import {
   type DirectoryInput,
   type DirectoryOptions,
 } from "./protocol.ts";
-import { mergeRecords, recordHash, type DirectoryRecord, type RecordRef } from "./record.ts";
+import { entriesIn, mergeRecords, recordHash, type DirectoryRecord, type RecordRef } from "./record.ts";
 import { joinRows, rowsOf } from "./rows.ts";
 
 interface Node {
@@ -73,7 +73,7 @@ class World {
     node.machine = this.#machine(node.id);
     this.feed(node, {
       kind: "start",
-      records: joinRows(Array.from(node.disk, ([key, record]) => ({ key, record }))),
+      records: joinRows([...node.disk.values()]),
     });
   }
 
@@ -107,9 +107,8 @@ class World {
   }
 
   claim(node: Node, record: DirectoryRecord): number {
-    if (record.kind !== "charter") throw new Error("only charters are claimed");
     const requestId = ++this.#requests;
-    this.feed(node, { kind: "claim", requestId, charter: record.charter });
+    this.feed(node, { kind: "claim", requestId, record });
     return requestId;
   }
 
@@ -191,7 +190,15 @@ function charter(
   const { founder = "f".repeat(32), deleted = false, epoch = 1 } = changes;
   const group = `${key}.${epoch}.${founder.slice(0, 8)}`;
   const names = { deployment: key, namespace: "shop", name: key.slice(0, 4), group };
-  return { kind: "charter", key, charter: { ...names, epoch, version, founder, voters: [founder], deleted } };
+  return {
+    kind: "charter",
+    key,
+    entries: [{ ...names, epoch, version, founder, voters: [founder], deleted }],
+  };
+}
+
+function founderOf(record: DirectoryRecord): string {
+  return entriesIn("charter", record)[0]?.founder ?? "";
 }
 
 function index(key: string, name: string, version: number, isPresent = true): DirectoryRecord {
@@ -265,7 +272,7 @@ describe("puts and gets", () => {
               (effect) => effect.kind === "claim-done" && effect.requestId === requestId,
             );
             if (reply === undefined) return world.at(0.1, answer);
-            if (reply.kind !== "claim-done" || reply.charter.founder !== node.id) return;
+            if (reply.kind !== "claim-done" || founderOf(reply.record) !== node.id) return;
             published.push(record);
             world.feed(node, { kind: "put", requestId: 1_000_000, record });
           };
@@ -275,7 +282,7 @@ describe("puts and gets", () => {
       expect(published.length).toBe(1);
       const winner = defined(published[0], "a winner");
       expect(world.get(world.anyUp(), { kind: "charter", key })).toEqual(winner);
-      const founder = winner.kind === "charter" ? winner.charter.founder : "";
+      const founder = founderOf(winner);
       if (world.nodes.some(({ id }) => id < founder)) overtaken += 1;
     }
     // Who came too late has lost, however low its id.
@@ -289,19 +296,22 @@ describe("puts and gets", () => {
     const key = world.hex();
     const ofFirst = charter(key, 1, { founder: first.id });
     const ofSecond = charter(key, 1, { founder: second.id });
-    expect(world.claimed(first, ofFirst)).toMatchObject({ charter: { founder: first.id }, isCertain: true });
-    expect(world.claimed(second, ofSecond)).toMatchObject({ charter: { founder: first.id } });
-    if (ofFirst.kind === "charter") world.feed(first, { kind: "unclaim", charter: ofFirst.charter });
+    expect(world.claimed(first, ofFirst)).toMatchObject({
+      record: { entries: [{ founder: first.id }] },
+      isCertain: true,
+    });
+    expect(world.claimed(second, ofSecond)).toMatchObject({ record: { entries: [{ founder: first.id }] } });
+    world.feed(first, { kind: "unclaim", record: ofFirst });
     world.run(20);
     expect(world.claimed(second, ofSecond)).toMatchObject({
-      charter: { founder: second.id },
+      record: { entries: [{ founder: second.id }] },
       isCertain: true,
     });
 
     world.stop(second);
     const another = charter(world.hex(), 1, { founder: first.id });
     expect(world.claimed(first, another)).toMatchObject({
-      charter: { founder: first.id },
+      record: { entries: [{ founder: first.id }] },
       isCertain: false,
     });
   });

@@ -1,15 +1,18 @@
 /** What the directory has of a charter: the charter itself, its name in the namespace, and the namespace's name. */
-import type { DirectoryRecord, IndexEntry } from "../../core/directory/record.ts";
+import { firstEntryOf } from "../../core/directory/kinds/namespaces.ts";
+import type { DirectoryRecord, RecordRef } from "../../core/directory/record.ts";
 import { firstOf, lineageOf, type Charter } from "../../model/charter.ts";
 import { namespaceKeyOf } from "../../wire/digest.ts";
 
-/** The namespace of namespaces: its index names them all. */
-export const namespacesKey = namespaceKeyOf("");
+/** The one record that names all namespaces. */
+export const namespacesRef: RecordRef<"namespaces"> = { kind: "namespaces", key: namespaceKeyOf("") };
 
-/** The greater version wins: `namespaces.ts` says what they mean. */
-export function namespaceEntry(namespace: string, version: number): IndexEntry {
-  const id = namespaceKeyOf(namespace);
-  return { name: namespace, id, epoch: 0, version, lineage: "", isPresent: true };
+export function indexRefOf(namespace: string): RecordRef<"index"> {
+  return { kind: "index", key: namespaceKeyOf(namespace) };
+}
+
+export function charterRecordOf(charter: Charter): DirectoryRecord<"charter"> {
+  return { kind: "charter", key: charter.deployment, entries: [charter] };
 }
 
 export function recordsOf(charter: Charter): readonly DirectoryRecord[] {
@@ -23,8 +26,8 @@ export function recordsOf(charter: Charter): readonly DirectoryRecord[] {
     ? { name, id, epoch, version, lineage, isPresent: false }
     : { name, id, epoch, version: 0, lineage, isPresent: true };
   return [
-    { kind: "charter", key: id, charter },
-    { kind: "index", key: namespaceKeyOf(namespace), entries: [entry] },
-    { kind: "index", key: namespacesKey, entries: [namespaceEntry(namespace, 0)] },
+    charterRecordOf(charter),
+    { ...indexRefOf(namespace), entries: [entry] },
+    { ...namespacesRef, entries: [firstEntryOf(namespace)] },
   ];
 }

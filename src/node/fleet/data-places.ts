@@ -1,10 +1,8 @@
 /**
  * Which nodes have data of a deployment: the register that lasts when the deployment is deleted.
  * Each node enters what it has, for as long as it has it.
- *
- * It is kept as an index of the directory, one for each deployment: an entry is a replica on a node,
- * and its epoch the time when that replica last came for its data.
  */
+import type { RecordRef } from "../../core/directory/record.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -18,7 +16,7 @@ export interface DataPlace extends VolumeUse {
 }
 
 export interface DataPlacesPorts {
-  readonly directory: Directory;
+  readonly directory: Pick<Directory, "get" | "put">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly keyring: Pick<Keyring, "isForgotten">;
@@ -33,19 +31,16 @@ export class DataPlaces {
 
   /** The newest first; what is on a machine that the fleet has forgotten is nowhere. */
   async of(deployment: DeploymentId): Promise<readonly DataPlace[]> {
-    const entries = await this.#ports.directory.entries(keyOf(deployment));
+    const { entries } = await this.#ports.directory.get(refOf(deployment));
     return entries
-      .filter(({ id }) => !this.#ports.keyring.isForgotten(id))
-      .map(({ name, id, epoch }) => {
-        const replica = /^\d+(?=@)/.exec(name)?.[0];
-        return { node: id, atMs: epoch, ...(replica === undefined ? {} : { replica: Number(replica) }) };
-      })
+      .filter(({ node, isGone }) => !isGone && !this.#ports.keyring.isForgotten(node))
+      .map(({ isGone: _isGone, ...place }) => place)
       .toSorted((a, b) => b.atMs - a.atMs || (a.node < b.node ? -1 : 1));
   }
 
   /** Never rejects: it is tried again when the replica comes next, and when the agent starts. */
   enter(deployment: DeploymentId, place: DataPlace): Promise<void> {
-    return this.#put(deployment, place, true);
+    return this.#put(deployment, place, false);
   }
 
   /** The data is gone, or given up. */
@@ -53,29 +48,18 @@ export class DataPlaces {
     return this.#put(
       deployment,
       { ...place, atMs: Math.max(place.atMs + 1, this.#ports.clock.wallMs()) },
-      false,
+      true,
     );
   }
 
-  async #put(
-    deployment: DeploymentId,
-    { node, replica, atMs }: DataPlace,
-    isPresent: boolean,
-  ): Promise<void> {
-    const entry = {
-      name: `${replica ?? "any"}@${node}`,
-      id: node,
-      epoch: Math.round(atMs),
-      version: 0,
-      lineage: "",
-      isPresent,
-    };
-    await this.#ports.directory.enter(keyOf(deployment), entry).catch((error: unknown) => {
+  async #put(deployment: DeploymentId, { node, replica, atMs }: DataPlace, isGone: boolean): Promise<void> {
+    const entry = { node, ...(replica === undefined ? {} : { replica }), atMs: Math.round(atMs), isGone };
+    await this.#ports.directory.put(refOf(deployment), entry).catch((error: unknown) => {
       this.#ports.logger.warn("where data is was not published", { deployment, error: String(error) });
     });
   }
 }
 
-function keyOf(deployment: DeploymentId): string {
-  return sha256Hex(`data of ${deployment}`).slice(0, 32);
+function refOf(deployment: DeploymentId): RecordRef<"data-places"> {
+  return { kind: "data-places", key: sha256Hex(`data of ${deployment}`).slice(0, 32) };
 }

@@ -1,4 +1,4 @@
-/** Drives the directory machine: charters and namespace indexes at their guardians. */
+/** Drives the directory machine: records at their guardians. */
 import type { ClaimOutcome } from "../../core/directory/claims.ts";
 import { DirectoryMachine } from "../../core/directory/machine.ts";
 import {
@@ -6,28 +6,27 @@ import {
   type DirectoryEffect,
   type DirectoryInput,
 } from "../../core/directory/protocol.ts";
+import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
+import type { Entries, RecordKind } from "../../core/directory/kinds/table.ts";
 import {
-  indexEntriesMax,
+  entriesIn,
+  entriesMax,
   isNews,
-  refText,
+  recordOf,
   type DirectoryRecord,
-  type IndexEntry,
+  type RecordRef,
 } from "../../core/directory/record.ts";
-import { isWholeIndex, joinRows, rowsOf, type Row } from "../../core/directory/rows.ts";
 import { createRng } from "../../core/rng.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import type { Store, StoreWrite } from "../../ports/store.ts";
-import { decodeAs, encode } from "../../wire/codec.ts";
-import { deploymentIdOf, namespaceKeyOf } from "../../wire/digest.ts";
-import { directoryMessageSchema, recordSchema } from "../../wire/directory.ts";
-import { namespacesKey, recordsOf } from "./charter-records.ts";
+import type { Store } from "../../ports/store.ts";
+import { charterRecordOf, indexRefOf, namespacesRef, recordsOf } from "./charter-records.ts";
+import { Border, type BorderPorts } from "./old-forms/border.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
 import type { Peers } from "../peers/peers.ts";
-import { readableRecords } from "../turn/stored-records.ts";
 import type { Turn, Work } from "../turn/turn.ts";
 import { within } from "../turn/within.ts";
 
@@ -39,6 +38,7 @@ export interface DirectoryPorts {
   readonly store: Store;
   readonly logger: Logger;
   readonly peers: Peers;
+  readonly membership: BorderPorts["membership"];
   /** A charter held here lost against another lineage's. */
   readonly deposed: (loser: Charter, winner: Charter) => void;
 }
@@ -48,8 +48,9 @@ const answerTimeoutMs = 2_000;
 const stuckTimeoutMs = 1_000;
 
 /** What the guardians of a record said. */
-interface Found {
-  readonly record: DirectoryRecord | undefined;
+export interface Found<Entry> {
+  /** Tombstones too; none where no guardian that answered has the record. */
+  readonly entries: readonly Entry[];
   /** None of them was silent. */
   readonly isWhole: boolean;
   readonly heard: readonly NodeId[];
@@ -61,11 +62,21 @@ export interface LookedUp {
   readonly heard: readonly NodeId[];
 }
 
+/** The entry that may be published: the one that was claimed, or that of a founding that came first. */
+export interface Claimed<Entry> {
+  readonly entry: Entry;
+  /** Every guardian has said so. */
+  readonly isCertain: boolean;
+}
+
+type Reply = Extract<DirectoryEffect, { readonly kind: "reply" }>;
+
 export class Directory {
+  readonly border: Border;
   readonly #ports: DirectoryPorts;
   readonly #machine: DirectoryMachine;
   readonly #lane: MachineLane<DirectoryInput, DirectoryEffect>;
-  readonly #gets = new Map<number, (found: Found) => void>();
+  readonly #gets = new Map<number, (reply: Reply) => void>();
   readonly #puts = new Map<number, (record: DirectoryRecord | undefined) => void>();
   readonly #claims = new Map<number, (outcome: ClaimOutcome) => void>();
   readonly #listeners = new Map<string, () => void>();
@@ -79,29 +90,22 @@ export class Directory {
       { id: options.self, rng: createRng(options.seed) },
       directoryDefaults,
     );
+    this.border = new Border({ ...ports, held: (ref) => this.#machine.held(ref) }, options.self);
     this.#lane = new MachineLane(ports, {
       machine: this.#machine,
       timeout: { kind: "timeout" },
       work: (effect) => this.#work(effect),
+      stepped: () => this.#renewRows(),
     });
   }
 
   async start(): Promise<void> {
-    const stored = await readableRecords(this.#ports, "directory", recordSchema);
-    const rows = Array.from(stored, ([key, record]) => ({ key, record }));
-    const records = joinRows(rows);
-    const whole = new Set(rows.filter(isWholeIndex).map(({ key }) => key));
-    await this.#splitIndexes(records.filter((record) => whole.has(refText(record))));
-    this.#lane.feed({ kind: "start", records });
+    this.#lane.feed({ kind: "start", records: await this.border.readRows() });
   }
 
-  /** From format 1. Failing that, the next start reads them again. */
-  async #splitIndexes(whole: readonly DirectoryRecord[]): Promise<void> {
-    if (whole.length === 0) return;
-    const writes = whole.flatMap((record) => [deletionOf(refText(record)), ...rowsOf(record).map(writeOf)]);
-    await this.#ports.store.commit(writes).catch((error: unknown) => {
-      this.#ports.logger.warn("the directory stays in its old form", { error: String(error) });
-    });
+  #renewRows(): void {
+    const writes = this.border.renewal(() => this.#machine.records());
+    if (writes.length > 0) this.#ports.turn.carryOut(this.#lane, [{ kind: "write", writes }]);
   }
 
   close(): void {
@@ -113,65 +117,85 @@ export class Directory {
   }
 
   receive(from: NodeId, payload: Uint8Array): void {
-    const message = decodeAs(directoryMessageSchema, payload);
-    if (message.kind === "compare")
-      this.#lane.feed({ kind: "message", from, message: { ...message, range: message.range } });
-    else if (message.kind === "found")
-      this.#lane.feed({ kind: "message", from, message: { ...message, copy: message.copy } });
-    else this.#lane.feed({ kind: "message", from, message });
+    const message = this.border.decode(payload);
+    this.#lane.feedWith(() => ({ kind: "message", from, message: this.border.incoming(message) }));
+  }
+
+  /** Asks the guardians of a record. */
+  async get<K extends RecordKind>({ kind, key }: RecordRef<K>): Promise<Found<Entries[K]>> {
+    const { record, isWhole, heard } = await this.#asked(this.#gets, (requestId) =>
+      this.#lane.feed({ kind: "get", requestId, ref: { kind, key } }),
+    );
+    return { entries: entriesIn(kind, record), isWhole, heard };
+  }
+
+  /** Merges one entry into a record at its guardians, and resolves with the entries that are known here then. */
+  async put<K extends RecordKind>(ref: RecordRef<K>, entry: Entries[K]): Promise<readonly Entries[K][]> {
+    return entriesIn(ref.kind, await this.#put(recordOf<RecordKind>(ref, [entry])));
+  }
+
+  /** Asks the guardians who may publish the first entry of an epoch. Undefined when it took too long to say. */
+  async claimEntry<K extends RecordKind>(
+    ref: RecordRef<K>,
+    own: Entries[K],
+  ): Promise<Claimed<Entries[K]> | undefined> {
+    const { clock } = this.#ports;
+    const askedAt = clock.now();
+    const { record, isCertain } = await this.#asked(this.#claims, (requestId) =>
+      this.#lane.feed({ kind: "claim", requestId, record: recordOf<RecordKind>(ref, [own]) }),
+    );
+    const [entry] = entriesIn(ref.kind, record);
+    // The guardians may have let another one in meanwhile.
+    const isLate = clock.now() - askedAt > directoryDefaults.claimMs / 2;
+    return isLate || entry === undefined ? undefined : { entry, isCertain };
+  }
+
+  /** As this node has them, without asking anyone. */
+  heldEntries<K extends RecordKind>(ref: RecordRef<K>): readonly Entries[K][] {
+    return entriesIn(ref.kind, this.#machine.held(ref));
   }
 
   /** The charter as held here, without asking anyone: guardians have it. */
   held(deployment: DeploymentId): Charter | undefined {
-    const record = this.#machine.held({ kind: "charter", key: deployment });
-    return record?.kind === "charter" ? record.charter : undefined;
+    return this.heldEntries({ kind: "charter", key: deployment })[0];
   }
 
-  /** Charters of deployments of which this node is a guardian; those of shared volumes have no cohort. */
+  /** Charters of deployments of which this node is a guardian. */
   guarded(): readonly Charter[] {
     const { self } = this.#ports.peers;
     return this.#machine
       .records()
-      .flatMap((record) => (record.kind === "charter" ? [record.charter] : []))
-      .filter(({ deployment }) => this.#machine.guardiansOf(deployment).includes(self))
-      .filter(({ deployment, namespace, name }) => deployment === deploymentIdOf(namespace, name));
+      .flatMap((record) => entriesIn("charter", record))
+      .filter(({ deployment }) => this.#machine.guardiansOf(deployment).includes(self));
   }
 
   /** No other deployment can be named in it, as far as is known here. */
   isFull(namespace: string): boolean {
-    const record = this.#machine.held({ kind: "index", key: namespaceKeyOf(namespace) });
-    if (record?.kind !== "index" || record.entries.length < indexEntriesMax * 0.9) return false;
-    return record.entries.filter(({ isPresent }) => isPresent).length >= indexEntriesMax * 0.9;
+    const entries = this.heldEntries(indexRefOf(namespace));
+    return entries.length >= entriesMax * 0.9 && idsIn(entries).length >= entriesMax * 0.9;
   }
 
   async charterOf(deployment: DeploymentId): Promise<Charter | undefined> {
-    const { record } = await this.#get("charter", deployment);
-    return record?.kind === "charter" ? record.charter : undefined;
+    return (await this.get({ kind: "charter", key: deployment })).entries[0];
   }
 
   /** The same, and whose word that is. */
   async lookUp(deployment: DeploymentId): Promise<LookedUp> {
-    const { record, heard } = await this.#get("charter", deployment);
-    return { charter: record?.kind === "charter" ? record.charter : undefined, heard };
+    const { entries, heard } = await this.get({ kind: "charter", key: deployment });
+    return { charter: entries[0], heard };
   }
 
-  /**
-   * Which charter may be published: this one, or that of a founding that came first.
-   * Undefined when it took too long to say.
-   */
-  async claim(charter: Charter): Promise<ClaimOutcome | undefined> {
-    const { clock } = this.#ports;
-    const askedAt = clock.now();
-    const outcome = await this.#asked(this.#claims, (requestId) =>
-      this.#lane.feed({ kind: "claim", requestId, charter }),
-    );
-    // The guardians may have let another one in meanwhile.
-    return clock.now() - askedAt > directoryDefaults.claimMs / 2 ? undefined : outcome;
+  /** As `claimEntry`, of a charter. */
+  async claim(
+    charter: Charter,
+  ): Promise<{ readonly charter: Charter; readonly isCertain: boolean } | undefined> {
+    const claimed = await this.claimEntry({ kind: "charter", key: charter.deployment }, charter);
+    return claimed && { charter: claimed.entry, isCertain: claimed.isCertain };
   }
 
   /** What was claimed will not be published. */
   unclaim(charter: Charter): void {
-    this.#lane.feed({ kind: "unclaim", charter });
+    this.#lane.feed({ kind: "unclaim", record: charterRecordOf(charter) });
   }
 
   /** Publishes a charter in the background, where it is news. */
@@ -181,18 +205,12 @@ export class Directory {
 
   /** Resolves with what the guardians have afterwards: another charter when that one is newer. */
   async publish(charter: Charter): Promise<Charter> {
-    const others = this.#news(charter).filter(({ kind }) => kind === "index");
+    const others = this.#news(charter).filter(({ kind }) => kind !== "charter");
     const [record] = await Promise.all([
-      this.#put({ kind: "charter", key: charter.deployment, charter }),
+      this.#put(charterRecordOf(charter)),
       ...others.map((one) => this.#put(one)),
     ]);
-    return record?.kind === "charter" ? record.charter : charter;
-  }
-
-  /** Puts a charter that is in no namespace's index, and resolves with the one that the guardians have afterwards. */
-  async keep(charter: Charter): Promise<Charter> {
-    const record = await this.#put({ kind: "charter", key: charter.deployment, charter });
-    return record?.kind === "charter" ? record.charter : charter;
+    return entriesIn("charter", record)[0] ?? charter;
   }
 
   /** Those of its records that say more than what is held here, which is on its way to the guardians already. */
@@ -209,43 +227,12 @@ export class Directory {
     });
   }
 
-  /** Keys of all namespaces that have ever had a deployment, as `namespaceKeyOf` makes them. */
-  async namespaces(): Promise<ReadonlySet<string>> {
-    return new Set((await this.entries(namespacesKey)).map(({ id }) => id));
-  }
-
   /** The ids of all deployments of a namespace, or of all namespaces. */
   async deploymentsOf(namespace: string | undefined): Promise<readonly DeploymentId[]> {
-    const keys = namespace === undefined ? [...(await this.namespaces())] : [namespaceKeyOf(namespace)];
-    const lists = await Promise.all(keys.map((key) => this.entries(key)));
-    return lists.flat().map(({ id }) => id);
-  }
-
-  /** Puts one entry into an index, and resolves with what of that is known here then. */
-  async enter(key: string, entry: IndexEntry): Promise<readonly IndexEntry[]> {
-    return presentIn(await this.#put({ kind: "index", key, entries: [entry] })) ?? [];
-  }
-
-  /** Those of an index that are there. */
-  async entries(key: string): Promise<readonly IndexEntry[]> {
-    return (await this.index(key)) ?? [];
-  }
-
-  /** The same; undefined when none was found and a guardian did not answer. */
-  async index(key: string): Promise<readonly IndexEntry[] | undefined> {
-    const { record, isWhole } = await this.#get("index", key);
-    return presentIn(record) ?? (isWhole ? [] : undefined);
-  }
-
-  /** Whether an index has any name, be it a tombstone; undefined when none was found and a guardian did not answer. */
-  async hasNames(key: string): Promise<boolean | undefined> {
-    const { record, isWhole } = await this.#get("index", key);
-    return (record?.kind === "index" && record.entries.length > 0) || (isWhole ? false : undefined);
-  }
-
-  /** As this node has it, if it does, without asking anyone. */
-  heldIndex(key: string): readonly IndexEntry[] | undefined {
-    return presentIn(this.#machine.held({ kind: "index", key }));
+    const namespaces =
+      namespace === undefined ? (await this.get(namespacesRef)).entries : [{ name: namespace }];
+    const indexes = await Promise.all(namespaces.map(({ name }) => this.get(indexRefOf(name))));
+    return indexes.flatMap(({ entries }) => idsIn(entries));
   }
 
   /** Calls back when what this node has under a key is another than before. One listener for each key. */
@@ -256,12 +243,6 @@ export class Directory {
   /** Who keeps a key, the nearest first. */
   guardiansOf(key: string): readonly NodeId[] {
     return this.#machine.guardiansOf(key);
-  }
-
-  async #get(kind: "charter" | "index", key: string): Promise<Found> {
-    return this.#asked(this.#gets, (requestId) =>
-      this.#lane.feed({ kind: "get", requestId, ref: { kind, key } }),
-    );
   }
 
   async #put(record: DirectoryRecord): Promise<DirectoryRecord | undefined> {
@@ -296,19 +277,24 @@ export class Directory {
   #work(effect: DirectoryEffect): Work {
     switch (effect.kind) {
       case "persist":
-        return { kind: "write", writes: rowsOf(effect.record).map(writeOf) };
+        return { kind: "write", writes: this.border.writesOf(effect.record) };
       case "unpersist":
-        return { kind: "write", writes: rowsOf(effect.record).map(({ key }) => deletionOf(key)) };
+        return { kind: "write", writes: this.border.deletionsOf(effect.record) };
+      case "send": {
+        // Now, while the records that its digests speak of are still the same.
+        const message = this.border.outgoing(effect.to, effect.message);
+        return {
+          kind: "do",
+          run: () => message && this.#ports.peers.post(effect.to, directoryChannel, message),
+        };
+      }
       default:
         return { kind: "do", run: () => this.#carryOut(effect) };
     }
   }
 
-  #carryOut(effect: Exclude<DirectoryEffect, { kind: "persist" | "unpersist" }>): void {
+  #carryOut(effect: Exclude<DirectoryEffect, { kind: "persist" | "unpersist" | "send" }>): void {
     switch (effect.kind) {
-      case "send":
-        this.#ports.peers.post(effect.to, directoryChannel, effect.message);
-        return;
       case "put-done":
         this.#answer(this.#puts, effect.requestId, effect.record);
         return;
@@ -337,14 +323,6 @@ export class Directory {
   }
 }
 
-function presentIn(record: DirectoryRecord | undefined): readonly IndexEntry[] | undefined {
-  return record?.kind === "index" ? record.entries.filter(({ isPresent }) => isPresent) : undefined;
-}
-
-function writeOf({ key, record }: Row): StoreWrite {
-  return { kind: "put", table: "directory", key, value: encode(record) };
-}
-
-function deletionOf(key: string): StoreWrite {
-  return { kind: "delete", table: "directory", key };
+function idsIn(index: readonly IndexEntry[]): readonly DeploymentId[] {
+  return index.filter(({ isPresent }) => isPresent).map(({ id }) => id);
 }

@@ -1,11 +1,14 @@
 import { expect, test } from "bun:test";
-import type { IndexEntry } from "../../core/directory/record.ts";
+import type { NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
+import type { RecordKind } from "../../core/directory/kinds/table.ts";
+import { entriesIn, recordOf, type RecordRef } from "../../core/directory/record.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
 import { namespaceKeyOf, namespaceNumberOf } from "../../wire/digest.ts";
-import { namespaceEntry } from "./charter-records.ts";
+import { namespacesRef } from "./charter-records.ts";
 import { heardWithinMs, Namespaces } from "./namespaces.ts";
+import { namespaceOf, versionOf } from "./old-forms/namespaces.ts";
 
 const self = "a".repeat(32);
 const clock: Clock = { now: () => 0, wallMs: () => 0, at: () => () => {} };
@@ -21,11 +24,19 @@ function diskOf(records: Map<string, Uint8Array>): Pick<Store, "get" | "commit">
   };
 }
 
-/** A node that alone keeps what `index` holds; undefined: nobody answers. */
+/** A node that alone keeps what `index` holds (0 is open, 1 closed); undefined: nobody answers. */
 function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())) {
   const state = { index };
-  const entries = (): readonly IndexEntry[] | undefined =>
-    state.index && Array.from(state.index, ([name, version]) => namespaceEntry(name, version));
+  const known = (): readonly NamespaceEntry[] =>
+    Array.from(state.index ?? [], ([name, version]) => namespaceOf(name, version));
+  const web = { name: "web", id: self, epoch: 1, version: 0, lineage: "a", isPresent: true };
+  const entries = <K extends RecordKind>({ kind, key }: RecordRef<K>) =>
+    entriesIn(
+      kind,
+      key === namespaceKeyOf("shop")
+        ? { kind: "index", key, entries: [web] }
+        : recordOf(namespacesRef, known()),
+    );
   const listeners: (() => void)[] = [];
   const namespaces = new Namespaces({
     ...{ clock, store, logger },
@@ -33,15 +44,16 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
     membership: { isSettled: true },
     groups: { allMade: async () => [] },
     directory: {
-      index: async () => entries(),
-      heldIndex: () => entries(),
+      border: { namespacesFor: (_node, all) => [...all] },
+      get: async (ref) => ({ entries: entries(ref), isWhole: state.index !== undefined, heard: [] }),
+      heldEntries: entries,
       listen: (_key, listener) => void listeners.push(listener),
       guardiansOf: () => [self],
-      entries: async () => [],
-      hasNames: async (key) => key === namespaceKeyOf("shop"),
-      enter: async (_key, { name, version }) => {
-        state.index?.set(name, Math.max(version, state.index.get(name) ?? 0));
-        return entries() ?? [];
+      deploymentsOf: async () => [],
+      put: async (ref, entry) => {
+        for (const one of entriesIn("namespaces", recordOf<RecordKind>(ref, [entry])))
+          state.index?.set(one.name, Math.max(versionOf(one), state.index.get(one.name) ?? 0));
+        return entries(ref);
       },
     },
   });

@@ -1,11 +1,12 @@
 /**
  * The namespaces of the fleet, and which of them are open to each other.
  *
- * Each is an entry in one index of the directory: open when its version is even, closed when it is odd, and the greater version wins
- * wherever two meet. Every publication of a charter enters its namespace with version 0, which says something of new ones only.
+ * Each is an entry in one record of the directory. Every publication of a charter enters its namespace in a way that says something of
+ * new ones only.
  * A node remembers what it has heard, on disk too, and takes nothing back: who knows of no namespace may be cut off from all that do.
  */
-import type { IndexEntry } from "../../core/directory/record.ts";
+import { firstEntryOf, turned, type NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
+import { kinds } from "../../core/directory/kinds/table.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network-views.ts";
@@ -15,12 +16,13 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
 import { methods } from "../../wire/calls.ts";
-import { namespaceKeyOf, namespaceNumberOf } from "../../wire/digest.ts";
+import { namespaceNumberOf } from "../../wire/digest.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Directory } from "./directory.ts";
-import { namespaceEntry, namespacesKey } from "./charter-records.ts";
+import { indexRefOf, namespacesRef } from "./charter-records.ts";
 import type { Membership } from "./membership.ts";
-import { digestOfVersions, NamespaceMemory, type NamespaceVersions } from "./namespace-memory.ts";
+import { NamespaceMemory } from "./namespace-memory.ts";
+import { digestOfNamespaces, namespacesIn } from "./old-forms/namespaces.ts";
 
 export interface NamespacesApi {
   /** Those with a deployment, and those that are open. Rejects with ProblemError. */
@@ -48,20 +50,21 @@ export interface NamespacesPorts {
   readonly peers: Pick<Peers, "self" | "handle" | "call">;
   readonly directory: Pick<
     Directory,
-    "index" | "heldIndex" | "listen" | "guardiansOf" | "enter" | "entries" | "hasNames"
-  >;
+    "get" | "put" | "heldEntries" | "listen" | "guardiansOf" | "deploymentsOf"
+  > & { readonly border: Pick<Directory["border"], "namespacesFor"> };
   /** Cohorts that this node is in. */
   readonly groups: { allMade(): Promise<readonly { readonly charter: Charter }[]> };
   readonly membership: Pick<Membership, "isSettled">;
 }
 
-const isOpenVersion = (version: number): boolean => version % 2 === 0;
+/** By name. */
+type Known = ReadonlyMap<string, NamespaceEntry>;
 
 export class Namespaces implements NamespacesApi {
   readonly #ports: NamespacesPorts;
   readonly #memory: NamespaceMemory;
   /** Undefined while nobody has said, neither now nor to an earlier agent. */
-  #known: NamespaceVersions | undefined;
+  #known: Known | undefined;
   #open = "";
   #readAt = -Infinity;
   #reading: Promise<void> | undefined;
@@ -74,18 +77,19 @@ export class Namespaces implements NamespacesApi {
   constructor(ports: NamespacesPorts) {
     this.#ports = ports;
     this.#memory = new NamespaceMemory(ports);
-    ports.peers.handle(methods.namespaces, (_from, { digest }) => {
-      const held = versionsOf(ports.directory.heldIndex(namespacesKey) ?? []);
-      return digestOfVersions(held) === digest ? {} : { versions: [...held] };
+    const { peers, directory } = ports;
+    peers.handle(methods.namespaces, (from, { digest }) => {
+      const versions = directory.border.namespacesFor(from, directory.heldEntries(namespacesRef));
+      return digestOfNamespaces(versions) === digest ? {} : { versions };
     });
   }
 
   async start(): Promise<void> {
     const { directory } = this.#ports;
     const remembered = await this.#memory.read();
-    if (remembered !== undefined) this.#learn(remembered);
-    directory.listen(namespacesKey, () => {
-      if (this.#known !== undefined) this.#learn(versionsOf(directory.heldIndex(namespacesKey) ?? []));
+    if (remembered !== undefined) this.#take(namespacesIn(remembered));
+    directory.listen(namespacesRef.key, () => {
+      if (this.#known !== undefined) this.#learn(directory.heldEntries(namespacesRef));
     });
     this.#lookAt(this.#ports.clock.now());
   }
@@ -121,10 +125,10 @@ export class Namespaces implements NamespacesApi {
     if (!(await this.has(namespace))) return false;
     const kept = this.#uses.get(namespace);
     if (kept !== undefined && clock.now() < kept.until) return kept.answer;
-    const answer = directory.hasNames(namespaceKeyOf(namespace)).then(
-      (hasNames) => {
-        use.until = clock.now() + (hasNames === true ? inUseMs : freshMs);
-        return hasNames !== false;
+    const answer = directory.get(indexRefOf(namespace)).then(
+      ({ entries, isWhole }) => {
+        use.until = clock.now() + (entries.length > 0 ? inUseMs : freshMs);
+        return entries.length > 0 || !isWhole;
       },
       () => true,
     );
@@ -154,7 +158,7 @@ export class Namespaces implements NamespacesApi {
         next: "choose another name for the namespace",
       };
     // On its way to the guardians before the charter is, and on this node's disk: nobody has to wait for their answers.
-    this.#enter(namespace, 1).catch((error: unknown) => {
+    this.#enter(turned(firstEntryOf(namespace))).catch((error: unknown) => {
       this.#ports.logger.warn("a namespace was not entered yet", { namespace, error: String(error) });
     });
     return undefined;
@@ -166,11 +170,11 @@ export class Namespaces implements NamespacesApi {
     // One that was founded a moment ago is on its way into the directory.
     const own = (await groups.allMade()).flatMap(({ charter }) => (charter.deleted ? [] : [charter]));
     const views = await Promise.all(
-      Array.from(this.#known ?? [], async ([name, version]) => {
-        const entries = await directory.entries(namespaceKeyOf(name));
+      Array.from(this.#known ?? [], async ([name, { isOpen }]) => {
+        const entered = await directory.deploymentsOf(name);
         const here = own.filter(({ namespace }) => namespace === name);
-        const ids = new Set([...entries.map(({ id }) => id), ...here.map(({ deployment }) => deployment)]);
-        return { name, isOpen: isOpenVersion(version), deployments: ids.size };
+        const ids = new Set([...entered, ...here.map(({ deployment }) => deployment)]);
+        return { name, isOpen, deployments: ids.size };
       }),
     );
     // A closed one without deployments is as if it had never been.
@@ -182,15 +186,15 @@ export class Namespaces implements NamespacesApi {
   async set(namespace: string, isOpen: boolean): Promise<Outcome<NamespaceChange, Problem>> {
     await this.#read();
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
-      const version = this.#known?.get(namespace);
-      if (version === undefined) return refused(await this.#unknown(namespace));
-      if (isOpenVersion(version) === isOpen) {
+      const entry = this.#known?.get(namespace);
+      if (entry === undefined) return refused(await this.#unknown(namespace));
+      if (entry.isOpen === isOpen) {
         const alike = isOpen ? [] : this.#alike(namespace);
         const answer = { name: namespace, isOpen, changed: attempt > 0, withinMs: heardWithinMs };
         return ok(alike.length === 0 ? answer : { ...answer, alike });
       }
       // Somebody else may be at it: what has won is looked at again.
-      await this.#enter(namespace, version + 1);
+      await this.#enter(turned(entry));
     }
     return refused({
       code: "conflict",
@@ -218,18 +222,18 @@ export class Namespaces implements NamespacesApi {
     };
   }
 
-  async #enter(namespace: string, version: number): Promise<void> {
-    const entered = this.#ports.directory.enter(namespacesKey, namespaceEntry(namespace, version));
-    this.#learn([[namespace, version]]);
-    this.#learn(versionsOf(await entered));
+  async #enter(entry: NamespaceEntry): Promise<void> {
+    const entered = this.#ports.directory.put(namespacesRef, entry);
+    this.#learn([entry]);
+    this.#learn(await entered);
   }
 
   /** Asks all guardians. */
   #read(): Promise<void> {
     this.#reading ??= this.#ports.directory
-      .index(namespacesKey)
-      .then((found) => {
-        if (found !== undefined) this.#learn(versionsOf(found));
+      .get(namespacesRef)
+      .then(({ entries, isWhole }) => {
+        if (entries.length > 0 || isWhole) this.#learn(entries);
       })
       .finally(() => {
         this.#readAt = this.#ports.clock.now();
@@ -238,12 +242,23 @@ export class Namespaces implements NamespacesApi {
     return this.#reading;
   }
 
-  #learn(found: Iterable<readonly [string, number]>): void {
+  #learn(found: readonly NamespaceEntry[]): void {
+    this.#take(found);
+    this.#remember();
+  }
+
+  #remember(): void {
+    const { directory, peers } = this.#ports;
+    if (this.#known !== undefined)
+      this.#memory.write(directory.border.namespacesFor(peers.self, [...this.#known.values()]));
+  }
+
+  #take(found: readonly NamespaceEntry[]): void {
     const known = new Map(this.#known);
-    for (const [name, version] of found) known.set(name, Math.max(version, known.get(name) ?? 0));
+    for (const entry of found)
+      known.set(entry.name, kinds.namespaces.merge(known.get(entry.name) ?? entry, entry));
     const isFirst = this.#known === undefined;
     this.#known = known;
-    this.#memory.write(known);
     const open = openOf(known).join();
     if (open === this.#open && !isFirst) return;
     this.#open = open;
@@ -274,48 +289,52 @@ export class Namespaces implements NamespacesApi {
       await this.#read();
       return firstLookMs;
     }
-    const held = directory.heldIndex(namespacesKey);
-    const guardians = directory.guardiansOf(namespacesKey);
-    if (held !== undefined && guardians.includes(peers.self)) {
-      await this.#compare(versionsOf(held));
+    // A write may have failed, or the last machine may have been upgraded.
+    this.#remember();
+    const held = directory.heldEntries(namespacesRef);
+    const guardians = directory.guardiansOf(namespacesRef.key);
+    if (held.length > 0 && guardians.includes(peers.self)) {
+      await this.#compare(held);
       return lookMs;
     }
     const guardian = guardians[Number.parseInt(peers.self.slice(0, 8), 16) % guardians.length];
     const news = await this.#newsOf(guardian, this.#known);
     if (news === undefined) await this.#read();
-    else if (news !== "none") await this.#compare(new Map(news));
+    else if (news !== "none") await this.#compare(news);
     return lookMs;
   }
 
   /** What the guardians have not heard, they are told: who had entered it may have found none of them, or died too soon. */
-  async #compare(held: NamespaceVersions): Promise<void> {
-    const unheard = [...(this.#known ?? [])].filter(([name, version]) => version > (held.get(name) ?? -1));
+  async #compare(held: readonly NamespaceEntry[]): Promise<void> {
+    const byName = new Map(held.map((entry) => [entry.name, entry]));
+    const unheard = [...(this.#known?.values() ?? [])].filter((entry) => {
+      const theirs = byName.get(entry.name);
+      return theirs === undefined || kinds.namespaces.merge(theirs, entry) !== theirs;
+    });
     this.#learn(held);
-    for (const [name, version] of unheard) await this.#enter(name, version);
+    for (const entry of unheard) await this.#enter(entry);
   }
 
   /** Undefined when this one has no answer. */
   async #newsOf(
     guardian: NodeId | undefined,
-    known: NamespaceVersions,
-  ): Promise<[string, number][] | "none" | undefined> {
+    known: Known,
+  ): Promise<readonly NamespaceEntry[] | "none" | undefined> {
     if (guardian === undefined) return undefined;
-    const question = { digest: digestOfVersions(known) };
-    return this.#ports.peers.call(guardian, methods.namespaces, question, askTimeoutMs).then(
-      ({ versions }) => versions ?? "none",
+    const { directory, peers } = this.#ports;
+    const question = {
+      digest: digestOfNamespaces(directory.border.namespacesFor(guardian, [...known.values()])),
+    };
+    return peers.call(guardian, methods.namespaces, question, askTimeoutMs).then(
+      ({ versions }) => (versions === undefined ? "none" : namespacesIn(versions)),
       () => undefined,
     );
   }
 }
 
-function openOf(versions: NamespaceVersions): readonly string[] {
-  return [...versions]
-    .filter(([, version]) => isOpenVersion(version))
-    .map(([name]) => name)
+function openOf(known: Known): readonly string[] {
+  return [...known.values()]
+    .filter(({ isOpen }) => isOpen)
+    .map(({ name }) => name)
     .toSorted();
-}
-
-/** As an index of the directory has them. */
-function versionsOf(entries: readonly IndexEntry[]): NamespaceVersions {
-  return new Map(entries.map(({ name, version }) => [name, version]));
 }

@@ -18,8 +18,7 @@ import { isTakenBack, VoterMachine, type VoterInput } from "../voter.ts";
 export const deployment = "d".repeat(32);
 
 type Question =
-  | { readonly kind: "claim"; readonly charter: Charter }
-  | { readonly kind: "put"; readonly record: DirectoryRecord }
+  | { readonly kind: "claim" | "put"; readonly record: DirectoryRecord }
   | { readonly kind: "get"; readonly ref: RecordRef };
 
 type Hear = (charter: Charter | undefined, isCertain: boolean) => void;
@@ -178,7 +177,7 @@ export class PlayedFleet {
       else if (effect.kind === "put-done" || effect.kind === "reply")
         this.#answered(node, effect.requestId, charterIn(effect.record), true);
       else if (effect.kind === "claim-done")
-        this.#answered(node, effect.requestId, effect.charter, effect.isCertain);
+        this.#answered(node, effect.requestId, charterIn(effect.record), effect.isCertain);
     }
     const deadline = node.directory.deadline();
     if (deadline === undefined) return;
@@ -255,7 +254,7 @@ export class PlayedFleet {
       case "admit":
         return this.at(0, () => feed({ kind: "admitted" }));
       case "claim":
-        return this.#ask(node, effect, (charter, isCertain) =>
+        return this.#ask(node, { kind: "claim", record: recordOf(effect.charter) }, (charter, isCertain) =>
           feed({
             kind: "claimed",
             claim: charter === undefined ? undefined : { charter, isCertain },
@@ -267,11 +266,11 @@ export class PlayedFleet {
         for (const id of effect.nodes) this.#askVoter(node, this.#node(id), effect.charter, feed);
         return;
       case "publish": {
-        const record = { kind: "charter", key: deployment, charter: effect.charter } as const;
+        const record = recordOf(effect.charter);
         return this.#ask(node, { kind: "put", record }, (charter) => feed({ kind: "charter-seen", charter }));
       }
       case "abandon":
-        this.#tell(node, { kind: "unclaim", charter: effect.charter });
+        this.#tell(node, { kind: "unclaim", record: recordOf(effect.charter) });
         for (const id of effect.charter.voters) {
           const voter = this.#node(id);
           this.#send(node, voter, () => this.#takeBack(voter, effect.charter.group, node.id));
@@ -421,14 +420,14 @@ export class PlayedFleet {
     if (verdict === "drop" || verdict === "stand-down") this.#drop(node, group);
     else if (verdict === "ask-voters" && isUnfounded(kept, strangers)) this.#drop(node, group);
     else if (verdict === "publish")
-      this.#ask(
-        node,
-        { kind: "put", record: { kind: "charter", key: deployment, charter } },
-        () => undefined,
-      );
+      this.#ask(node, { kind: "put", record: recordOf(charter) }, () => undefined);
   }
 }
 
 function charterIn(record: DirectoryRecord | undefined): Charter | undefined {
-  return record?.kind === "charter" ? record.charter : undefined;
+  return record?.kind === "charter" ? record.entries[0] : undefined;
+}
+
+function recordOf(charter: Charter): DirectoryRecord {
+  return { kind: "charter", key: charter.deployment, entries: [charter] };
 }

@@ -1,0 +1,58 @@
+/** Records of every kind at random, from so few values that draws are common. The compiler asks for each kind. */
+import fc from "fast-check";
+import { groupIdOf } from "../../../model/ids.ts";
+import { compareText } from "../kinds/kind.ts";
+import { kinds, type Entries, type RecordKind } from "../kinds/table.ts";
+import { recordOf, type DirectoryRecord, type RecordRef } from "../record.ts";
+
+const id = fc.constantFrom("a".repeat(32), `${"a".repeat(31)}b`, "c".repeat(32));
+const small = fc.integer({ min: 0, max: 3 });
+const name = fc.constantFrom("web", "db", "mail");
+const plain = { noNullPrototype: true };
+
+const anyEntry: { readonly [K in RecordKind]: (key: string) => fc.Arbitrary<Entries[K]> } = {
+  charter: (key) =>
+    fc
+      .record({
+        epoch: small,
+        version: small,
+        founder: id,
+        voters: fc.array(id, { maxLength: 2 }),
+        deleted: fc.boolean(),
+      })
+      .map((facts) => ({
+        ...{ deployment: key, namespace: "shop", name: "web" },
+        group: groupIdOf(key, facts.epoch, facts.founder.slice(-8)),
+        ...facts,
+      })),
+  index: () =>
+    fc.record(
+      { name, id, epoch: small, version: small, lineage: fc.constantFrom("a", "b"), isPresent: fc.boolean() },
+      plain,
+    ),
+  namespaces: () => fc.record({ name, isOpen: fc.boolean(), reopenings: small }, plain),
+  "data-places": () =>
+    fc.record(
+      { node: id, replica: fc.constantFrom(0, 2, 10), atMs: small, isGone: fc.boolean() },
+      { ...plain, requiredKeys: ["node", "atMs", "isGone"] },
+    ),
+  "volume-home": () =>
+    fc.record(
+      {
+        ...{ volume: fc.constant("shop/data"), node: id, epoch: fc.constantFrom(1, 2, 10) },
+        ...{ reach: fc.constantFrom(1, 6, 15), isMade: fc.boolean(), isGivenUp: fc.boolean() },
+      },
+      plain,
+    ),
+};
+
+export function anyRecord<K extends RecordKind>(ref: RecordRef<K>): fc.Arbitrary<DirectoryRecord<K>> {
+  const nameOf = kinds[ref.kind].name;
+  return fc.array(anyEntry[ref.kind](ref.key), { minLength: 1, maxLength: 5 }).map((entries) => {
+    const byName = new Map(entries.map((entry) => [nameOf(entry), entry]));
+    return recordOf(
+      ref,
+      [...byName.values()].sort((a, b) => compareText(nameOf(a), nameOf(b))),
+    );
+  });
+}

@@ -1,0 +1,127 @@
+/**
+ * Records in version 2 of the protocol, which knows charters and indexes only. The home of a volume is a charter there, and namespaces
+ * and places of data are indexes. Keys and names are the same in both forms, nothing is lost either way, and both forms merge alike.
+ */
+import * as v from "valibot";
+import type { DataPlaceEntry } from "../../../core/directory/kinds/data-places.ts";
+import type { IndexEntry } from "../../../core/directory/kinds/deployment-index.ts";
+import { recordSchema } from "../../../core/directory/kinds/record-schema.ts";
+import { kinds, type RecordKind } from "../../../core/directory/kinds/table.ts";
+import { reachMax, type VolumeHome } from "../../../core/directory/kinds/volume-home.ts";
+import type { DirectoryRecord } from "../../../core/directory/record.ts";
+import type { Charter } from "../../../model/charter.ts";
+import { groupIdOf } from "../../../model/ids.ts";
+import { namespaceKeyOf, volumeIdOf } from "../../../wire/digest.ts";
+import { charterSchema } from "../../../wire/nouns.ts";
+import { idSchema } from "../../../wire/scalars.ts";
+import { namespacesRef } from "../charter-records.ts";
+import { namespaceOf, versionOf } from "./namespaces.ts";
+
+export type OldRecord =
+  { readonly kind: "charter"; readonly key: string; readonly charter: Charter } | DirectoryRecord<"index">;
+
+/** What each kind is in version 2. A kind without a row has no old form, and is never told to a machine of that version. */
+export const oldKinds: { readonly [K in RecordKind]?: OldRecord["kind"] } = {
+  charter: "charter",
+  "volume-home": "charter",
+  index: "index",
+  namespaces: "index",
+  "data-places": "index",
+};
+
+/** A record in either form. An old index has the shape of a new one. */
+export const eitherRecordSchema: v.GenericSchema<unknown, OldRecord | DirectoryRecord> = v.union([
+  recordSchema,
+  v.object({ kind: v.literal("charter"), key: idSchema, charter: charterSchema }),
+]);
+
+export function newFormOf(record: OldRecord | DirectoryRecord): DirectoryRecord {
+  const { key } = record;
+  if ("charter" in record) {
+    const { charter } = record;
+    return key === volumeIdOf(`${charter.namespace}/${charter.name}`)
+      ? { kind: "volume-home", key, entries: [homeIn(charter)] }
+      : { kind: "charter", key, entries: [charter] };
+  }
+  if (record.kind !== "index") return record;
+  const { entries } = record;
+  if (key === namespacesRef.key)
+    return {
+      kind: "namespaces",
+      key,
+      entries: entries.map(({ name, version }) => namespaceOf(name, version)),
+    };
+  // The key does not tell, for it is a digest. No deployment has this sign in its name.
+  const isOfPlaces = entries[0]?.name.includes("@") === true;
+  return isOfPlaces ? { kind: "data-places", key, entries: entries.map(placeIn) } : record;
+}
+
+export function oldFormOf(record: DirectoryRecord): OldRecord | undefined {
+  const { key } = record;
+  if (record.kind === "index") return record;
+  if (record.kind === "charter")
+    return record.entries[0] && { kind: "charter", key, charter: record.entries[0] };
+  if (record.kind === "volume-home")
+    return record.entries[0] && { kind: "charter", key, charter: charterOfHome(key, record.entries[0]) };
+  if (record.kind === "data-places") return { kind: "index", key, entries: record.entries.map(entryOfPlace) };
+  if (record.kind !== "namespaces") return undefined;
+  const entries = record.entries.map((entry) => {
+    const { name } = entry;
+    return {
+      name,
+      id: namespaceKeyOf(name),
+      epoch: 0,
+      version: versionOf(entry),
+      lineage: "",
+      isPresent: true,
+    };
+  });
+  return { kind: "index", key, entries };
+}
+
+/** The charter or index that an old record passes for: it has the hash and the keys of rows that version 2 gives the record. */
+export function passesFor(old: OldRecord): DirectoryRecord {
+  return old.kind === "charter" ? { kind: "charter", key: old.key, entries: [old.charter] } : old;
+}
+
+function entryOfPlace(place: DataPlaceEntry): IndexEntry {
+  const name = kinds["data-places"].name(place);
+  return { name, id: place.node, epoch: place.atMs, version: 0, lineage: "", isPresent: !place.isGone };
+}
+
+function placeIn({ name, id, epoch, isPresent }: IndexEntry): DataPlaceEntry {
+  const replica = /^\d+(?=@)/.exec(name)?.[0];
+  return {
+    node: id,
+    ...(replica === undefined ? {} : { replica: Number(replica) }),
+    atMs: epoch,
+    isGone: !isPresent,
+  };
+}
+
+/** The version begins at 1, and grows by one when the directory is made and when the volume is given up. */
+function charterOfHome(key: string, { volume, node, epoch, reach, isMade, isGivenUp }: VolumeHome): Charter {
+  const [namespace = "", name = ""] = volume.split("/");
+  return {
+    deployment: key,
+    namespace,
+    name,
+    group: groupIdOf(key, epoch, `${(reachMax - reach).toString(16)}${node.slice(0, 7)}`),
+    epoch,
+    version: 1 + Number(isMade) + Number(isGivenUp),
+    founder: node,
+    voters: [node],
+    deleted: isGivenUp,
+  };
+}
+
+function homeIn({ namespace, name, group, epoch, version, founder, deleted }: Charter): VolumeHome {
+  return {
+    volume: `${namespace}/${name}`,
+    node: founder,
+    epoch,
+    reach: reachMax - Number.parseInt(group.slice(-8, -7), 16),
+    isMade: version - Number(deleted) > 1,
+    isGivenUp: deleted,
+  };
+}
