@@ -169,6 +169,18 @@ test("imports follow the arrows", () => {
   expect(breaches).toEqual([]);
 });
 
+test("applying knows no command line, and nothing of the agent", () => {
+  const room = code.filter((path) => path.startsWith("src/edge/applying/"));
+  const imports = room.flatMap((path) =>
+    importsOf(path)
+      .filter((target) => /^src\/(edge\/cli|edge\/api|node)\//.test(target))
+      .map((target) => `${path} imports ${target}`),
+  );
+  const ofCommandLine =
+    /\b(process|console|Bun\.(stdin|stdout|stderr|env|argv))\b[.[]|commander|[ "`]--[a-z]/;
+  expect([...imports, ...linesWith(room, ofCommandLine)]).toEqual([]);
+});
+
 test("the simulator and benchmarks are imported by nobody in src", () => {
   expect(
     linesWith(

@@ -2,6 +2,7 @@
 import { Command } from "@commander-js/extra-typings";
 import type { Option } from "commander";
 import { join, resolve } from "node:path";
+import { namespaceDefault } from "../../model/declaration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { withEscapes, withoutUnseen } from "../manifest/plain-text.ts";
@@ -11,8 +12,6 @@ import { usageFailure } from "./terminal/failure.ts";
 import { flag } from "./terminal/flags.ts";
 import { parseAskedName } from "./terminal/target.ts";
 import { commit, version } from "./version.ts";
-
-export const namespaceDefault = "default";
 
 export type Program = ReturnType<typeof createRoot>;
 

@@ -27,6 +27,9 @@ import { AgentUnreachable, Interrupted } from "./failures.ts";
 import { unlessHung } from "./hung-agent.ts";
 import { textLines } from "./text-lines.ts";
 
+/** For callers that may not import the agent. */
+export type { WriteAnswer };
+
 interface CallOptions {
   readonly headers?: Readonly<Record<string, string>>;
   readonly signal?: AbortSignal;

@@ -1,5 +1,6 @@
 /** A spec as somebody would write it: a manifest in YAML that says what is not so anyway. */
 import * as v from "valibot";
+import { namespaceDefault } from "../../model/declaration.ts";
 import type { DeploymentSpec, Mount } from "../../model/spec.ts";
 import { mainContainerName } from "../../model/template.ts";
 import { tmpfsSource } from "./container-values.ts";
@@ -11,9 +12,7 @@ import { writtenMount } from "./mount-schema.ts";
 import type { Written } from "./text-schemas.ts";
 import { yamlText } from "./yaml-text.ts";
 
-type Fields = { readonly [key: string]: Written | undefined };
-
-const namespaceDefault = "default";
+export type Fields = { readonly [key: string]: Written | undefined };
 
 /** Fields in the order of the reference; `parseManifests` makes the same spec of it. */
 export function shortManifest(spec: DeploymentSpec): Fields {

@@ -7,14 +7,15 @@ import fc from "fast-check";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import type { Problem } from "../../model/problem.ts";
-import { formatPlace, parseManifests } from "./manifest.ts";
+import { parseManifests } from "../applying/manifests.ts";
+import { formatPlace } from "./manifest.ts";
 import { everyField, manualOfSpec, shortFormNames } from "./manual.ts";
 
 const testdata = join(import.meta.dir, "testdata");
 
 function outcomeOf(text: string): string {
   const outcome = parseManifests([{ file: "in.yaml", text }], "default");
-  if (outcome.ok) return outcome.value.map((spec) => `${JSON.stringify(spec, undefined, 1)}\n`).join("");
+  if (outcome.ok) return outcome.value.map(({ spec }) => `${JSON.stringify(spec, undefined, 1)}\n`).join("");
   return formatPlaces(outcome.error);
 }
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { join } from "node:path";
-import { parseManifests } from "./manifest.ts";
+import { parseManifests } from "../applying/manifests.ts";
 import { everyField, explain, manualOfSpec, type FieldManual } from "./manual.ts";
 import { notSupported, otherNames } from "./other-names.ts";
 import { withReference } from "./reference.ts";

@@ -34,7 +34,8 @@ import { differences } from "./differences.ts";
 import { withoutConflicts } from "./fitting-bench.ts";
 import { writtenPort } from "./fields.ts";
 import { manifestText, shortManifest } from "./manifest-text.ts";
-import { parseManifests } from "./manifest.ts";
+import { deploymentsIn } from "../../model/declaration.ts";
+import { parseManifests } from "../applying/manifests.ts";
 import { canonicalPrerequisites, prerequisitesOf } from "./order.ts";
 import { exactBytes, formatSpan, formatCpu, parseCpu, parseMemory, parseSpan } from "./quantity.ts";
 import { writtenMount } from "./mount-schema.ts";
@@ -350,7 +351,7 @@ const spec: fc.Arbitrary<DeploymentSpec> = fc
 function parsedOne(manifest: string): DeploymentSpec {
   const parsed = parseManifests([{ file: "in.json", text: manifest }], "default");
   if (!parsed.ok) throw new Error(JSON.stringify([parsed.error.places, manifest]));
-  const [only] = parsed.value;
+  const [only] = deploymentsIn(parsed.value);
   if (only === undefined) throw new Error("nothing was parsed");
   return only;
 }

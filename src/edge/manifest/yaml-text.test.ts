@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { parse } from "yaml";
-import { parseManifests } from "./manifest.ts";
+import { parseManifests } from "../applying/manifests.ts";
 import { manifestText } from "./manifest-text.ts";
 
 test("readers of YAML 1.1 and 1.2 find the texts that were written", () => {
@@ -39,6 +39,6 @@ test("a configuration file is written as its lines, and nothing in a manifest mo
       `  - path: /etc/a.conf\n    content: |\n${content.trimEnd().replaceAll(/^(?=.)/gm, "      ")}\n`,
   );
   expect(parseManifests([{ text: written }], "default")).toMatchObject({
-    value: [{ template: { containers: [{ files }] } }],
+    value: [{ spec: { template: { containers: [{ files }] } } }],
   });
 });

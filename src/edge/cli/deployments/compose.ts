@@ -1,9 +1,10 @@
 /** `muster compose config`: the one word of `docker compose` that no command here is the like of. The others are answered with ours. */
+import { deploymentsIn } from "../../../model/declaration.ts";
 import { imagesOf, mainContainer, pidsDefault } from "../../../model/template.ts";
 import { pidsWords } from "../../manifest/compose/services/deploy.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { showManifests } from "./manifest.ts";
-import { envFileOption, fileOption, profileOption, readSpecs } from "./manifest-files.ts";
+import { envFileOption, fileOption, profileOption, readFiles } from "./applying-flags.ts";
 import { givenNamespace, show, type Program } from "../root.ts";
 
 const linesOf = (words: readonly string[]): string => words.map((word) => `${word}\n`).join("");
@@ -26,7 +27,8 @@ export function registerCompose(program: Program, context: CliContext): void {
     .option("--images", "print the images of the services")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const { specs } = await readSpecs(flags, givenNamespace(command, flags, context), context);
+      const { declarations } = await readFiles(flags, givenNamespace(command, flags, context), context);
+      const specs = deploymentsIn(declarations);
       if (options.quiet === true) return;
       if (options.services === true)
         return show(
@@ -48,6 +50,6 @@ export function registerCompose(program: Program, context: CliContext): void {
         specs.some(({ template }) => mainContainer(template).resources.pids === pidsDefault)
       )
         await context.console.complain(`note: ${pidsWords}\n`);
-      return showManifests(context, flags, specs);
+      return showManifests(context, flags, declarations);
     });
 }

@@ -1,4 +1,6 @@
 import { deploymentName } from "../../../model/spec.ts";
+import { deletion } from "../../applying/deployments/writes.ts";
+import { writeEach } from "../../applying/several-writes.ts";
 import { parseSpan } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
@@ -6,12 +8,9 @@ import { flag } from "../terminal/flags.ts";
 import { connect, show, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { waitUntilGone } from "../../client/wait.ts";
-import type { MusterClient } from "../../client/muster-client.ts";
-import type { DeploymentKey } from "../../../node/node-api.ts";
 import { allOf, allOption, nameUnlessAll } from "./all-of-namespace.ts";
-import { writeEach } from "./several-writes.ts";
 import { watchedWait } from "./watched-wait.ts";
-import { deletionLine, showWrites, waitTimeoutMsDefault, type Write } from "./writes.ts";
+import { deletionLine, showWrites, waitTimeoutMsDefault } from "./writes.ts";
 
 export function registerDelete(program: Program, context: CliContext): void {
   program
@@ -42,8 +41,4 @@ export function registerDelete(program: Program, context: CliContext): void {
         await watchedWait(context, options.timeout, (wait) => waitUntilGone(client, key, answer, wait));
       await show(context, flags, { ...key, ...answer }, () => deletionLine(key, options.wait === true));
     });
-}
-
-export async function deletion(client: MusterClient, key: DeploymentKey): Promise<Write> {
-  return { key, answer: await client.delete(key), end: "deleted" };
 }

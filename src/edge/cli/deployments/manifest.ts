@@ -1,11 +1,12 @@
 /** `muster manifest`, and what else prints the manifests of files. */
+import { deploymentsIn, type Declaration } from "../../../model/declaration.ts";
 import { hasSecrets, toldContent } from "../../../model/secret-file.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
-import { manifestText, shortManifest } from "../../manifest/manifest-text.ts";
+import { kindOf } from "../../applying/kinds.ts";
+import { manifestText } from "../../manifest/manifest-text.ts";
 import { withoutUnseen } from "../../manifest/plain-text.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { applicationOption } from "./left-over.ts";
-import { envFileOption, fileOption, profileOption, readSpecs } from "./manifest-files.ts";
+import { applicationOption, envFileOption, fileOption, profileOption, readFiles } from "./applying-flags.ts";
 import { connect, givenNamespace, show, type Program } from "../root.ts";
 
 export function registerManifest(program: Program, context: CliContext): void {
@@ -18,11 +19,14 @@ export function registerManifest(program: Program, context: CliContext): void {
     .option("--seal", "with the content of secret files, sealed by the agent for its fleet")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const { specs } = await readSpecs(flags, givenNamespace(command, flags, context), context);
-      if (options.seal !== true) return writeManifests(context, flags, specs);
+      const { declarations } = await readFiles(flags, givenNamespace(command, flags, context), context);
+      if (options.seal !== true) return writeManifests(context, flags, declarations);
       const client = connect(flags, context);
-      const sealed: DeploymentSpec[] = [];
-      for (const spec of specs) sealed.push(hasSecrets(spec.template) ? await client.sealed(spec) : spec);
+      const sealed: Declaration[] = [];
+      for (const one of declarations) {
+        const isSecret = one.kind === "deployment" && hasSecrets(one.spec.template);
+        sealed.push(isSecret ? { ...one, spec: await client.sealed(one.spec) } : one);
+      }
       return showManifests(context, flags, sealed);
     });
 }
@@ -31,20 +35,21 @@ export function registerManifest(program: Program, context: CliContext): void {
 export async function showManifests(
   context: CliContext,
   flags: { readonly json?: true },
-  specs: readonly DeploymentSpec[],
+  declarations: readonly Declaration[],
 ): Promise<void> {
-  await show(context, flags, specs.map(shortManifest), (all) => all.map(manifestText).join("---\n"));
+  const manifests = declarations.map((one) => kindOf(one).manifest(one));
+  await show(context, flags, manifests, (all) => all.map(manifestText).join("---\n"));
 }
 
 /** And which secret files have no content in it, to standard error: it is to be applied later. */
 export async function writeManifests(
   context: CliContext,
   flags: { readonly json?: true },
-  specs: readonly DeploymentSpec[],
+  declarations: readonly Declaration[],
 ): Promise<void> {
-  await showManifests(context, flags, specs);
+  await showManifests(context, flags, declarations);
   if (flags.json === true) return;
-  for (const spec of specs)
+  for (const spec of deploymentsIn(declarations))
     for (const path of untoldFiles(spec))
       await context.console.complain(
         withoutUnseen(

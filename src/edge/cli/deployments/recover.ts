@@ -20,6 +20,6 @@ export function registerRecover(program: Program, context: CliContext): void {
       const client = connect(flags, context);
       const key = deploymentTarget(name, flags.namespace);
       const answer = await client.recover(key, options.mayRunTwice === true);
-      await showWrites(context, client, [{ key, answer }], flags);
+      await showWrites(context, client, [{ kind: "deployment", key, answer }], flags);
     });
 }

@@ -1,5 +1,13 @@
 import { deploymentName } from "../../../model/spec.ts";
 import type { DeploymentView } from "../../../model/views.ts";
+import {
+  tagNotes,
+  tagsOfRestart,
+  tagsOfRestarts,
+  type MovedTags,
+} from "../../applying/deployments/moved-tags.ts";
+import type { Write } from "../../applying/kind.ts";
+import { writeEach } from "../../applying/several-writes.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { parseName } from "../../manifest/fields.ts";
 import { parseSpan } from "../../manifest/quantity.ts";
@@ -10,19 +18,12 @@ import { connect, show, type AgentFlags, type Program } from "../root.ts";
 import { replicaTarget, type Target } from "../terminal/target.ts";
 import { waitUntilRestarted } from "../../client/wait.ts";
 import { allOf, allOption, nameUnlessAll } from "./all-of-namespace.ts";
-import {
-  pullOption,
-  tagNotes,
-  tagsOfRestart,
-  tagsOfRestarts,
-  type MovedTags,
-  type PullFlags,
-} from "./moved-tags.ts";
-import { writeEach } from "./several-writes.ts";
+import { pullOption } from "./applying-flags.ts";
 import { watchedWait } from "./watched-wait.ts";
-import { showWrites, waitTimeoutMsDefault, type Write, type WriteFlags } from "./writes.ts";
+import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
 
-interface RestartFlags extends AgentFlags, WriteFlags, PullFlags {
+interface RestartFlags extends AgentFlags, WriteFlags {
+  readonly pull?: "always";
   readonly container?: string;
 }
 
@@ -116,5 +117,5 @@ async function restartAll(context: CliContext, key: Target["key"], flags: Restar
 
 async function restarted(client: MusterClient, key: Target["key"], tags: MovedTags): Promise<Write> {
   const answer = await client.restart(key, tags.pins);
-  return { key, answer: { ...answer, notes: [...answer.notes, ...tagNotes(tags)] } };
+  return { kind: "deployment", key, answer, notes: tagNotes(tags) };
 }

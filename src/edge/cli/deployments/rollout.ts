@@ -43,7 +43,12 @@ export function registerRollout(program: Program, context: CliContext): void {
   ): Promise<void> => {
     const client = connect(flags, context);
     const key = deploymentTarget(name, flags.namespace);
-    await showWrites(context, client, [{ key, answer: await client.steer(key, change) }], flags);
+    await showWrites(
+      context,
+      client,
+      [{ kind: "deployment", key, answer: await client.steer(key, change) }],
+      flags,
+    );
   };
   rollout
     .command("status")

@@ -30,7 +30,7 @@ import { parseCpu, parseMemory, parseSpan } from "../../manifest/quantity.ts";
 import type { Program } from "../root.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag, flags as repeated } from "../terminal/flags.ts";
-import { readAtMost } from "../terminal/input.ts";
+import { readAtMost } from "../../client/bounded-input.ts";
 import { parseVariable, type Variable } from "../terminal/variables.ts";
 import {
   addHost,

@@ -1,3 +1,4 @@
+import { networkFor, portNotes } from "../../applying/deployments/port-notes.ts";
 import { orderConflicts, prerequisitesOf } from "../../manifest/order.ts";
 import { manifestText, shortManifest } from "../../manifest/manifest-text.ts";
 import { canonicalGuarantee } from "../../../model/lease.ts";
@@ -8,7 +9,6 @@ import { canonicalReach } from "../../manifest/reach.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { connect, show, type Program } from "../root.ts";
-import { portNotes, networkFor } from "./port-notes.ts";
 import { runCommand, templateOfFlags } from "./run-template.ts";
 import { showWrites } from "./writes.ts";
 
@@ -36,8 +36,8 @@ export function registerRun(program: Program, context: CliContext): void {
     }
     const client = connect(given, context);
     const answer = await client.declare(spec, { createOnly: true });
-    const notes = [...answer.notes, ...portNotes(spec, await networkFor(client, [spec]))];
-    await showWrites(context, client, [{ key: spec, answer: { ...answer, notes } }], given);
+    const notes = portNotes(spec, await networkFor(client, [spec]));
+    await showWrites(context, client, [{ kind: "deployment", key: spec, answer, notes }], given);
   });
 }
 

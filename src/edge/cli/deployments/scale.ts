@@ -18,6 +18,6 @@ export function registerScale(program: Program, context: CliContext): void {
       const client = connect(flags, context);
       const key = deploymentTarget(name, flags.namespace);
       const answer = await client.scale(key, replicas);
-      await showWrites(context, client, [{ key, answer }], flags);
+      await showWrites(context, client, [{ kind: "deployment", key, answer }], flags);
     });
 }

@@ -1,3 +1,4 @@
+import { writeEach } from "../../applying/several-writes.ts";
 import { parseSpan } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
@@ -5,7 +6,6 @@ import { connect, show, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { waitUntilWhole } from "../../client/wait.ts";
 import { allOf, allOption, nameUnlessAll } from "./all-of-namespace.ts";
-import { writeEach } from "./several-writes.ts";
 import { watchedWait } from "./watched-wait.ts";
 import { showWrites, stopLine, waitTimeoutMsDefault } from "./writes.ts";
 
@@ -22,6 +22,7 @@ export function registerStop(program: Program, context: CliContext): void {
       const client = connect(flags, context);
       if (name === undefined) {
         const { writes, ...rest } = await writeEach(await allOf(client, flags.namespace), async (view) => ({
+          kind: "deployment",
           key: view,
           answer: await client.scale(view, 0),
           end: { replicasBefore: view.desired },

@@ -6,7 +6,7 @@ import { packingOf } from "../../../model/packing.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { Console } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
-import { untilInterrupted } from "../terminal/input.ts";
+import { untilInterrupted } from "../../client/bounded-input.ts";
 import { formatSize } from "./image-words.ts";
 
 const spoolBytesMax = 64_000_000_000;

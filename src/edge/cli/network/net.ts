@@ -3,7 +3,6 @@ import type { NetworkView, NodeNetworkView } from "../../../model/network-views.
 import { formatAge } from "../../client/age.ts";
 import { brokenWays } from "../../client/broken-ways.ts";
 import { findingWords } from "../../client/trouble-words.ts";
-import { absentWords } from "../deployments/port-notes.ts";
 import { parsePacketPort, showTrace } from "./trace.ts";
 import { connect, show, type Program } from "../root.ts";
 import { formatMissing } from "../replicas/stats.ts";
@@ -61,7 +60,10 @@ function formatNetwork({ nodes, unreachable, openNamespaces = [], absentPorts = 
     ...nodes.flatMap(firewallWords),
     ...plainWords(nodes),
     ...ports,
-    ...absentPorts.map(({ namespace, name, ...place }) => `${namespace}/${name}: ${absentWords(place)}\n`),
+    ...absentPorts.map(
+      ({ namespace, name, ...place }) =>
+        `${namespace}/${name}: ${findingWords({ kind: "port-nowhere", ...place })}\n`,
+    ),
     openWords(openNamespaces),
     formatMissing(unreachable),
   ].join("");

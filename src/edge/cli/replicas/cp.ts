@@ -5,7 +5,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { parseCopyPlace, type CopyPlace } from "./copy-place.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
-import { untilInterrupted } from "../terminal/input.ts";
+import { untilInterrupted } from "../../client/bounded-input.ts";
 import { packLocal, unpackLocal } from "./local-archive.ts";
 import { connect, show, type Program } from "../root.ts";
 

@@ -1,5 +1,6 @@
 /** How commands end when they do not succeed, and how that is told. */
 import { ProblemError } from "../../../model/problem.ts";
+import { OpenQuestion } from "../../applying/failures.ts";
 import { withoutUnseen } from "../../manifest/plain-text.ts";
 import {
   AgentUnreachable,
@@ -54,7 +55,27 @@ export function exitCodeOf(reports: readonly FailureReport[]): number {
   return codes.size === 1 ? code : exitCodes.refused;
 }
 
+/** Nobody is there to be asked: a flag is the answer. */
+function asked({ question, message }: OpenQuestion): Error {
+  switch (question.kind) {
+    case "is-whole":
+      return usageFailure(
+        "--prune deletes what these files do not name, and they may be only a part of the application",
+        `add --application ${question.application ?? "NAME"} if they are all of it`,
+      );
+    case "may-give-way":
+      return new ProblemError({
+        code: "unplaceable",
+        message,
+        next: `add --prune, and ${question.holder} gives way`,
+      });
+    case "which-compose-file":
+      return usageFailure("--env-file and --profile are for Compose files, and none is named");
+  }
+}
+
 function reportOf(error: unknown): FailureReport {
+  if (error instanceof OpenQuestion) return reportOf(asked(error));
   if (error instanceof AgentUnreachable) return { problem: error.problem, exitCode: exitCodes.unreachable };
   if (error instanceof Interrupted) {
     const next = "what was asked for may have been done all the same: muster ps shows it";

@@ -8,7 +8,9 @@ import { readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { ok, refused } from "../../../model/outcome.ts";
 import { differences, secretWords } from "../differences.ts";
-import { formatPlace, parseManifests } from "../manifest.ts";
+import { deploymentsIn } from "../../../model/declaration.ts";
+import { parseManifests } from "../../applying/manifests.ts";
+import { formatPlace } from "../manifest.ts";
 import { manifestText, shortManifest } from "../manifest-text.ts";
 import { readCompose, type Composed } from "./compose.ts";
 import { isComposeText } from "./files/detect.ts";
@@ -64,7 +66,7 @@ function wordsOf({ specs, notes, missing }: Composed): string {
   // Applied, the manifests declare the same; the content of secrets is in none.
   const again = parseManifests([{ text: written }], "elsewhere");
   expect(again).toMatchObject({ ok: true, value: specs.map(() => ({})) });
-  for (const [at, spec] of (again.ok ? again.value : []).entries())
+  for (const [at, spec] of deploymentsIn(again.ok ? again.value : []).entries())
     expect(differences(spec, specs[at] ?? spec).filter(({ after }) => after !== secretWords)).toEqual([]);
   return [
     written,

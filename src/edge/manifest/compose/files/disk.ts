@@ -1,6 +1,6 @@
 /** The machine that a Compose file is read on, as it is. */
 import { readdirSync, readFileSync, statSync } from "node:fs";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { ok, refused } from "../../../../model/outcome.ts";
 import type { Surroundings } from "./surroundings.ts";
 
@@ -9,10 +9,10 @@ const fileBytesMax = 8 * 1024 * 1024;
 /** More than a program is configured by. */
 const filesMax = 64;
 
-export function surroundingsOf(env: Surroundings["env"]): Surroundings {
+export function surroundingsOf(env: Surroundings["env"], folder = "."): Surroundings {
   return {
     env,
-    folder: process.cwd(),
+    folder: resolve(folder),
     architecture: process.arch === "x64" ? "amd64" : process.arch,
     read(path) {
       try {
@@ -39,9 +39,9 @@ export function surroundingsOf(env: Surroundings["env"]): Surroundings {
     },
     filesBelow(path) {
       const files: string[] = [];
-      const enter = (folder: string): boolean =>
-        readdirSync(join(path, folder), { withFileTypes: true }).every((entry) => {
-          const name = join(folder, entry.name);
+      const enter = (below: string): boolean =>
+        readdirSync(join(path, below), { withFileTypes: true }).every((entry) => {
+          const name = join(below, entry.name);
           if (entry.isDirectory()) return enter(name);
           return statSync(join(path, name)).isFile() && files.push(name) <= filesMax;
         });

@@ -6,34 +6,29 @@ import { portsOf } from "../../../model/template.ts";
 import { ofFirewalls } from "../../../model/trouble.ts";
 import { fleetNetworkView, isPublished } from "../../client/circumstances.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { findingWords, troubleWords } from "../../client/trouble-words.ts";
+import type { Note } from "../note.ts";
 
-type Declared = Pick<DeploymentSpec, "namespace" | "name" | "template">;
+type Publisher = Pick<DeploymentSpec, "namespace" | "name" | "template">;
 
 /** How all machines stand, where it matters to any of these. */
 export async function networkFor(
   client: MusterClient,
-  specs: readonly Declared[],
+  specs: readonly Publisher[],
 ): Promise<NetworkView | undefined> {
   if (!specs.some(isPublished)) return undefined;
   return fleetNetworkView(client, { isNeeded: specs.some((spec) => placesOf(spec).length > 0) });
 }
 
-/** In words for people. */
-export function portNotes(spec: Declared, network: NetworkView | undefined): readonly string[] {
+export function portNotes(spec: Publisher, network: NetworkView | undefined): readonly Note[] {
   if (network === undefined) return [];
-  const walls = ofFirewalls(spec.template, network.nodes, new Set()).map((one) => troubleWords(spec, one));
+  const walls = ofFirewalls(spec.template, network.nodes, new Set());
   return [
-    ...absentPlaces(placesOf(spec), network.nodes).map(absentWords),
-    ...walls.map(({ what, next }) => `${what}; ${next}`),
+    ...absentPlaces(placesOf(spec), network.nodes).map((place): Note => ({ kind: "port-nowhere", place })),
+    ...walls.map((trouble): Note => ({ kind: "firewall", trouble })),
   ];
 }
 
-export function absentWords(place: PortPlace): string {
-  return findingWords({ kind: "port-nowhere", ...place });
-}
-
-function placesOf({ template }: Declared): readonly PortPlace[] {
+function placesOf({ template }: Publisher): readonly PortPlace[] {
   return portsOf(template)
     .map(placeOf)
     .filter(({ address }) => address !== undefined);

@@ -1,4 +1,4 @@
-/** Folders and files that services mount and that are not there yet: made where `apply` is asked, as Compose does it. */
+/** Folders and files that services mount and that are not there yet: made on the machine that applies, as Compose does it. */
 import { chmod, mkdir, rmdir, unlink, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { ProblemError, type ProblemCode } from "../../../model/problem.ts";

@@ -2,22 +2,23 @@
 import { isEverywhere } from "../../../model/place.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import { sharedVolumesOf } from "../../../model/template.ts";
-import type { DeploymentKey } from "../../../node/node-api.ts";
+import type { Key } from "../kind.ts";
+import type { Note } from "../note.ts";
 import type { ThereAlready } from "./there-already.ts";
 
-/** In words for people, by the names of deployments: each gathering is told once, with the first of `specs` that is in it. */
+/** By the names of deployments: each gathering is told once, with the first of `specs` that is in it. */
 export function gatherings(
   specs: readonly DeploymentSpec[],
   there: ThereAlready,
-  going: readonly DeploymentKey[],
-): ReadonlyMap<string, readonly string[]> {
+  going: readonly Key[],
+): ReadonlyMap<string, readonly Note[]> {
   const applied = new Set([...specs, ...going].map(deploymentName));
   const others = [...there.values()].filter((spec) => !applied.has(deploymentName(spec)));
   const running = [...specs, ...others].filter(({ replicas }) => replicas > 0);
   const mounts = running.flatMap((spec) => sharedVolumesOf(spec).map((volume) => ({ spec, volume })));
   const byVolume = Map.groupBy(mounts, ({ volume }) => volume);
   const told = new Set<DeploymentSpec>();
-  const notes = new Map<string, readonly string[]>();
+  const notes = new Map<string, readonly Note[]>();
   for (const first of specs) {
     if (told.has(first) || first.replicas === 0 || sharedVolumesOf(first).length === 0) continue;
     const members = new Set([first]);
@@ -31,23 +32,19 @@ export function gatherings(
         for (const { spec } of sharers) members.add(spec);
       }
     }
-    const words = wordsOf(first, [...members], members.size > 1 ? [...binding] : sharedVolumesOf(first));
-    if (words !== undefined) notes.set(deploymentName(first), [words]);
+    const note = noteOf(first, [...members], members.size > 1 ? [...binding] : sharedVolumesOf(first));
+    if (note !== undefined) notes.set(deploymentName(first), [note]);
   }
   return notes;
 }
 
-function wordsOf(
+function noteOf(
   first: DeploymentSpec,
   members: readonly DeploymentSpec[],
-  volumes: readonly string[],
-): string | undefined {
-  const names = volumes.map((volume) => volume.slice(first.namespace.length + 1)).join(", ");
-  const where = `on one machine, the one with the ${volumes.length === 1 ? "volume" : "volumes"} ${names}`;
-  if (members.length > 1)
-    return `${members.map(({ name }) => name).join(", ")} all run ${where}, and are down while it is`;
-  if (isEverywhere(first.place)) return `it does not run everywhere but ${where}`;
-  return first.replicas > 1
-    ? `all ${first.replicas} replicas run ${where}, and are down while it is`
-    : undefined;
+  shared: readonly string[],
+): Note | undefined {
+  const volumes = shared.map((volume) => volume.slice(first.namespace.length + 1));
+  if (members.length > 1) return { kind: "gathered", names: members.map(({ name }) => name), volumes };
+  const replicas = isEverywhere(first.place) ? "everywhere" : first.replicas;
+  return replicas === 1 ? undefined : { kind: "replicas-gathered", replicas, volumes };
 }

@@ -2,16 +2,17 @@
  * A service that was renamed keeps its published port, which its predecessor still has: both cannot run. So the new deployment is declared without
  * replicas, the old one deleted, and then the new one gets its replicas, which begin as soon as the port is free.
  */
+import { defined } from "../../../model/assert.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { deletion } from "./delete.ts";
-import { nothingWritten, writeEach, type SeveralWrites } from "./several-writes.ts";
+import { OpenQuestion } from "../failures.ts";
+import { nothingWritten, writeEach, type SeveralWrites } from "../several-writes.ts";
 import { portsInTheWay } from "./taken-ports.ts";
-import type { Write } from "./writes.ts";
+import { deletion, type DeploymentWrite } from "./writes.ts";
 
-type Declare = (spec: DeploymentSpec) => Promise<Write>;
+type Declare = (spec: DeploymentSpec) => Promise<DeploymentWrite>;
 
 /** New deployments that publish a port of one that has left the files. */
 export async function successorsOf(
@@ -36,18 +37,17 @@ export function heldUp(
   successors: readonly DeploymentSpec[],
   left: readonly DeploymentView[],
   { isPruning }: { readonly isPruning: boolean },
-): SeveralWrites {
-  const refusals = successors.map((spec) => {
-    const [taken] = portsInTheWay(spec, undefined, left);
+): readonly Error[] {
+  return successors.map((spec) => {
+    const name = deploymentName(spec);
+    const { port, holder } = defined(portsInTheWay(spec, undefined, left)[0], "the port of a successor");
+    if (!isPruning) return new OpenQuestion({ kind: "may-give-way", name, port, holder });
     return new ProblemError({
       code: "unplaceable",
-      message: `${deploymentName(spec)} was not created: port ${taken?.port} is that of ${taken?.holder}, which ${isPruning ? "stays" : "is not in the file any more"}`,
-      next: isPruning
-        ? "correct what was refused, then apply again"
-        : `add --prune, and ${taken?.holder} gives way`,
+      message: `${name} was not created: port ${port} is that of ${holder}, which stays`,
+      next: "correct what was refused, then apply again",
     });
   });
-  return { ...nothingWritten, refusals };
 }
 
 /** Deletes what is left over, and then starts its successors. While one of them is refused, all stays as it was. */

@@ -1,36 +1,27 @@
 /** Tags that mean another image than the one that runs: what is said of them, and which of them a change brings. */
-import { Option } from "@commander-js/extra-typings";
 import { pinFor, shortDigest, tagsToAsk, type Pin, type TagAnswer } from "../../../model/pin.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import type { DeploymentView } from "../../../model/views.ts";
-import type { DeploymentKey } from "../../../node/node-api.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
+import type { ApplyOptions, Key } from "../kind.ts";
+import type { MovedTag, Note } from "../note.ts";
 
-export function pullOption() {
-  return new Option("--pull <policy>", "bring the images that the tags mean now").choices([
-    "always",
-  ] as const);
-}
-
-export interface PullFlags {
-  readonly pull?: "always";
-}
+type PullOptions = Pick<ApplyOptions, "pull">;
 
 export interface MovedTags {
   /** What goes along with the change. */
   readonly pins: readonly Pin[];
   /** Those of them that are other images than the wanted version has. */
-  readonly moved: readonly { readonly image: string; readonly before: string; readonly after: string }[];
-  /** In words for people. */
-  readonly notes: readonly string[];
+  readonly moved: readonly MovedTag[];
+  readonly notes: readonly Note[];
 }
 
-/** For `plan` and `apply`. */
+/** For planning and applying. */
 export async function tagsOfSpecs(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
-  flags: PullFlags,
+  options: PullOptions,
 ): Promise<(spec: DeploymentSpec) => MovedTags> {
   const tagged = specs.filter(({ template }) => tagsToAsk(template, false).length > 0);
   const views = await Promise.all(tagged.map((spec) => client.inspect(spec).catch(unlessRefused)));
@@ -43,27 +34,27 @@ export async function tagsOfSpecs(
   // No registry hears of an image that came from an archive.
   const running = (spec: DeploymentSpec): readonly string[] =>
     tagsToAsk(spec.template, false).filter((tag) => (pinFor(heldBy(spec), tag)?.origin ?? "node") !== "node");
-  const asked = (spec: DeploymentSpec): readonly string[] => [...wantedOf(spec, flags), ...running(spec)];
-  const answers = await ask(client, tagged.flatMap(asked), flags);
+  const asked = (spec: DeploymentSpec): readonly string[] => [...wantedOf(spec, options), ...running(spec)];
+  const answers = await ask(client, tagged.flatMap(asked), options);
   return (spec) => {
     const own = answers.filter(({ image }) => asked(spec).includes(image));
-    return judged(own, wantedOf(spec, flags), heldBy(spec));
+    return judged(own, wantedOf(spec, options), heldBy(spec));
   };
 }
 
-/** For `restart`: where a registry is silent, what ran runs again. */
+/** For restarts: where a registry is silent, what ran runs again. */
 export async function tagsOfRestarts(
   client: MusterClient,
   views: readonly DeploymentView[],
-  flags: PullFlags,
+  options: PullOptions,
 ): Promise<(view: DeploymentView) => MovedTags> {
   const answers = await ask(
     client,
-    views.flatMap(({ spec }) => wantedOf(spec, flags)),
-    flags,
+    views.flatMap(({ spec }) => wantedOf(spec, options)),
+    options,
   );
   return ({ spec, pins: held = [] }) => {
-    const wanted = wantedOf(spec, flags);
+    const wanted = wantedOf(spec, options);
     const own = answers.filter(({ image }) => wanted.includes(image));
     const tags = judged(own, wanted, held);
     const kept = own.flatMap(({ image, digest }) =>
@@ -76,21 +67,20 @@ export async function tagsOfRestarts(
 /** The same for one. What keeps it from being read is the restart's to say, unless somebody insists on a pull. */
 export async function tagsOfRestart(
   client: MusterClient,
-  key: DeploymentKey,
-  flags: PullFlags,
+  key: Key,
+  options: PullOptions,
 ): Promise<MovedTags> {
   const reading = client.inspect(key);
-  const view = await (flags.pull === undefined ? reading.catch(unlessRefused) : reading);
-  return view === undefined ? judged([], [], []) : (await tagsOfRestarts(client, [view], flags))(view);
+  const view = await (options.pull === undefined ? reading.catch(unlessRefused) : reading);
+  return view === undefined ? judged([], [], []) : (await tagsOfRestarts(client, [view], options))(view);
 }
 
 /** What a write says beside its own notes. */
-export function tagNotes({ moved, notes }: MovedTags): readonly string[] {
-  const brought = moved.map(({ image, before, after }) => `${image} is ${after} now, in place of ${before}`);
-  return [...brought, ...notes];
+export function tagNotes({ moved, notes }: MovedTags): readonly Note[] {
+  return [...moved.map((tag): Note => ({ kind: "image-brought", ...tag })), ...notes];
 }
 
-function wantedOf({ template }: DeploymentSpec, { pull }: PullFlags): readonly string[] {
+function wantedOf({ template }: DeploymentSpec, { pull }: PullOptions): readonly string[] {
   return tagsToAsk(template, pull === undefined);
 }
 
@@ -98,7 +88,7 @@ function wantedOf({ template }: DeploymentSpec, { pull }: PullFlags): readonly s
 async function ask(
   client: MusterClient,
   tags: readonly string[],
-  { pull }: PullFlags,
+  { pull }: PullOptions,
 ): Promise<readonly TagAnswer[]> {
   if (tags.length === 0) return [];
   const asking = client.tags([...new Set(tags)]);
@@ -106,22 +96,20 @@ async function ask(
 }
 
 function judged(answers: readonly TagAnswer[], wanted: readonly string[], held: readonly Pin[]): MovedTags {
-  const [pins, moved, notes] = [
-    new Array<Pin>(),
-    new Array<MovedTags["moved"][number]>(),
-    new Array<string>(),
-  ];
+  const pins: Pin[] = [];
+  const moved: MovedTag[] = [];
+  const notes: Note[] = [];
   for (const { image, digest, message = "its registry has not said" } of answers) {
     const isWanted = wanted.includes(image);
     if (digest === undefined) {
-      if (isWanted) notes.push(`what ${image} means now is not known: ${message}`);
+      if (isWanted) notes.push({ kind: "tag-not-known", image, reason: message });
       continue;
     }
     if (isWanted) pins.push({ image, digest, origin: "registry" });
     const [before, after] = [shortDigest(pinFor(held, image)?.digest ?? digest), shortDigest(digest)];
     if (before === after) continue;
     if (isWanted) moved.push({ image, before, after });
-    else notes.push(`${image} means another image now (${after}, not ${before}); --pull always brings it`);
+    else notes.push({ kind: "image-not-brought", image, before, after });
   }
   return { pins, moved, notes };
 }

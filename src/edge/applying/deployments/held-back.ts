@@ -1,22 +1,28 @@
 /** What of Compose files waits until the last machine is upgraded. */
+import { deploymentsIn } from "../../../model/declaration.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import { isBehind, protocolOfSpec } from "../../../model/protocol.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { ReadSpecs } from "./manifest-files.ts";
+import type { Declared } from "../declared.ts";
+import type { Note } from "../note.ts";
 
 export interface SpecsForFleet {
   readonly specs: readonly DeploymentSpec[];
-  readonly notesOf: (spec: DeploymentSpec) => readonly string[];
+  readonly notesOf: (spec: DeploymentSpec) => readonly Note[];
 }
 
 /** The specs of the files as this fleet can have them now. */
-export async function specsForFleet(client: MusterClient, files: ReadSpecs): Promise<SpecsForFleet> {
-  const nodes = files.earlier.length === 0 ? [] : await client.nodes();
-  const notes = new Map<DeploymentSpec, readonly string[]>();
+export async function specsForFleet(
+  client: MusterClient,
+  { declarations, composed }: Declared,
+): Promise<SpecsForFleet> {
+  const readings = composed?.earlier ?? [];
+  const nodes = readings.length === 0 ? [] : await client.nodes();
+  const notes = new Map<DeploymentSpec, readonly Note[]>();
   const specs = await Promise.all(
-    files.specs.map(async (spec) => {
-      const earlier = files.earlier.find((one) => deploymentName(one.spec) === deploymentName(spec));
+    deploymentsIn(declarations).map(async (spec) => {
+      const earlier = readings.find((one) => deploymentName(one.spec) === deploymentName(spec));
       if (earlier === undefined) return spec;
       const needed = protocolOfSpec(spec);
       // An agent that does not tell is behind itself.
@@ -24,10 +30,8 @@ export async function specsForFleet(client: MusterClient, files: ReadSpecs): Pro
         protocol === undefined ? self : status !== "left" && isBehind(protocol, needed),
       );
       if (behind.length === 0 || (await hasAlready(client, spec, needed))) return spec;
-      const names = behind.map(({ name }) => name).join(", ");
-      notes.set(earlier.spec, [
-        `held back by the earlier release on ${names}: ${earlier.without.join("; ")}. Apply again once all machines are upgraded`,
-      ]);
+      const names = behind.map(({ name }) => name);
+      notes.set(earlier.spec, [{ kind: "held-back", nodes: names, without: earlier.without }]);
       return earlier.spec;
     }),
   );

@@ -1,0 +1,32 @@
+/** Makes the fleet have what is declared. What is refused for one declaration does not keep it from the others. */
+import type { MusterClient } from "../client/muster-client.ts";
+import { refuseBlindPrune, type Declared } from "./declared.ts";
+import type { ApplyOptions, Key } from "./kind.ts";
+import { kinds } from "./kinds.ts";
+import { joined, nothingWritten, writeEach, type SeveralWrites } from "./several-writes.ts";
+
+export interface Applied extends SeveralWrites {
+  /** Left over, of kinds of which nothing was pruned. */
+  readonly left: readonly Key[];
+}
+
+/** Throws only before the first write. It resolves once the writes are accepted: `waitForAll` waits for more. */
+export async function apply(
+  client: MusterClient,
+  declared: Declared,
+  options: ApplyOptions = {},
+): Promise<Applied> {
+  if (options.prune === true) refuseBlindPrune(declared);
+  const works = await Promise.all(kinds.map((kind) => kind.work(client, declared, options)));
+  const steps = works.flatMap((work) => work.steps);
+  let done = await writeEach(steps, (step) => step.write());
+  const left: Key[] = [];
+  for (const work of works.toReversed()) {
+    // What was renamed is not gone before its successor is there.
+    const mayPrune = options.prune === true && done.refusals.length === 0;
+    const pruned = mayPrune ? await work.prune() : { ...nothingWritten, refusals: work.heldUp };
+    if (pruned.writes.length === 0) left.push(...work.left);
+    done = joined(done, pruned);
+  }
+  return { ...done, left };
+}

@@ -1,0 +1,122 @@
+/** From files to a fleet as a program does it: with `model`, `edge/client` and this room alone. */
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { deploymentName } from "../../model/spec.ts";
+import { MusterClient } from "../client/muster-client.ts";
+import { apply } from "./apply.ts";
+import { asApplication, type Declared } from "./declared.ts";
+import { readDeclarations, usualComposeFiles } from "./files.ts";
+import type { Write } from "./kind.ts";
+import { kindOf } from "./kinds.ts";
+import { plan } from "./plan.ts";
+import { waitForAll } from "./waiting.ts";
+
+const { signal } = new AbortController();
+let node: MemoryNode;
+let client: MusterClient;
+
+beforeEach(async () => {
+  node = await createMemoryNode();
+  client = new MusterClient(node.socketPath);
+});
+afterEach(() => node.close());
+
+/** As a web page has it: text that lies on no disk. */
+const read = (...documents: readonly string[]): Promise<Declared> =>
+  readDeclarations([{ file: "pasted", open: () => new Blob([documents.join("\n---\n")]).stream() }], {
+    signal,
+  });
+
+const shop = async (...documents: readonly string[]): Promise<Declared> =>
+  asApplication(await read(...documents), "shop");
+
+async function reached(writes: readonly Write[]): Promise<readonly string[]> {
+  const { arrived, missed } = await waitForAll(client, writes, { timeoutMs: 50_000, signal });
+  expect(missed).toEqual([]);
+  return arrived.map((one) => `${one.write.key.name} ${one.reached}`);
+}
+
+test("an application is planned, applied, changed and pruned", async () => {
+  const web = (password: string): string => `{ name: web, image: web, env: { PASSWORD: ${password} } }`;
+  const first = await shop(web("one"), "{ name: migrate, image: job, restart: never }");
+  const { changes } = await plan(client, first);
+  expect(changes.map((change) => kindOf(change).changeWords(change))).toEqual([
+    "create, 1 replica of web",
+    "create, 1 replica of job",
+  ]);
+  expect(await client.deployments(undefined)).toEqual([]);
+  const applied = await apply(client, first);
+  expect(applied).toMatchObject({ refusals: [], left: [], isCutOff: false });
+  expect(await reached(applied.writes)).toEqual(["web running", "migrate completed"]);
+  expect((await plan(client, first)).changes).toMatchObject([{ action: "none" }, { action: "none" }]);
+
+  const second = await shop(web("two"));
+  expect(await plan(client, second)).toMatchObject({
+    changes: [{ action: "change", replaced: 1, fields: [{ before: "(hidden)", after: "(hidden)" }] }],
+    left: [{ name: "migrate" }],
+  });
+  expect(await plan(client, second, { prune: true, values: true })).toMatchObject({
+    changes: [{ fields: [{ before: "one", after: "two" }] }, { name: "migrate", action: "delete" }],
+    left: [],
+  });
+  expect((await apply(client, second)).left.map(deploymentName)).toEqual(["default/migrate"]);
+  const pruned = await apply(client, second, { prune: true });
+  expect(pruned.left).toEqual([]);
+  expect(await reached(pruned.writes)).toEqual(["web running", "migrate gone"]);
+});
+
+test("what only the caller can settle is a question, and an option answers it", async () => {
+  const publishing = (name: string): string =>
+    `{ name: ${name}, image: web, application: shop, ports: ["8080:80"] }`;
+  const part = await read(publishing("old"));
+  const isWhole = { question: { kind: "is-whole", application: "shop" } };
+  await expect(plan(client, part, { prune: true })).rejects.toMatchObject(isWhole);
+  await expect(apply(client, part, { prune: true })).rejects.toMatchObject(isWhole);
+  expect(await client.deployments(undefined)).toEqual([]);
+
+  await reached((await apply(client, part)).writes);
+  const renamed = await shop(publishing("new"));
+  expect(await apply(client, renamed)).toMatchObject({
+    writes: [],
+    refusals: [{ question: { kind: "may-give-way", name: "default/new", holder: "default/old" } }],
+  });
+  const { writes } = await apply(client, renamed, { prune: true });
+  expect(await reached(writes)).toEqual(["new running", "old gone"]);
+});
+
+test("a refusal keeps no other declaration back, and nothing is pruned after it", async () => {
+  await apply(client, await shop("{ name: old, image: web }"));
+  const declared = await shop(
+    "{ name: huge, image: web, resources: { memory: 900Gi } }",
+    "{ name: web, image: web }",
+  );
+  expect(await apply(client, declared, { prune: true })).toMatchObject({
+    writes: [{ key: { name: "web" } }],
+    refusals: [{ problem: { code: "unplaceable" } }],
+    left: [{ name: "old" }],
+  });
+});
+
+test("a checkout is read where it lies, with the variables that are given, and notes are data", async () => {
+  const folder = join(node.directory, "checkout");
+  const service = '{ image: "${IMAGE}", restart: always, volumes: ["files:/files", "./logs:/logs"] }';
+  await Bun.write(
+    join(folder, "compose.yaml"),
+    `services: { a: ${service}, b: ${service} }\nvolumes: { files: }\n`,
+  );
+  await Bun.write(join(folder, "more/c.yaml"), "{ name: c, image: web }");
+  const options = { folder, env: { IMAGE: "web" }, signal };
+  const declared = await readDeclarations([...usualComposeFiles(options), "more"], options);
+  const { writes } = await apply(client, declared);
+  expect(writes.map(({ key, notes }) => [deploymentName(key), notes])).toEqual([
+    ["default/c", []],
+    ["checkout/a", [{ kind: "gathered", names: ["a", "b"], volumes: ["files"] }]],
+    ["checkout/b", []],
+  ]);
+  expect(existsSync(join(folder, "logs"))).toBe(true);
+  await expect(readDeclarations(["compose.yml"], options)).rejects.toMatchObject({
+    problem: { message: "there is no file compose.yml", next: "there is compose.yaml" },
+  });
+});

@@ -1,0 +1,42 @@
+/** The one look at the fleet that planning and applying both begin with, so that both see the same. */
+import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { Declared } from "../declared.ts";
+import type { ApplyOptions } from "../kind.ts";
+import type { Note } from "../note.ts";
+import { gatherings } from "./gathered.ts";
+import { specsForFleet } from "./held-back.ts";
+import { leftOver } from "./left-over.ts";
+import { tagsOfSpecs, type MovedTags } from "./moved-tags.ts";
+import { networkFor, portNotes } from "./port-notes.ts";
+import { thereAlready, type ThereAlready } from "./there-already.ts";
+
+export interface Survey {
+  /** As this fleet can have them now. */
+  readonly specs: readonly DeploymentSpec[];
+  readonly left: readonly DeploymentView[];
+  readonly there: ThereAlready;
+  readonly tagsOf: (spec: DeploymentSpec) => MovedTags;
+  /** Without those of its tags. */
+  readonly notesOf: (spec: DeploymentSpec) => readonly Note[];
+}
+
+export async function survey(
+  client: MusterClient,
+  declared: Declared,
+  options: ApplyOptions,
+): Promise<Survey> {
+  const { specs, notesOf: heldBack } = await specsForFleet(client, declared);
+  const network = await networkFor(client, specs);
+  const left = await leftOver(client, declared);
+  const there = await thereAlready(client, specs);
+  const tagsOf = await tagsOfSpecs(client, specs, options);
+  const gathered = gatherings(specs, there, options.prune === true ? left : []);
+  const notesOf = (spec: DeploymentSpec): readonly Note[] => [
+    ...heldBack(spec),
+    ...portNotes(spec, network),
+    ...(gathered.get(deploymentName(spec)) ?? []),
+  ];
+  return { specs, left, there, tagsOf, notesOf };
+}

@@ -1,0 +1,36 @@
+/** Declaring deployments: in which order, and with what around each. */
+import type { DeploymentSpec } from "../../../model/spec.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { Declared } from "../declared.ts";
+import type { ApplyOptions, Work } from "../kind.ts";
+import { handOver, heldUp, successorsOf } from "./handed-ports.ts";
+import { withMissing } from "./make-missing.ts";
+import { tagNotes } from "./moved-tags.ts";
+import { survey } from "./survey.ts";
+import { dataFirst, notMadeYet } from "./there-already.ts";
+import type { DeploymentWrite } from "./writes.ts";
+
+export async function workOfDeployments(
+  client: MusterClient,
+  declared: Declared,
+  options: ApplyOptions,
+): Promise<Work> {
+  const { specs, left, there, tagsOf, notesOf } = await survey(client, declared, options);
+  const write = async (spec: DeploymentSpec): Promise<DeploymentWrite> => {
+    const tags = tagsOf(spec);
+    const missing = notMadeYet(declared.composed?.missing ?? [], spec, there);
+    const answer = await withMissing(spec, missing, () =>
+      client.declare(spec, { createOnly: false, pins: tags.pins }),
+    );
+    return { kind: "deployment", key: spec, answer, notes: [...notesOf(spec), ...tagNotes(tags)] };
+  };
+  const successors = await successorsOf(client, specs, left);
+  return {
+    steps: dataFirst(specs, there)
+      .filter((spec) => !successors.includes(spec))
+      .map((spec) => ({ namespace: spec.namespace, name: spec.name, write: () => write(spec) })),
+    left,
+    prune: () => handOver(client, { left, successors }, write),
+    heldUp: heldUp(successors, left, { isPruning: options.prune === true }),
+  };
+}

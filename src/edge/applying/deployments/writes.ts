@@ -1,0 +1,31 @@
+/** Writes to deployments, and when each has come true. */
+import type { MusterClient, WriteAnswer } from "../../client/muster-client.ts";
+import { waitUntilGone, wholeness, type WaitOptions } from "../../client/wait.ts";
+import type { Key, Reached } from "../kind.ts";
+import type { Note } from "../note.ts";
+
+export interface DeploymentWrite {
+  readonly kind: "deployment";
+  readonly key: Key;
+  readonly answer: WriteAnswer;
+  /** Beside those of the answer. */
+  readonly notes?: readonly Note[];
+  /** It is to end: for good, or until it is scaled again. Undefined: it is to run as it is declared. */
+  readonly end?: "deleted" | { readonly replicasBefore: number };
+}
+
+export async function deletion(client: MusterClient, key: Key): Promise<DeploymentWrite> {
+  return { kind: "deployment", key, answer: await client.delete(key), end: "deleted" };
+}
+
+export function waitFor(
+  client: MusterClient,
+  { key, answer, end }: DeploymentWrite,
+): (options: WaitOptions) => Promise<Reached> {
+  if (end === "deleted") return (options) => waitUntilGone(client, key, answer, options).then(() => "gone");
+  const whole = wholeness(client, key, answer);
+  return async (options) => {
+    const { running, desired } = await whole(options);
+    return running === 0 && desired > 0 ? "completed" : "running";
+  };
+}

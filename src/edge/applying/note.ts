@@ -1,0 +1,32 @@
+/** What people should know of a change, though it keeps nothing from being applied. */
+import type { PortPlace } from "../../model/port-place.ts";
+import type { Trouble } from "../../model/trouble.ts";
+
+/** The digests are short. */
+export interface MovedTag {
+  readonly image: string;
+  readonly before: string;
+  readonly after: string;
+}
+
+export type Note =
+  /** Nobody in reach knows whether it is there already. */
+  | { readonly kind: "not-known"; readonly reason: string }
+  /** `nodes` run an earlier release, so it is declared `without` these parts of its file. */
+  | { readonly kind: "held-back"; readonly nodes: readonly string[]; readonly without: readonly string[] }
+  /** No machine has the address of a published port. */
+  | { readonly kind: "port-nowhere"; readonly place: PortPlace }
+  | { readonly kind: "firewall"; readonly trouble: Trouble }
+  /** Shared volumes keep several deployments on one machine. */
+  | { readonly kind: "gathered"; readonly names: readonly string[]; readonly volumes: readonly string[] }
+  /** Shared volumes keep the replicas of this deployment on one machine. */
+  | {
+      readonly kind: "replicas-gathered";
+      readonly replicas: number | "everywhere";
+      readonly volumes: readonly string[];
+    }
+  /** A tag means another image, and the change brings it. */
+  | ({ readonly kind: "image-brought" } & MovedTag)
+  /** A tag means another image, which only `pull` brings. */
+  | ({ readonly kind: "image-not-brought" } & MovedTag)
+  | { readonly kind: "tag-not-known"; readonly image: string; readonly reason: string };

@@ -1,0 +1,42 @@
+/** What applying would do. Nothing is changed. */
+import type { MusterClient } from "../client/muster-client.ts";
+import type { Difference } from "../manifest/differences.ts";
+import { refuseBlindPrune, type Declared } from "./declared.ts";
+import type { ApplyOptions, Change, Plan } from "./kind.ts";
+import { kinds } from "./kinds.ts";
+
+export interface PlanOptions extends ApplyOptions {
+  /** Shows the values of private fields: passwords may be among them. */
+  readonly values?: boolean;
+}
+
+export async function plan(
+  client: MusterClient,
+  declared: Declared,
+  options: PlanOptions = {},
+): Promise<Plan> {
+  if (options.prune === true) refuseBlindPrune(declared);
+  const plans = await Promise.all(kinds.map((kind) => kind.plan(client, declared, options)));
+  const changes = plans.flatMap((one) => one.changes);
+  return {
+    changes: options.values === true ? changes : changes.map(withoutValues),
+    left: plans.flatMap(({ left }) => left),
+  };
+}
+
+/** In place of what is private: a plan ends in the logs of whatever ran it. */
+const hidden = "(hidden)";
+
+function withoutValues(change: Change): Change {
+  return { ...change, fields: change.fields.map(withoutValue) };
+}
+
+function withoutValue(field: Difference): Difference {
+  if (field.isPrivate !== true) return field;
+  const { before, after } = field;
+  return {
+    ...field,
+    ...(before === undefined ? {} : { before: hidden }),
+    ...(after === undefined ? {} : { after: hidden }),
+  };
+}

@@ -1,0 +1,47 @@
+/** Waiting until what was written is so. */
+import type { MusterClient } from "../client/muster-client.ts";
+import type { WaitOptions } from "../client/wait.ts";
+import type { Reached, Write } from "./kind.ts";
+import { kindOf } from "./kinds.ts";
+
+export interface Arrived {
+  readonly write: Write;
+  readonly reached: Reached;
+}
+
+export interface Missed {
+  readonly write: Write;
+  readonly failure: unknown;
+}
+
+/** Both in the order of the writes. */
+export interface Waited {
+  readonly arrived: readonly Arrived[];
+  readonly missed: readonly Missed[];
+}
+
+/** For all at the same time, and within one timeout. */
+export async function waitForAll(
+  client: MusterClient,
+  writes: readonly Write[],
+  options: WaitOptions,
+): Promise<Waited> {
+  const within = { ...options, beganMs: performance.now() };
+  const waits = writes.map((write) => {
+    const wait = kindOf(write).wait(client, write);
+    return (): Promise<Arrived | Missed> =>
+      wait(within).then(
+        (reached) => ({ write, reached }),
+        (failure: unknown) => ({ write, failure }),
+      );
+  });
+  const first = await Promise.all(waits.map(async (again) => ({ again, seen: await again() })));
+  // A program may have ended while another write was waited for.
+  const isStale = (seen: Arrived | Missed): boolean =>
+    writes.length > 1 && !options.signal.aborted && "reached" in seen && seen.reached !== "gone";
+  const last = await Promise.all(first.map(async ({ again, seen }) => (isStale(seen) ? again() : seen)));
+  return {
+    arrived: last.filter((seen) => "reached" in seen),
+    missed: last.filter((seen) => "failure" in seen),
+  };
+}

@@ -1,0 +1,53 @@
+/** What applying tells and asks, in the words of the command line. */
+import { deploymentName } from "../../../model/spec.ts";
+import type { Key } from "../../applying/kind.ts";
+import type { Note } from "../../applying/note.ts";
+import { findingWords, troubleWords } from "../../client/trouble-words.ts";
+import type { CliContext } from "../terminal/console.ts";
+
+export function noteWords(key: Key, note: Note): string {
+  switch (note.kind) {
+    case "not-known":
+      return note.reason;
+    case "held-back":
+      return `held back by the earlier release on ${note.nodes.join(", ")}: ${note.without.join("; ")}. Apply again once all machines are upgraded`;
+    case "port-nowhere":
+      return findingWords({ kind: "port-nowhere", ...note.place });
+    case "firewall": {
+      const { what, next } = troubleWords(key, note.trouble);
+      return `${what}; ${next}`;
+    }
+    case "gathered":
+      return `${note.names.join(", ")} all run ${onMachineWith(note.volumes)}, and are down while it is`;
+    case "replicas-gathered":
+      return note.replicas === "everywhere"
+        ? `it does not run everywhere but ${onMachineWith(note.volumes)}`
+        : `all ${note.replicas} replicas run ${onMachineWith(note.volumes)}, and are down while it is`;
+    case "image-brought":
+      return `${note.image} is ${note.after} now, in place of ${note.before}`;
+    case "image-not-brought":
+      return `${note.image} means another image now (${note.after}, not ${note.before}); --pull always brings it`;
+    case "tag-not-known":
+      return `what ${note.image} means now is not known: ${note.reason}`;
+  }
+}
+
+function onMachineWith(volumes: readonly string[]): string {
+  return `on one machine, the one with the ${volumes.length === 1 ? "volume" : "volumes"} ${volumes.join(", ")}`;
+}
+
+/** To standard error, for people. With `prune` they were to be deleted, and something else was refused. */
+export async function tellLeftOver(
+  { console }: CliContext,
+  flags: { readonly json?: true; readonly prune?: true },
+  left: readonly Key[],
+): Promise<void> {
+  if (flags.json === true) return;
+  for (const name of left.map(deploymentName)) {
+    const next =
+      flags.prune === true
+        ? `it stays, because not all others were accepted; muster delete ${name} ends it`
+        : "--prune deletes it";
+    await console.complain(`note: ${name} is not in the file any more: ${next}\n`);
+  }
+}
