@@ -48,6 +48,10 @@ function keywordFaults({ keyword, rule, schema, value, document, at }: Rule): st
       return wrong(
         Array.isArray(rule) && rule.some((one) => schemaFaults(one, value, document, at).length === 0),
       );
+    case "propertyNames":
+      return Object.keys(recordOf(value)).flatMap((name) =>
+        schemaFaults(rule, name, document, `${at}.${name}`),
+      );
     case "pattern":
       return wrong(text === undefined || new RegExp(String(rule)).test(text));
     case "minimum":

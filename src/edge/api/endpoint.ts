@@ -3,7 +3,7 @@
  * document and the types of the client are made of it.
  */
 import type { BunRequest } from "bun";
-import type { InferOutput } from "valibot";
+import type { GenericSchema, InferOutput } from "valibot";
 import { givenUpProblem, ProblemError } from "../../model/problem.ts";
 import type { DeploymentKey, NodeApi } from "../../node/node-api.ts";
 import type { Checked } from "../../wire/template.ts";
@@ -28,9 +28,9 @@ type Method = "GET" | "POST" | "PUT" | "DELETE";
 /** What a request carries besides the path, and how it is read. */
 export interface Taken<Kind extends string, Given> {
   readonly kind: Kind;
-  readonly query?: unknown;
+  readonly query?: GenericSchema;
   /** The schema of a JSON body, or the media type of another. */
-  readonly body?: unknown;
+  readonly body?: GenericSchema | string;
   read(request: Request): Promise<Given> | Given;
 }
 

@@ -1,158 +1,61 @@
 /**
- * JSON Schema (2020-12, as OpenAPI 3.1 has it) out of valibot's schemas: what they accept, before they transform it.
- * Only the kinds that the API uses are known; any other throws,
- * so that a schema that cannot be told is found by the tests.
- * Rules that are functions are left out: the document then accepts more than the API does, never less.
+ * JSON Schema (2020-12, as OpenAPI 3.1 has it) out of valibot's schemas. The converter is that of valibot's makers:
+ * it knows the kinds of schema that a new field may use, and throws at any other, so the tests find it.
  */
-export type JsonSchema = boolean | { readonly [keyword: string]: unknown };
+import { toJsonSchema, type ConversionConfig, type JsonSchema as Keywords } from "@valibot/to-json-schema";
+import * as v from "valibot";
+import { defined } from "../../model/assert.ts";
 
-/** Schemas that are written once, under their names, and referred to from everywhere else. */
-export type NamedSchemas = ReadonlyMap<unknown, string>;
+export type JsonSchema = boolean | Keywords;
 
-export function jsonSchemaOf(schema: unknown, named: NamedSchemas = new Map()): JsonSchema {
-  const name = named.get(schema);
-  return name === undefined ? convert(schema, named) : { $ref: `#/components/schemas/${name}` };
+const config: ConversionConfig = {
+  target: "draft-2020-12",
+  // The last schema of a pipe counts, for a closed object asks first whether it is an object at all.
+  // So a pipe must have no schema behind a transformation: the document would tell that one.
+  typeMode: "output",
+  // Rules that are functions are left out: the document then accepts more than the API does, never less.
+  ignoreActions: ["check", "raw_check", "partial_check", "finite", "transform", "raw_transform", "metadata"],
+  overrideRef: ({ referenceId }) => `#/components/schemas/${referenceId}`,
+  // Generators of clients know a closed object by `false`; the converter writes `{ not: {} }`.
+  overrideSchema: ({ jsonSchema }) => {
+    const { additionalProperties: rest } = jsonSchema;
+    const isClosed = Bun.deepEquals(rest, { not: {} });
+    return isClosed ? { ...jsonSchema, additionalProperties: false } : undefined;
+  },
+  // A number in a query is text, whose bounds the converter refuses to tell.
+  overrideAction: ({ valibotAction: action, jsonSchema }) => {
+    if (jsonSchema.type !== "string" || !("requirement" in action)) return undefined;
+    if (action.type === "min_value") return { ...jsonSchema, minimum: Number(action.requirement) };
+    return action.type === "max_value" ? { ...jsonSchema, maximum: Number(action.requirement) } : undefined;
+  },
+};
+
+export interface Converted {
+  /** The named schemas, for the place that the references name. */
+  readonly components: Readonly<Record<string, JsonSchema>>;
+  readonly of: (schema: v.GenericSchema) => JsonSchema;
 }
 
-/** The schemas themselves, for the place that the references name. */
-export function componentsOf(named: NamedSchemas): Readonly<Record<string, JsonSchema>> {
-  return Object.fromEntries([...named].map(([schema, name]) => [name, convert(schema, named)]));
+/** All in one go: each call of the converter does the named ones anew, and the agent stands still meanwhile. */
+export function convertAll(
+  schemas: readonly v.GenericSchema[],
+  named: Readonly<Record<string, v.GenericSchema>>,
+): Converted {
+  const { prefixItems = [], $defs = {} } = toJsonSchema(v.tuple(schemas), { ...config, definitions: named });
+  return {
+    components: $defs,
+    of: (schema) => defined(prefixItems[schemas.indexOf(schema)], "a schema that was converted"),
+  };
 }
 
 /** The fields of a closed object, as parameters of a query have them. */
 export function fieldsOf(
-  schema: unknown,
+  object: v.GenericSchema,
 ): readonly { readonly name: string; readonly required: boolean; readonly schema: JsonSchema }[] {
-  const { properties = {}, required = [] } = asRecord(convert(schema, new Map()));
-  const needed = Array.isArray(required) ? required : [];
-  return Object.entries(asRecord(properties)).map(([name, value]) => ({
+  const { properties = {}, required = [] } = toJsonSchema(object, config);
+  return Object.entries(properties).map(([name, schema]) => ({
     name,
-    required: needed.includes(name),
-    schema: asRecord(value),
+    required: required.includes(name),
+    schema,
   }));
-}
-
-function convert(schema: unknown, named: NamedSchemas): JsonSchema {
-  const pipe = property(schema, "pipe");
-  return Array.isArray(pipe) ? convertPipe(pipe, named) : convertKind(schema, named);
-}
-
-function convertPipe([first, ...actions]: readonly unknown[], named: NamedSchemas): JsonSchema {
-  let result = jsonSchemaOf(first, named);
-  for (const action of actions) {
-    const kind = property(action, "kind");
-    if (kind === "transformation") return result;
-    // A closed object asks first whether it is an object at all.
-    if (kind === "schema") result = jsonSchemaOf(action, named);
-    else result = { ...asRecord(result), ...restriction(action, asRecord(result)) };
-  }
-  return result;
-}
-
-function convertKind(schema: unknown, named: NamedSchemas): JsonSchema {
-  const of = (key: string): JsonSchema => jsonSchemaOf(property(schema, key), named);
-  const kind = property(schema, "type");
-  switch (kind) {
-    case "string":
-    case "number":
-    case "boolean":
-    case "null":
-      return { type: kind };
-    case "literal":
-      return { const: property(schema, "literal") };
-    case "picklist":
-      return { enum: property(schema, "options") };
-    case "array":
-      return { type: "array", items: of("item") };
-    case "record":
-      return { type: "object", additionalProperties: of("value") };
-    case "object":
-    case "strict_object":
-    case "object_with_rest":
-      return objectSchema(schema, kind, named);
-    case "optional":
-    case "exact_optional":
-      return of("wrapped");
-    case "nullable":
-      return { anyOf: [of("wrapped"), { type: "null" }] };
-    case "union":
-    case "variant":
-      return { anyOf: list(property(schema, "options")).map((option) => jsonSchemaOf(option, named)) };
-    case "custom":
-    case "unknown":
-    case "any":
-      return {};
-    case "never":
-      return false;
-    default:
-      throw new Error(`no JSON Schema is known for ${String(kind)}`);
-  }
-}
-
-function objectSchema(schema: unknown, kind: string, named: NamedSchemas): JsonSchema {
-  const entries = Object.entries(asRecord(property(schema, "entries")));
-  const isOptional = (entry: unknown): boolean =>
-    ["optional", "exact_optional"].includes(String(property(entry, "type")));
-  const properties = entries.map(([name, entry]) => {
-    const value = property(entry, "default");
-    const converted = jsonSchemaOf(entry, named);
-    return [name, value === undefined ? converted : { ...asRecord(converted), default: value }];
-  });
-  const required = entries.filter(([, entry]) => !isOptional(entry)).map(([name]) => name);
-  return {
-    type: "object",
-    properties: Object.fromEntries(properties),
-    ...(required.length === 0 ? {} : { required }),
-    ...(kind === "object"
-      ? {}
-      : {
-          additionalProperties:
-            kind === "strict_object" ? false : jsonSchemaOf(property(schema, "rest"), named),
-        }),
-  };
-}
-
-function restriction(action: unknown, { type }: Readonly<Record<string, unknown>>): Record<string, unknown> {
-  const requirement = property(action, "requirement");
-  const length = type === "array" ? "Items" : "Length";
-  const kind = property(action, "type");
-  switch (kind) {
-    case "regex":
-      return { pattern: requirement instanceof RegExp ? requirement.source : "" };
-    case "starts_with":
-      return { pattern: `^${String(requirement).replace(/[.*+?^${}()|[\]\\/]/g, "\\$&")}` };
-    case "min_value":
-      return { minimum: requirement };
-    case "max_value":
-      return { maximum: requirement };
-    case "min_length":
-      return { [`min${length}`]: requirement };
-    case "max_length":
-      return { [`max${length}`]: requirement };
-    case "integer":
-    case "safe_integer":
-      return { type: "integer" };
-    case "description":
-      return { description: property(action, "description") };
-    case "check":
-    case "raw_check":
-    case "partial_check":
-    case "finite":
-    case "metadata":
-      return {};
-    default:
-      throw new Error(`no JSON Schema is known for the rule ${String(kind)}`);
-  }
-}
-
-function property(value: unknown, name: string): unknown {
-  return typeof value === "object" && value !== null ? Reflect.get(value, name) : undefined;
-}
-
-function asRecord(value: unknown): Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null ? { ...value } : {};
-}
-
-function list(value: unknown): readonly unknown[] {
-  return Array.isArray(value) ? value : [];
 }

@@ -5,7 +5,7 @@ import { singleContainer } from "../../model/template.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { waitUntilWhole } from "../client/wait.ts";
 import { AnswerCheck, operationOf, schemaFaults } from "./answer-check.ts";
-import { jsonSchemaOf } from "./json-schema.ts";
+import { convertAll } from "./json-schema.ts";
 import type { ApiDocument } from "./openapi.ts";
 import { endpoints } from "./routes.ts";
 
@@ -78,6 +78,7 @@ describe("the document", () => {
       { ...spec, replicas: -1 },
       { ...spec, replicas: 1.5 },
       { ...spec, extra: 1 },
+      { ...spec, template: { ...spec.template, labels: { "no name": "x" } } },
       { ...spec, name: "No Name" },
       { ...spec, template: { ...spec.template, containers: [] } },
       { ...spec, template: { ...spec.template, restart: "sometimes" } },
@@ -96,9 +97,17 @@ describe("the document", () => {
     ]);
   });
 
+  test("a number in a query has its bounds, though it is text", () => {
+    const { parameters = [] } = operationOf(document, "GET", "/v1/network/trace") ?? {};
+    expect(parameters.find(({ name }) => name === "port")?.schema).toMatchObject({
+      minimum: 1,
+      maximum: 65_535,
+    });
+  });
+
   test("a kind of schema that cannot be told is found out", () => {
-    expect(() => jsonSchemaOf(v.bigint())).toThrow("bigint");
-    expect(() => jsonSchemaOf(v.pipe(v.string(), v.email()))).toThrow("email");
+    expect(() => convertAll([v.bigint()], {})).toThrow("bigint");
+    expect(() => convertAll([v.pipe(v.string(), v.creditCard())], {})).toThrow("credit_card");
   });
 });
 

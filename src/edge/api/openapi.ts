@@ -1,18 +1,19 @@
 /** The API's own document, OpenAPI 3.1: made of the table of routes and of the schemas that its routes check with. */
+import type { GenericSchema } from "valibot";
 import { answers } from "./answers.ts";
 import { specSchema } from "./bodies.ts";
-import { componentsOf, fieldsOf, jsonSchemaOf, type JsonSchema, type NamedSchemas } from "./json-schema.ts";
+import { convertAll, fieldsOf, type Converted, type JsonSchema } from "./json-schema.ts";
 import type { AnswerDoc, Endpoint, HeaderDoc } from "./endpoint.ts";
 import { templateSchema } from "./template-body.ts";
 
 /** Written once in the document. */
-const named: NamedSchemas = new Map<unknown, string>([
-  [specSchema, "DeploymentSpec"],
-  [templateSchema, "ReplicaTemplate"],
-  [answers.problem, "Problem"],
-  [answers.deployment, "Deployment"],
-  [answers.write, "Write"],
-]);
+const named = {
+  DeploymentSpec: specSchema,
+  ReplicaTemplate: templateSchema,
+  Problem: answers.problem,
+  Deployment: answers.deployment,
+  Write: answers.write,
+};
 
 export interface ApiDocument {
   readonly openapi: string;
@@ -22,7 +23,7 @@ export interface ApiDocument {
   readonly security: readonly Readonly<Record<string, readonly string[]>>[];
   readonly components: {
     readonly schemas: Readonly<Record<string, JsonSchema>>;
-    readonly securitySchemes: Readonly<Record<string, JsonSchema>>;
+    readonly securitySchemes: Readonly<Record<string, object>>;
   };
 }
 
@@ -45,10 +46,12 @@ interface Parameter {
 type Content = Readonly<Record<string, { readonly schema?: JsonSchema }>>;
 
 export function openApiDocument(endpoints: readonly Endpoint[], version: string): ApiDocument {
+  const bodies = endpoints.flatMap(({ takes }) => (typeof takes.body === "object" ? [takes.body] : []));
+  const schemas = convertAll([...bodies, ...Object.values(answers)], named);
   const paths: Record<string, Record<string, Operation>> = {};
   for (const endpoint of endpoints) {
     const written = endpoint.path.replace(/:(\w+)/g, "{$1}");
-    paths[written] = { ...paths[written], [endpoint.method.toLowerCase()]: operation(endpoint) };
+    paths[written] = { ...paths[written], [endpoint.method.toLowerCase()]: operation(endpoint, schemas) };
   }
   return {
     openapi: "3.1.0",
@@ -61,7 +64,7 @@ export function openApiDocument(endpoints: readonly Endpoint[], version: string)
     paths,
     security: [{}, { token: [] }],
     components: {
-      schemas: componentsOf(named),
+      schemas: schemas.components,
       securitySchemes: {
         token: { type: "http", scheme: "bearer", description: "Asked for by TCP, not by the unix socket." },
       },
@@ -69,7 +72,10 @@ export function openApiDocument(endpoints: readonly Endpoint[], version: string)
   };
 }
 
-function operation({ method, path, summary, takes, headers = [], answer }: Endpoint): Operation {
+function operation(
+  { method, path, summary, takes, headers = [], answer }: Endpoint,
+  schemas: Converted,
+): Operation {
   const parameters: readonly Parameter[] = [
     ...[...path.matchAll(/:(\w+)/g)].map(([, name = ""]): Parameter => ({
       name,
@@ -89,13 +95,13 @@ function operation({ method, path, summary, takes, headers = [], answer }: Endpo
     ...(parameters.length === 0 ? {} : { parameters }),
     ...(takes.body === undefined
       ? {}
-      : { requestBody: { required: true, content: bodyContent(takes.body) } }),
+      : { requestBody: { required: true, content: bodyContent(takes.body, schemas) } }),
     responses: {
-      ...success(answer.doc),
+      ...success(answer.doc, schemas),
       default: {
         description:
           "What is wrong, where, and what to do next. Nothing was done, unless it says that the change may still take effect.",
-        content: { "application/json": { schema: jsonSchemaOf(answers.problem, named) } },
+        content: { "application/json": { schema: schemas.of(answers.problem) } },
       },
     },
   };
@@ -105,19 +111,17 @@ function headerParameter({ name, description }: HeaderDoc): Parameter {
   return { name, in: "header", required: false, description, schema: { type: "string" } };
 }
 
-function bodyContent(body: unknown): Content {
-  return typeof body === "string"
-    ? { [body]: {} }
-    : { "application/json": { schema: jsonSchemaOf(body, named) } };
+function bodyContent(body: GenericSchema | string, schemas: Converted): Content {
+  return typeof body === "string" ? { [body]: {} } : { "application/json": { schema: schemas.of(body) } };
 }
 
-function success(answer: AnswerDoc): Operation["responses"] {
+function success(answer: AnswerDoc, schemas: Converted): Operation["responses"] {
   switch (answer.kind) {
     case "json":
       return {
         [answer.status]: {
           description: "Done.",
-          content: { "application/json": { schema: jsonSchemaOf(answers[answer.schema], named) } },
+          content: { "application/json": { schema: schemas.of(answers[answer.schema]) } },
         },
       };
     case "lines":
@@ -125,7 +129,7 @@ function success(answer: AnswerDoc): Operation["responses"] {
         200: {
           description:
             'One JSON value a line, each of this schema; a failure on the way is a last line {"problem"}.',
-          content: { "application/x-ndjson": { schema: jsonSchemaOf(answers[answer.schema], named) } },
+          content: { "application/x-ndjson": { schema: schemas.of(answers[answer.schema]) } },
         },
       };
     case "events":
@@ -133,7 +137,7 @@ function success(answer: AnswerDoc): Operation["responses"] {
         200: {
           description:
             "Server-sent events whose data is of this schema; a failure is a last event named problem.",
-          content: { "text/event-stream": { schema: jsonSchemaOf(answers[answer.schema], named) } },
+          content: { "text/event-stream": { schema: schemas.of(answers[answer.schema]) } },
         },
       };
     case "text":
