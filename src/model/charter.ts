@@ -21,7 +21,7 @@ export interface Charter {
   /** Of a cohort that was founded anew from what was left of another one. */
   readonly ancestry?: Ancestry;
   /** From which the deployment can be founded anew when no member of its cohort is left; undefined where it is too large. */
-  readonly declaration?: Declaration;
+  readonly declaration?: CharterDeclaration;
 }
 
 /** Where a cohort comes from that was founded anew. */
@@ -42,7 +42,7 @@ export interface Ancestor {
   readonly specVersion: number;
 }
 
-export interface Declaration {
+export interface CharterDeclaration {
   readonly spec: DeploymentSpec;
   readonly templateHash: string;
   readonly pins?: readonly Pin[];

@@ -1,5 +1,5 @@
 /** What a cohort has its guardians keep. */
-import type { Charter, Declaration, Fallback } from "../../model/charter.ts";
+import type { Charter, CharterDeclaration, Fallback } from "../../model/charter.ts";
 import { pinsField } from "../../model/pin.ts";
 import type { CohortState } from "./state.ts";
 import { isReturn, lastThatRan } from "./versions/versions.ts";
@@ -26,7 +26,7 @@ export function charterWithDeclaration(state: CohortState): Charter {
 }
 
 /** Undefined where it is too large. */
-export function declarationOf(state: CohortState): Declaration | undefined {
+export function declarationOf(state: CohortState): CharterDeclaration | undefined {
   const declaration = declarationIn({ ...state, pins: state.pins.get(state.templateHash) ?? [] });
   const fallback = fallbackOf(state);
   if (declaration === undefined || fallback === undefined) return declaration;
@@ -63,7 +63,7 @@ export function declarationIn({
   pins,
   specVersion,
   declaredMs,
-}: Declaration): Declaration | undefined {
+}: CharterDeclaration): CharterDeclaration | undefined {
   const isSmall = JSON.stringify(spec).length <= declarationMax;
   return isSmall ? { spec, templateHash, ...pinsField(pins), specVersion, declaredMs } : undefined;
 }

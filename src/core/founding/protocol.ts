@@ -1,5 +1,5 @@
 /** What goes into the founding machine and what comes out of it. The rules F1.. are in docs/protocols/founding.md. */
-import type { Ancestry, Charter, Declaration } from "../../model/charter.ts";
+import type { Ancestry, Charter, CharterDeclaration } from "../../model/charter.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 
 /** A deployment that somebody declared, and that has no cohort yet. */
@@ -13,7 +13,7 @@ export interface Declared {
   /** Of one that is founded anew. */
   readonly ancestry?: Ancestry;
   /** For the guardians, where all know it. */
-  readonly declaration?: Declaration;
+  readonly declaration?: CharterDeclaration;
 }
 
 /** Whose charter may be published, as the guardians say. */

@@ -11,7 +11,7 @@ import { protocolOfState } from "../../core/cohort/state.ts";
 import { toleranceNotes, votersTarget } from "../../core/cohort/voters.ts";
 import type { Obstacle } from "../../core/founding/protocol.ts";
 import { defined } from "../../model/assert.ts";
-import type { Charter, Declaration } from "../../model/charter.ts";
+import type { Charter, CharterDeclaration } from "../../model/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { protocolOfSpec } from "../../model/protocol.ts";
@@ -108,7 +108,7 @@ class Sponsor {
   }
 
   /** With it the deployment outlives its only voter from the first moment on. */
-  #declaration(): { readonly declaration?: Declaration } {
+  #declaration(): { readonly declaration?: CharterDeclaration } {
     const { spec, templateHash, left, pins = [] } = this.#request;
     const { clock } = this.#ports;
     const declaration =
