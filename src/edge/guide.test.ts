@@ -2,16 +2,46 @@
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { historyMax, requestsMax } from "../core/cohort/state.ts";
+import { waitingRequestsMax } from "../core/cohort/machine.ts";
+import { versionLengthMax, versionsMax } from "../core/cohort/versions/versions.ts";
+import { promisesMax } from "../core/placement/book.ts";
+import { marksBytesMax } from "../model/node-marks.ts";
+import { prerequisitesMax } from "../model/order.ts";
+import { constraintsMax } from "../model/place.ts";
 import { problemCodes } from "../model/problem.ts";
+import { aliasesMax, callersMax } from "../model/reach.ts";
+import { secretBytesMax } from "../model/secret-file.ts";
+import { replicasMax } from "../model/spec.ts";
+import { pidsDefault, userIdMax } from "../model/template.ts";
+import { inviteTtlMsMax } from "../node/identity/invite.ts";
+import { bodyBytesMax } from "./api/bodies.ts";
 import { endpoints } from "./api/routes.ts";
+import { backupBytesMax } from "./backup/backup-file.ts";
 import { settingNames, variableOf } from "./cli/machine/up-config.ts";
 import { commands } from "./cli/program.ts";
+import { filledLengthMax } from "./manifest/compose/files/variables.ts";
+import { carriedBytesMax } from "./manifest/compose/volumes/carried-texts.ts";
+import { contentLengthMax, pathLengthMax, pidsMax } from "./manifest/container-values.ts";
+import * as fields from "./manifest/fields.ts";
+import { logBytesMin, memoryBytesMin } from "./manifest/quantity.ts";
+import { sourceLengthMax } from "./manifest/yaml-documents.ts";
+
+/** The rows of all tables of a page, cell by cell; the first cell has the index 1. */
+function rowsOn(page: string): readonly (readonly string[])[] {
+  const text = readFileSync(join(import.meta.dir, "../../docs/guide", page), "utf8");
+  const rows = text.split("\n").filter((line) => line.startsWith("|"));
+  return rows.map((line) =>
+    line
+      .replaceAll("\\|", "/")
+      .split("|")
+      .map((cell) => cell.trim()),
+  );
+}
 
 /** The first cells of all tables of a page, each with what stands in code in it. */
 function namesOn(page: string, column = 1): readonly string[] {
-  const text = readFileSync(join(import.meta.dir, "../../docs/guide", page), "utf8");
-  const rows = text.split("\n").filter((line) => line.startsWith("|"));
-  const cells = rows.map((line) => line.replaceAll("\\|", "/").split("|")[column] ?? "");
+  const cells = rowsOn(page).map((row) => row[column] ?? "");
   return cells.flatMap((cell) => [...cell.matchAll(/`([^`]+)`/g)].map((match) => match[1] ?? ""));
 }
 
@@ -39,4 +69,51 @@ test("every request of the API has its row", () => {
 test("every code of a problem is listed", () => {
   const named = new Set([...namesOn("api.md", 1), ...namesOn("api.md", 3)]);
   expect(problemCodes.filter((code) => !named.has(code))).toEqual([]);
+});
+
+test("the page of limits has the values of the code", () => {
+  const limits = {
+    "replicas on one machine": promisesMax,
+    "labels and taints of one machine": marksBytesMax,
+    "changes that wait for one deployment": waitingRequestsMax,
+    "lifetime of an invite": inviteTtlMsMax,
+    "backup file": backupBytesMax,
+    "replicas of a deployment": replicasMax,
+    "containers of a replica": fields.containersMax,
+    "a whole spec, as JSON": fields.specBytesMax,
+    "an image reference": fields.imageLengthMax,
+    "a path": pathLengthMax,
+    "any other text, such as a variable's value": fields.textLengthMax,
+    "content of a file": contentLengthMax,
+    "content of a secret file": secretBytesMax,
+    "entries of `aliases`": aliasesMax,
+    "entries of `allow`": callersMax,
+    "entries of `after`": prerequisitesMax,
+    "entries of each list in `place`": constraintsMax,
+    "entries of any other list, such as `ports`": fields.listLengthMax,
+    "`stopTimeout`": fields.stopTimeoutMsMax,
+    "a time of a probe or of `update`": fields.spanMsMax,
+    "`resources.pids`": pidsMax,
+    "`resources.memory`, at least": memoryBytesMin,
+    "`logs.files`": fields.logFilesMax,
+    "`logs.size`, at least": logBytesMin,
+    "number of a user or group": userIdMax,
+    "a YAML or JSON file": sourceLengthMax,
+    "a Compose value with its variables filled in": filledLengthMax,
+    "size of all files that travel with a service": carriedBytesMax,
+    "processes and threads, unless `pids` says otherwise": pidsDefault,
+    "events of a deployment": historyMax,
+    "versions in `rollout history`": versionsMax,
+    "size of these versions together": versionLengthMax,
+    "JSON body of a request": bodyBytesMax,
+    "idempotency keys that a deployment remembers": requestsMax,
+  };
+  const units = new Map(
+    Object.entries({ KiB: 2 ** 10, MiB: 2 ** 20, hour: 3_600_000, day: 86_400_000, days: 86_400_000 }),
+  );
+  const written = rowsOn("limits.md").map(([, limit, value = ""]) => {
+    const [amount, unit = ""] = value.replaceAll(",", "").split(" ");
+    return [limit, Number(amount) * (units.get(unit) ?? 1)];
+  });
+  expect(Object.fromEntries(written)).toMatchObject(limits);
 });
