@@ -207,6 +207,16 @@ test("one file opens libraries", () => {
   expect(new Set(opened)).toEqual(new Set(["src/linux/libc.ts"]));
 });
 
+test("below the edge one file names commands", () => {
+  const below = code.filter(
+    (path) => /^src\/(core|node|adapters|ports|wire|model|linux)\//.test(path) && !isTest(path),
+  );
+  // What keys are derived from and signatures are made over ends with its version, and is no command.
+  const marks = /"muster (invite|join) \d"|`muster (secret file|datagram) \d |"muster memory images\\n"/;
+  const named = linesWith(below, /^(?!\s*(\/\/|\/?\*)).*\bmuster (?!=)/).filter((line) => !marks.test(line));
+  expect(named.filter((line) => !line.startsWith("src/model/advice-words.ts:"))).toEqual([]);
+});
+
 test("cores have no asynchronous code", () => {
   const cores = code.filter((path) => path.startsWith("src/core/") && !isTest(path));
   expect(linesWith(cores, /^[^*/]*\b(await|async|Promise)\b[ (<]/)).toEqual([]);

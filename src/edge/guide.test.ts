@@ -6,6 +6,7 @@ import { historyMax, requestsMax } from "../core/cohort/state.ts";
 import { waitingRequestsMax } from "../core/cohort/machine.ts";
 import { versionLengthMax, versionsMax } from "../core/cohort/versions/versions.ts";
 import { promisesMax } from "../core/placement/book.ts";
+import { adviceCommands } from "../model/advice-words.ts";
 import { marksBytesMax } from "../model/node-marks.ts";
 import { prerequisitesMax } from "../model/order.ts";
 import { constraintsMax } from "../model/place.ts";
@@ -64,6 +65,12 @@ test("every request of the API has its row", () => {
     return `${method} ${written}`;
   });
   expect(sorted(named)).toEqual(sorted(served));
+});
+
+test("every kind of advice has its row, with its command", () => {
+  const page = readFileSync(join(import.meta.dir, "../../docs/guide/api.md"), "utf8");
+  const rows = [...page.matchAll(/^\| `([a-z-]+)` \|.*\| `muster ([^`]+)`/gm)];
+  expect(Object.fromEntries(rows.map(([, kind, command]) => [kind, command]))).toEqual(adviceCommands);
 });
 
 test("every code of a problem is listed", () => {

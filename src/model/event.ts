@@ -1,4 +1,5 @@
 /** One line of a deployment's immutable history. "If it is not in the log it did not happen." */
+import type { Advice } from "./advice.ts";
 import type { DeploymentName, NodeId, PromiseId } from "./ids.ts";
 import type { Told } from "./told.ts";
 
@@ -53,4 +54,6 @@ export interface HistoryEvent {
   readonly promise?: PromiseId;
   /** Why, in words for people. */
   readonly cause: string;
+  /** The commands that `cause` names, as data. Absent where a machine of version 2 was in the fleet at the time. */
+  readonly helps?: readonly Advice[];
 }

@@ -2,6 +2,7 @@
  * The keys that a fleet has had. Each machine that is forgotten ends one authority and begins the next, which it never held:
  * what it knows lets nobody in any more. Whoever was certified before stays who it is, by a list in the change.
  */
+import { commandName } from "./advice-words.ts";
 import type { NodeId } from "./ids.ts";
 
 /** What lets machines into a fleet, and them hear each other. */
@@ -72,7 +73,8 @@ export function rootsOf({ founding, changes }: KeyChain): readonly string[] {
 /** Why `id`, certified by the root with this place in `rootsOf`, is no member any more; undefined when it is one. */
 export function exclusionOf(chain: KeyChain, id: NodeId, rootAt: number): string | undefined {
   const forgotten = forgottenIn(chain, id);
-  if (forgotten !== undefined) return `the fleet has forgotten ${forgotten.name}, by muster node forget`;
+  if (forgotten !== undefined)
+    return `the fleet has forgotten ${forgotten.name}, by ${commandName("forget-node")}`;
   // The change that ended this authority; the newest one has not ended.
   const ending = rootAt === 0 ? undefined : chain.changes.at(-rootAt);
   return ending === undefined || ending.members.includes(id)

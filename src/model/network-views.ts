@@ -1,4 +1,5 @@
 /** What the API answers of the network between machines, and of names. */
+import { helpsField, type Advice, type Advised } from "./advice.ts";
 import type { DeploymentId, GroupId, NodeId } from "./ids.ts";
 import type { Caller } from "./reach.ts";
 import type { Protocol } from "./spec.ts";
@@ -56,6 +57,8 @@ export interface NodeNetworkView {
   readonly silent?: readonly SilentPeerView[];
   /** In words for people: why it has no part, which machines it does not reach, and why. */
   readonly problems: readonly string[];
+  /** The commands that `problems` name, as data. */
+  readonly helps?: readonly Advice[];
   /** What somebody else had removed or changed, and is back; the newest last. */
   readonly repairs: readonly { readonly atMs: number; readonly what: string }[];
   readonly heldPorts: readonly HeldPortView[];
@@ -156,6 +159,13 @@ export interface TraceStepView {
   readonly detail: string;
   /** What to do where it does not pass. */
   readonly advice?: string;
+  /** The commands that `advice` names, as data. */
+  readonly helps?: readonly Advice[];
+}
+
+/** In a step the sentence is called `advice`. */
+export function stepAdvice({ next, helps }: Advised): Pick<TraceStepView, "advice" | "helps"> {
+  return { advice: next, ...helpsField(helps) };
 }
 
 /** How far a packet gets on its way to each of these replicas. */

@@ -1,4 +1,7 @@
 /** What keeps replicas from a place, as their steward has found it. */
+import { advise } from "./advice-words.ts";
+import type { Advised } from "./advice.ts";
+import type { DeploymentName } from "./ids.ts";
 
 export type Obstacle =
   /** Replicas wait for the node that has their data. */
@@ -33,8 +36,13 @@ export function fitNodeWords(nodeName: string): string {
   return `change ${nodeName} or the declaration so that they fit`;
 }
 
-export function removeDataWords(nodeName: string): string {
-  return `give the data up: muster volume ls names it, and muster volume rm on ${nodeName} removes it`;
+export function removeDataAdvice(nodeName: string): Advised {
+  return advise`give the data up: ${{ kind: "list-volumes" }} names it, and ${{ kind: "remove-data", nodeName }} on ${nodeName} removes it`;
+}
+
+/** For data on a machine that is away. */
+export function awayDataAdvice(deployment: DeploymentName, nodeName: string): Advised {
+  return advise`start ${nodeName} again, or give the data up: ${{ kind: "forget-data", deployment, nodeName }}`;
 }
 
 export function waitingForDataWords({

@@ -1,4 +1,5 @@
 /** The nouns of placement: what a steward asks for, and what a node answers. */
+import { commandName } from "./advice-words.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "./ids.ts";
 import type { Place } from "./place.ts";
 import type { Resources } from "./spec.ts";
@@ -77,10 +78,18 @@ export interface Refusal {
   readonly madeRoomFor?: DeploymentName;
   /** The node is making room: the award holds, and is to be asked again. */
   readonly isMakingRoom?: true;
+  /** The node is drained or cordoned. Said only to calls, so never logged: such a node still takes awards. */
+  readonly isClosed?: true;
 }
 
-/** Of a node that is drained or cordoned. */
-export const closedDetail = "takes nothing new until muster node uncordon";
+export function closedRefusalOf(node: NodeId): Refusal {
+  return {
+    node,
+    reason: "policy",
+    detail: `takes nothing new until ${commandName("uncordon")}`,
+    isClosed: true,
+  };
+}
 
 export type CallAnswer =
   { readonly kind: "offer"; readonly offer: Offer } | { readonly kind: "refusal"; readonly refusal: Refusal };

@@ -1,4 +1,5 @@
 /** What a user is told when something is refused: what is wrong, where, and what to do next. */
+import type { Advice } from "./advice.ts";
 
 export const problemCodes = [
   "invalid-spec",
@@ -36,6 +37,16 @@ export interface Problem {
   readonly places?: readonly (FilePlace & { readonly message: string })[];
   /** One sentence: what to do next. */
   readonly next?: string;
+  /** The commands that the problem names, as data. */
+  readonly helps?: readonly Advice[];
+  /** What was not found is the request's own path: the agent is of another release than the caller. */
+  readonly isUnknownRoute?: true;
+}
+
+/** With something else to do next, in place of what it advised. */
+export function withNext<Told extends Omit<Problem, "code">>(problem: Told, next: string) {
+  const { helps: _helps, ...rest } = problem;
+  return { ...rest, next };
 }
 
 /** A problem thrown across a boundary where a value would have to pass through many hands. */

@@ -2,6 +2,7 @@
  * What is wrong with a deployment, as data: the one judgement that tables, waits and metrics ask. A deployment is well when it has
  * no trouble. The words for people are in src/edge/client/trouble-words.ts.
  */
+import type { Advice } from "./advice.ts";
 import type { DeploymentName } from "./ids.ts";
 import { limitHitsOverMs, type LimitCounts } from "./limit-hits.ts";
 import type { NetworkView, NodeNetworkView } from "./network-views.ts";
@@ -17,25 +18,13 @@ import type { ContainerView, DeploymentView, ReplicaView } from "./views.ts";
 export const needs = ["time", "attention", "person"] as const;
 export type Need = (typeof needs)[number];
 
-/** What somebody can do. */
-export type Help =
-  | { readonly kind: "read-logs"; readonly replica: number; readonly container?: string }
-  | { readonly kind: "raise-limit" }
-  | {
-      readonly kind:
-        | "declare-anew"
-        | "declare-working"
-        | "make-room"
-        | "restart"
-        | "resume"
-        | "recover"
-        | "read-events"
-        | "look-at-network";
-    }
-  | { readonly kind: "start-node" | "fit-node" | "forget-data" | "remove-data"; readonly nodeName: string }
-  | { readonly kind: "run-doctor"; readonly nodeName: string }
-  | { readonly kind: "load-image"; readonly image: string }
+/** What somebody can do that is not done by one command. */
+export type Chore =
+  | { readonly kind: "declare-anew" | "declare-working" | "make-room" | "raise-limit" }
+  | { readonly kind: "start-node" | "fit-node"; readonly nodeName: string }
   | { readonly kind: "mend-awaited"; readonly names: readonly DeploymentName[] };
+
+export type Help = Advice | Chore;
 
 interface OfReplica {
   readonly replica: number;
@@ -117,9 +106,13 @@ const restartsCountedMax = 10;
 /** The gravest first; empty when it is well. */
 export function troublesOf(view: DeploymentView, around: Circumstances): readonly Trouble[] {
   const { source } = view.freshness;
-  if (source === "charter") return [trouble({ kind: "no-member" }, "attention", { kind: "recover" })];
+  const deployment = deploymentName(view);
+  if (source === "charter")
+    return [trouble({ kind: "no-member" }, "attention", { kind: "recover", deployment })];
   const unled =
-    source === "steward" ? [] : [trouble({ kind: "no-steward" }, "attention", { kind: "recover" })];
+    source === "steward"
+      ? []
+      : [trouble({ kind: "no-steward" }, "attention", { kind: "recover", deployment })];
   if (view.status !== "active") return [...unled, trouble({ kind: "deleting" }, "time")];
   const isSurplus = view.replicas.filter((one) => one.phase !== "broken").length > view.desired;
   const own = [
@@ -176,9 +169,15 @@ function ofObstacle(view: DeploymentView, obstacle: Obstacle): Trouble {
   if (obstacle.kind === "no-image")
     return trouble(obstacle, "person", { kind: "declare-anew" }, ...loading(view, obstacle.image));
   const { nodeName } = obstacle;
+  const deployment = deploymentName(view);
   const found = { ...obstacle, volumes: dataVolumesOf(view.spec.template) };
   if (found.kind === "data-away")
-    return trouble(found, "attention", { kind: "start-node", nodeName }, { kind: "forget-data", nodeName });
+    return trouble(
+      found,
+      "attention",
+      { kind: "start-node", nodeName },
+      { kind: "forget-data", deployment, nodeName },
+    );
   const need = found.isLasting ? "person" : "attention";
   return trouble(found, need, { kind: "fit-node", nodeName }, { kind: "remove-data", nodeName });
 }
@@ -192,7 +191,9 @@ function loading({ spec: { template } }: DeploymentView, image: string | undefin
     : [{ kind: "load-image", image }];
 }
 
-function ofVersions({ rollout, replicas, templateHash, desired }: DeploymentView): readonly Trouble[] {
+function ofVersions(view: DeploymentView): readonly Trouble[] {
+  const { rollout, replicas, templateHash, desired } = view;
+  const deployment = deploymentName(view);
   const staying = replicas.filter((one) => !isGoing(one) && one.phase !== "broken");
   const fresh = staying.filter((one) => one.templateHash === templateHash);
   const isMixed = fresh.length < staying.length;
@@ -204,13 +205,18 @@ function ofVersions({ rollout, replicas, templateHash, desired }: DeploymentView
     const { version, cause } = failure;
     const finding = { kind: "version-failed", version, templateHash: failure.templateHash, cause } as const;
     found.push(
-      trouble({ ...finding, isTakenBack }, "person", { kind: "declare-working" }, { kind: "read-events" }),
+      trouble(
+        { ...finding, isTakenBack },
+        "person",
+        { kind: "declare-working" },
+        { kind: "read-events", deployment },
+      ),
     );
   }
   // Replicas that have a successor already are replaced in spite of a pause.
   const isHeld = isMixed && fresh.length < desired;
   if (rollout?.status === "paused" && isTakenBack)
-    found.push(trouble({ kind: "paused" }, isHeld ? "person" : "attention", { kind: "resume" }));
+    found.push(trouble({ kind: "paused" }, isHeld ? "person" : "attention", { kind: "resume", deployment }));
   if (isMixed) found.push(trouble({ kind: "updating", updated, desired }, "time"));
   return found;
 }
@@ -223,6 +229,7 @@ function ofReplica(
 ): Trouble | undefined {
   if (isGoing(replica)) return undefined;
   const { phase, containers, nodeName } = replica;
+  const deployment = deploymentName(view);
   // A clock that is ahead by hours must not keep what is over for hours.
   const agoMs = Math.abs(nowMs - replica.sinceMs);
   const need = agoMs < patienceMs ? "time" : "attention";
@@ -248,26 +255,29 @@ function ofReplica(
   if (failed !== undefined) {
     const end = failed.exitCode === undefined ? {} : { exitCode: failed.exitCode };
     const finding = { kind: "failed", ...about(replica, failed), ...end } as const;
-    return trouble(finding, finalNeed, logsOf(replica, failed), { kind: "restart" });
+    return trouble(finding, finalNeed, logsOf(deployment, replica, failed), { kind: "restart", deployment });
   }
   if (phase === "completed") return undefined;
   const ended = containers.find(hasEndedByItself);
   if (phase === "backoff") {
-    const help = replica.exitCode === undefined ? ({ kind: "read-events" } as const) : logsOf(replica, ended);
+    const help =
+      replica.exitCode === undefined
+        ? ({ kind: "read-events", deployment } as const)
+        : logsOf(deployment, replica, ended);
     return trouble({ kind: "backoff", ...about(replica) }, "attention", help);
   }
   if (phase === "running" && !replica.ready) {
     const finding = { kind: "not-ready", ...about(replica) } as const;
-    return trouble(finding, ended === undefined ? need : "attention", logsOf(replica));
+    return trouble(finding, ended === undefined ? need : "attention", logsOf(deployment, replica));
   }
   if (ended !== undefined && agoMs < wellAgainMs * Math.min(ended.restarts || 1, restartsCountedMax)) {
     const end = ended.lastEnd === undefined ? {} : { message: ended.lastEnd };
     const finding = { kind: "restarted", ...about(replica, ended), ...end, agoMs } as const;
-    return trouble(finding, "attention", logsOf(replica, ended));
+    return trouble(finding, "attention", logsOf(deployment, replica, ended));
   }
   if (phase === "running") return ofMisfit(view, replica);
   const finding = { kind: "starting", ...about(replica), pulls: pullsOf(view, replica) } as const;
-  return trouble(finding, need, { kind: "read-events" });
+  return trouble(finding, need, { kind: "read-events", deployment });
 }
 
 /** What the kernel did lately to containers that go on. */
@@ -317,8 +327,8 @@ function named({ containers }: ReplicaView, container?: ContainerView): { readon
   return container === undefined || containers.length < 2 ? {} : { container: container.name };
 }
 
-function logsOf(replica: ReplicaView, container?: ContainerView): Help {
-  return { kind: "read-logs", replica: replica.replica, ...named(replica, container) };
+function logsOf(deployment: DeploymentName, replica: ReplicaView, container?: ContainerView): Help {
+  return { kind: "read-logs", deployment, replica: replica.replica, ...named(replica, container) };
 }
 
 /** The images that a replica which starts still waits for, as far as its node has told. */

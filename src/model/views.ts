@@ -1,4 +1,5 @@
 /** What the API answers and the CLI prints: one set of types for both ends. */
+import type { Advice } from "./advice.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "./ids.ts";
 import type { MemberCondition, MemberStatus } from "./member.ts";
 import type { Pin } from "./pin.ts";
@@ -79,6 +80,8 @@ export interface ReplicaView {
   readonly restarts: number;
   readonly exitCode?: number;
   readonly message?: string;
+  /** The commands that `message` names, as data. */
+  readonly helps?: readonly Advice[];
   readonly sinceMs: number;
   readonly templateHash: string;
   readonly address: string;
@@ -110,6 +113,8 @@ export interface DeploymentView {
   readonly unplaced: readonly string[];
   /** The same as data. Absent while nodes are asked anew, and while any of them has an earlier release. */
   readonly obstacles?: readonly Obstacle[];
+  /** The commands that `unplaced` names, as data. */
+  readonly helps?: readonly Advice[];
   /** Absent where no member of its cohort answers, or one of an earlier release. */
   readonly rollout?: RolloutView;
   /** Of `after` in its spec, what has not been seen yet; absent once it has begun. */

@@ -32,6 +32,7 @@ import { parseAddress } from "../adapters/transports/tls/address.ts";
 import { askToJoin } from "../adapters/transports/tls/tls-join.ts";
 import { reachableAt, TlsTransport } from "../adapters/transports/tls/tls-transport.ts";
 import { fleetPrefix } from "../model/address.ts";
+import { advise } from "../model/advice-words.ts";
 import { defined } from "../model/assert.ts";
 import { parseIpv4Range } from "../model/ipv4-range.ts";
 import { protocolVersions } from "../model/protocol.ts";
@@ -83,7 +84,7 @@ export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Pr
     throw new ProblemError({
       code: "unsupported",
       message: `--encryption on: ${fault}`,
-      next: "muster doctor says what to install; --encryption auto starts without it",
+      ...advise`${{ kind: "run-doctor" }} says what to install; --encryption auto starts without it`,
     });
   const clock = new SystemClock();
   const logger = new LineLogger(
@@ -395,9 +396,9 @@ function openStore(dataDirectory: string): SqliteStore {
       {
         code: isLocked ? "conflict" : "internal",
         message: error.message,
-        next: isLocked
-          ? "end that agent first (muster down --keep), or give this one a --data-dir of its own"
-          : `look at ${dataDirectory}`,
+        ...(isLocked
+          ? advise`end that agent first (${{ kind: "stop-agent" }}), or give this one a --data-dir of its own`
+          : { next: `look at ${dataDirectory}` }),
       },
       { cause: error },
     );

@@ -3,6 +3,7 @@
  * answers any call: what concerns another node or another node's cohort is passed on in here, so
  * edges never route.
  */
+import type { Advice } from "../model/advice.ts";
 import type { DeploymentId } from "../model/ids.ts";
 import type { HistoryEvent } from "../model/event.ts";
 import type { Availability } from "../model/member.ts";
@@ -46,6 +47,8 @@ export interface WriteAnswer {
   readonly index: number;
   /** What the user should know, such as "two nodes: no loss is tolerated". */
   readonly notes: readonly string[];
+  /** The commands that the notes name, as data. */
+  readonly helps?: readonly Advice[];
 }
 
 export interface WriteOptions {

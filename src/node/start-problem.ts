@@ -1,4 +1,5 @@
 /** What keeps an agent from its start, with what to do about it. */
+import { advise } from "../model/advice-words.ts";
 import { ProblemError } from "../model/problem.ts";
 import { RuntimeError } from "../ports/container-runtime.ts";
 import { FabricError } from "../ports/fabric.ts";
@@ -44,7 +45,11 @@ export function startProblem(
   }
   if (error instanceof RuntimeError && error.info.code === "unavailable") {
     return new ProblemError(
-      { code: "unsupported", message: error.message, next: "muster doctor says what to install" },
+      {
+        code: "unsupported",
+        message: error.message,
+        ...advise`${{ kind: "run-doctor" }} says what to install`,
+      },
       { cause: error },
     );
   }

@@ -6,6 +6,7 @@
  * is gone all succeed. Calls for different containers may run at the same time; calls for one container
  * are made one after another by the keeper. Failures are RuntimeError.
  */
+import type { Advice } from "../model/advice.ts";
 import type { LimitCounts } from "../model/limit-hits.ts";
 import type {
   ContainerResources,
@@ -228,7 +229,14 @@ export type RuntimeErrorInfo =
    */
   | { readonly code: "bad-spec"; readonly id: string; readonly detail: string }
   /** What is to be copied is not there, or cannot be put there. */
-  | { readonly code: "bad-path"; readonly id: string; readonly path: string; readonly detail: string }
+  | {
+      readonly code: "bad-path";
+      readonly id: string;
+      readonly path: string;
+      readonly detail: string;
+      /** The commands that `detail` names, as data. */
+      readonly helps?: readonly Advice[];
+    }
   | { readonly code: "unavailable"; readonly detail: string }
   | { readonly code: "failed"; readonly id: string; readonly detail: string };
 

@@ -6,6 +6,7 @@
  * What was told survives the agent in the kernel, not in here: an agent that starts tells all of it again, and until `settled`
  * nothing that the one before had set up is taken away.
  */
+import type { Advice } from "../model/advice.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "../model/ids.ts";
 import type { PacketPlace, StoppingChain } from "../model/network-views.ts";
 import type { Caller } from "../model/reach.ts";
@@ -117,6 +118,8 @@ export interface PacketStep {
   readonly detail: string;
   /** What to do where it does not pass; of the tunnel's packets that arrive, where their answers do not. */
   readonly advice?: string;
+  /** The commands that `advice` names, as data. */
+  readonly helps?: readonly Advice[];
 }
 
 export interface PacketTarget {

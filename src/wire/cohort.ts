@@ -2,6 +2,7 @@
 import * as v from "valibot";
 import { historyKinds } from "../model/event.ts";
 import { versionOutcomes } from "../model/views.ts";
+import { helpsSchema } from "./advice.ts";
 import {
   containerReportsSchema,
   lineageSchema,
@@ -35,11 +36,13 @@ const promiseIdsSchema = v.array(promiseIdSchema);
 const slotsSchema = v.array(countSchema);
 
 const stamp = { atMs: millisSchema, actor: v.union([idSchema, v.literal("user")]), proposal: countSchema };
+const request = { ...stamp, requestId: requestIdSchema, keepsAdvice: v.exactOptional(v.literal(true)) };
 
 const unplaced = {
   key: textSchema,
   reasons: v.array(textSchema),
   obstacles: v.exactOptional(v.array(obstacleOf(peerViewRules))),
+  helps: v.exactOptional(helpsSchema),
 };
 
 const declareChange = {
@@ -107,16 +110,16 @@ export const userChangeSchema = v.variant("kind", [
 ]);
 
 export const cohortCommandSchema = v.variant("kind", [
-  v.object({ ...declareChange, ...stamp, requestId: requestIdSchema }),
-  v.object({ ...scaleChange, ...stamp, requestId: requestIdSchema }),
-  v.object({ ...restartChange, ...stamp, requestId: requestIdSchema }),
-  v.object({ ...forgetDataChange, ...stamp, requestId: requestIdSchema }),
-  v.object({ ...undoChange, ...stamp, requestId: requestIdSchema }),
-  v.object({ ...pauseChange, ...stamp, requestId: requestIdSchema }),
-  v.object({ ...resumeChange, ...stamp, requestId: requestIdSchema }),
-  v.object({ ...metChange, ...stamp, requestId: requestIdSchema }),
-  v.object({ ...holdChange, ...stamp, requestId: requestIdSchema }),
-  v.object({ ...deleteChange, ...stamp, requestId: requestIdSchema }),
+  v.object({ ...declareChange, ...request }),
+  v.object({ ...scaleChange, ...request }),
+  v.object({ ...restartChange, ...request }),
+  v.object({ ...forgetDataChange, ...request }),
+  v.object({ ...undoChange, ...request }),
+  v.object({ ...pauseChange, ...request }),
+  v.object({ ...resumeChange, ...request }),
+  v.object({ ...metChange, ...request }),
+  v.object({ ...holdChange, ...request }),
+  v.object({ ...deleteChange, ...request }),
   v.object({ ...stamp, kind: v.literal("steward"), node: idSchema, term: countSchema }),
   v.object({
     ...stamp,
@@ -164,6 +167,7 @@ export const historyEventSchema = v.object({
   replica: v.exactOptional(countSchema),
   promise: v.exactOptional(promiseIdSchema),
   cause: textSchema,
+  helps: v.exactOptional(helpsSchema),
 });
 
 const promiseRecordSchema = v.object({
@@ -193,6 +197,7 @@ export const receiptSchema = v.object({
   epoch: countSchema,
   index: countSchema,
   notes: v.array(textSchema),
+  helps: v.exactOptional(helpsSchema),
 });
 
 /** The answer to a user's write, as the log remembers it. */

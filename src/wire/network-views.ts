@@ -48,6 +48,7 @@ export function nodeNetworkViewOf(is: ViewRules): Checked<NodeNetworkView> {
       v.array(text),
       "Why it has no part in the network, or which machines it does not reach, and why.",
     ),
+    helps: v.exactOptional(is.helps),
     repairs: described(
       v.array(is.object({ atMs: is.count, what: text })),
       "What somebody else had removed or changed, and is back.",
@@ -121,6 +122,7 @@ export function traceViewOf(is: ViewRules): Checked<TraceView> {
               passes: v.boolean(),
               detail: text,
               advice: v.exactOptional(text),
+              helps: v.exactOptional(is.helps),
             }),
           ),
           "Up to the first that does not let it pass.",

@@ -1,11 +1,13 @@
 /** Schemas of the shared nouns, for everything that comes from a peer or from disk. Bounded, like all that enters. */
 import * as v from "valibot";
+import { saysClosed } from "../model/earlier-words.ts";
 import { addressFamilies } from "../model/endpoints.ts";
 import { pinOrigins } from "../model/pin.ts";
-import { refusalReasons } from "../model/placement.ts";
+import { refusalReasons, type Refusal } from "../model/placement.ts";
 import { problemCodes } from "../model/problem.ts";
 import { containerPhases, instancePhases } from "../model/promise.ts";
 import { updateOrders } from "../model/update.ts";
+import { helpsSchema } from "./advice.ts";
 import {
   countSchema,
   deploymentNameSchema,
@@ -172,11 +174,17 @@ export const refusalSchema = v.object({
   displaces: v.exactOptional(v.object({ count: countSchema, rank: countSchema })),
   madeRoomFor: v.exactOptional(deploymentNameSchema),
   isMakingRoom: v.exactOptional(v.literal(true)),
+  isClosed: v.exactOptional(v.literal(true)),
 });
+
+const callRefusalSchema = v.pipe(
+  refusalSchema,
+  v.transform((refusal): Refusal => (saysClosed(refusal.detail) ? { ...refusal, isClosed: true } : refusal)),
+);
 
 export const callAnswerSchema = v.variant("kind", [
   v.object({ kind: v.literal("offer"), offer: offerSchema }),
-  v.object({ kind: v.literal("refusal"), refusal: refusalSchema }),
+  v.object({ kind: v.literal("refusal"), refusal: callRefusalSchema }),
 ]);
 
 const ancestorSchema = v.object({ group: groupIdSchema, specVersion: countSchema });
@@ -235,4 +243,5 @@ export const problemSchema = v.object({
     ),
   ),
   next: v.exactOptional(textSchema),
+  helps: v.exactOptional(helpsSchema),
 });

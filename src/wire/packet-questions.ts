@@ -2,6 +2,7 @@
 import * as v from "valibot";
 import { packetPlaces } from "../model/network-views.ts";
 import { protocols } from "../model/spec.ts";
+import { helpsSchema } from "./advice.ts";
 import { countSchema, idSchema, nameSchema, textSchema, toldSchema } from "./scalars.ts";
 
 const addressSchema = v.pipe(v.string(), v.ip());
@@ -42,5 +43,6 @@ export const packetStepsSchema = v.array(
     passes: v.boolean(),
     detail: textSchema,
     advice: v.exactOptional(textSchema),
+    helps: v.exactOptional(helpsSchema),
   }),
 );

@@ -3,6 +3,7 @@
  * rules: the ones here read what a peer says, the API's document tells exactly what this release says.
  */
 import * as v from "valibot";
+import type { Advice } from "../model/advice.ts";
 import { memberStatuses } from "../model/member.ts";
 import { pinOrigins, type Pin } from "../model/pin.ts";
 import { containerPhases, instancePhases } from "../model/promise.ts";
@@ -26,6 +27,7 @@ import type {
   ReplicaView,
   VolumeView,
 } from "../model/views.ts";
+import { helpsSchema } from "./advice.ts";
 import { prerequisitesSchema, toldSchema } from "./scalars.ts";
 import { specSchema } from "./nouns.ts";
 import { peerRules, portOf, type Checked, type FieldsOf, type TemplateRules } from "./template.ts";
@@ -38,6 +40,7 @@ export interface ViewRules {
   readonly spec: Checked<DeploymentSpec>;
   readonly prerequisites: Checked<Prerequisites>;
   readonly port: Checked<PortSpec>;
+  readonly helps: Checked<readonly Advice[]>;
 }
 
 const optional = v.exactOptional;
@@ -104,6 +107,7 @@ function replicaViewOf(is: ViewRules): Checked<ReplicaView> {
     restarts: is.count,
     exitCode: optional(v.pipe(number, v.safeInteger())),
     message: optional(text),
+    helps: optional(is.helps),
     sinceMs: is.count,
     templateHash: text,
     address: text,
@@ -175,6 +179,7 @@ export function deploymentFieldsOf(is: ViewRules) {
         "`unplaced` as data; absent while nodes are asked anew, and while any has an earlier release.",
       ),
     ),
+    helps: optional(is.helps),
     rollout: optional(rolloutViewOf(is)),
     awaits: optional(
       described(is.prerequisites, "Of `after`, what has not been seen yet; absent once it has begun."),
@@ -277,6 +282,7 @@ export const peerViewRules: ViewRules = {
   spec: specSchema,
   prerequisites: prerequisitesSchema,
   port: portOf(peerRules),
+  helps: helpsSchema,
 };
 
 export const deploymentViewSchema: Checked<DeploymentView> = peerViewRules.object(

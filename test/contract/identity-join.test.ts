@@ -311,6 +311,27 @@ test("a silent address does not keep a machine from the next one", async () => {
   expect(identity.fingerprint).toBe(home.fingerprint);
 });
 
+test("a member says whether its refusal is an objection, whatever its words are", async () => {
+  const identity = await found("home");
+  const refusals = [
+    new IdentityError("refused", "no", { isObjection: true }),
+    new IdentityError("refused", "no; ask for a new one with muster invite"),
+  ];
+  const transport = new TlsTransport(
+    { logger, join: () => Promise.reject(refusals.shift()) },
+    { identity, listen: ["127.0.0.1:0"], advertise: [] },
+  );
+  await transport.start(handlers);
+  open.push(transport);
+  const options = { fingerprint: identity.fingerprint, request: new Uint8Array(1), timeoutMs: 30_000 };
+  const ask = () =>
+    askToJoin(defined(transport.addresses()[0], "an address"), options).catch((error: unknown) => error);
+  expect([await ask(), await ask()]).toMatchObject([
+    { code: "refused", isObjection: true },
+    { code: "refused", isObjection: false },
+  ]);
+});
+
 test("an invite carries its addresses and lives 30 days at most", async () => {
   const home = await found("home");
   const { token, expiresAtMs } = createInvite(home, {

@@ -1,4 +1,5 @@
 /** What a user asked for, applied to the replicated state. */
+import { advise, briefly } from "../../model/advice-words.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { areSamePrerequisites, prerequisiteWords } from "../../model/order.ts";
 import { ok, refused } from "../../model/outcome.ts";
@@ -10,7 +11,7 @@ import { deploymentName, replicasMax, type DeploymentSpec } from "../../model/sp
 import { hashAlone, isSameVersion, restartedHash } from "../../model/spec-version.ts";
 import { areSameUpdates, updateWords } from "../../model/update.ts";
 import { endFailure, formerVersion, pause, resume } from "./versions/apply-rollout.ts";
-import type { UserChange } from "./commands.ts";
+import type { RequestStamp, UserChange } from "./commands.ts";
 import { note, type Draft } from "./draft.ts";
 import { applyHeld, applyMet } from "./lineages/apply-lineages.ts";
 import { beginDeletion, changeSpec, type SpecChange } from "./spec-change.ts";
@@ -19,15 +20,25 @@ import { imageWords } from "../../model/template.ts";
 import { addPins, pinnedVersion } from "./versions/pins.ts";
 
 /** Applies the change once: a request id that was answered is not applied again. */
-export function applyRequest(draft: Draft, requestId: string, change: UserChange): void {
+export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
+  const { requestId, keepsAdvice } = change;
   if (draft.requests.has(requestId)) return;
   const answer = answerTo(draft, change);
   draft.requests.set(requestId, answer);
+  if (keepsAdvice !== true) dropAdvice(draft, requestId, answer);
   if (!answer.ok) return;
   if (change.kind === "declare" && change.endsFailure === true) endFailure(draft);
   // Whoever waits for this request is not to give up for what was found before it.
   const { obstacles: _obstacles, ...unplaced } = draft.unplaced;
   draft.unplaced = unplaced;
+}
+
+/** A member of version 2 has only the words, and an entry that it may read gives all members the same state. */
+function dropAdvice({ history, requests }: Draft, requestId: string, answer: RequestAnswer): void {
+  for (const [at, { helps: _helps, ...line }] of history.entries()) history[at] = line;
+  if (answer.ok) return;
+  const { helps: _helps, ...problem } = answer.error;
+  requests.set(requestId, refused(problem));
 }
 
 function answerTo(draft: Draft, change: UserChange): RequestAnswer {
@@ -49,7 +60,7 @@ function answerTo(draft: Draft, change: UserChange): RequestAnswer {
       return refused({
         code: "invalid-request",
         message: `${name} has one replica on each machine for it, however many there are`,
-        next: "say by place which machines these are, or end all replicas by muster stop",
+        ...advise`say by place which machines these are, or end all replicas by ${briefly({ kind: "stop", deployment: name })}`,
       });
     return (
       replicasProblem(change.replicas) ??
@@ -134,9 +145,9 @@ function guaranteeProblem(
     message: isStopped
       ? `a machine that is lost may still run ${deploymentName(spec)}, which was begun as ${before}`
       : `what runs of ${deploymentName(spec)} was begun as ${before}, and cannot become ${guarantee}`,
-    next: isStopped
-      ? "start that machine again, or declare it under another name"
-      : `end it first (muster stop ${spec.name} --namespace ${spec.namespace}), then declare it anew`,
+    ...(isStopped
+      ? { next: "start that machine again, or declare it under another name" }
+      : advise`end it first (${{ kind: "stop", deployment: deploymentName(spec) }}), then declare it anew`),
   });
 }
 

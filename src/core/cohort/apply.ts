@@ -1,4 +1,5 @@
 /** The one function that changes the replicated state: deterministic, total, never refusing an entry. */
+import { helpsField } from "../../model/advice.ts";
 import { unreachable } from "../../model/assert.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import { shortId, type NodeId } from "../../model/ids.ts";
@@ -41,7 +42,7 @@ export function applyCommand(state: CohortState, command: CohortCommand, index: 
     case "met":
     case "hold":
     case "delete":
-      applyRequest(draft, command.requestId, command);
+      applyRequest(draft, command);
       break;
     default:
       applySteward(draft, command);
@@ -105,13 +106,18 @@ function applySteward(draft: Draft, change: StewardChange): void {
   }
 }
 
-function applyUnplaced(draft: Draft, { key, reasons, obstacles }: CohortState["unplaced"]): void {
+function applyUnplaced(draft: Draft, { key, reasons, obstacles, helps }: CohortState["unplaced"]): void {
   const isNews = draft.unplaced.key !== key;
   if (draft.status !== "active" || (!isNews && obstacles === undefined)) return;
-  draft.unplaced = { key, reasons: [...reasons], ...(obstacles === undefined ? {} : { obstacles }) };
+  draft.unplaced = {
+    key,
+    reasons: [...reasons],
+    ...(obstacles === undefined ? {} : { obstacles }),
+    ...helpsField(helps),
+  };
   if (!isNews) return;
   if (reasons.length === 0) note(draft, { kind: "placeable", cause: "all replicas have a place" });
-  else note(draft, { kind: "unplaceable", cause: reasons.join("; ") });
+  else note(draft, { kind: "unplaceable", cause: reasons.join("; "), helps });
 }
 
 function applyVoters(draft: Draft, voters: readonly NodeId[]): void {

@@ -3,6 +3,7 @@
  * validated when it is applied, so a repeated, late or contradicting one changes nothing.
  * All are plain data without Maps, undefined values or class instances: any codec can carry them.
  */
+import type { Advice } from "../../model/advice.ts";
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import type { Obstacle } from "../../model/obstacle.ts";
 import type { Prerequisites } from "../../model/order.ts";
@@ -152,6 +153,8 @@ export type StewardChange =
       readonly reasons: readonly string[];
       /** The same as data. Logged only where all know it. */
       readonly obstacles?: readonly Obstacle[];
+      /** The commands that the reasons name. Logged only beside `obstacles`. */
+      readonly helps?: readonly Advice[];
     }
   | { readonly kind: "placeable" }
   /** Another voter is about to lead, and why. Logged only where all know it. */
@@ -161,5 +164,11 @@ export type StewardChange =
   /** The consensus group has these voters now. */
   | { readonly kind: "voters-changed"; readonly voters: readonly NodeId[] };
 
-export type CohortCommand =
-  (UserChange & { readonly requestId: string } & CommandStamp) | (StewardChange & CommandStamp);
+/** On what a user has asked for. */
+export interface RequestStamp {
+  readonly requestId: string;
+  /** The steward's to add, where all know it: answer and history keep their advice as data, beside its words. */
+  readonly keepsAdvice?: true;
+}
+
+export type CohortCommand = (UserChange & RequestStamp & CommandStamp) | (StewardChange & CommandStamp);

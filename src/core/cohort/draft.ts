@@ -1,4 +1,5 @@
 /** The next state while one command is applied to it. */
+import { helpsField, type Advice } from "../../model/advice.ts";
 import type { HistoryEvent, HistoryKind } from "../../model/event.ts";
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import { awardedHash } from "../../model/spec-version.ts";
@@ -88,6 +89,7 @@ export function note(
     readonly kind: HistoryKind;
     readonly cause: string;
     readonly node?: NodeId;
+    readonly helps?: readonly Advice[] | undefined;
   },
   about?: PromiseRecord,
 ): void {
@@ -102,6 +104,7 @@ export function note(
     ...(node === undefined ? {} : { node }),
     ...(about === undefined ? {} : { replica: about.replica, promise: about.id }),
     cause: line.cause.slice(0, causeMax),
+    ...helpsField(line.helps),
   });
 }
 

@@ -328,6 +328,18 @@ describe("requests", () => {
     ]);
   });
 
+  test("an answer keeps its advice as data only when every machine knows that", () => {
+    const bench = running();
+    const alive = [{ id: "a", name: "node-a", free: { cpuMillis: 0, memoryBytes: 0 } }];
+    const helps = (protocol: number) => {
+      bench.feed({ kind: "members", alive, suspect: [], dead: [{ id: "z", name: "old", protocol }] });
+      bench.feed({ kind: "request", requestId: `r${protocol}`, change: { kind: "undo", to: 9 } });
+      const outcome = bench.took("reply")[0]?.outcome;
+      return outcome?.ok === false ? outcome.error.helps : "not refused";
+    };
+    expect([helps(2), helps(3)]).toEqual([undefined, [{ kind: "list-versions", deployment: "shop/web" }]]);
+  });
+
   test("what a machine of the fleet does not know is not logged, and that machine is named", () => {
     const bench = running();
     const known = { id: "a", name: "node-a", free: { cpuMillis: 0, memoryBytes: 0 } };

@@ -3,6 +3,7 @@
  * in as inputs, and what is to be written goes out as proposals. Every member applies; only the
  * steward acts. The invariants H1.. are in docs/protocols/cohort.md.
  */
+import { helpsField } from "../../model/advice.ts";
 import { defined, unreachable } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused } from "../../model/outcome.ts";
@@ -18,7 +19,7 @@ import type { CohortOptions } from "./options.ts";
 import type { PlacementPolicy } from "./places/placement-policy.ts";
 import { groupsBefore } from "./lineages/ancestry.ts";
 import { Proposals } from "./proposals.ts";
-import { pauseNotes } from "./versions/apply-rollout.ts";
+import { pauseNote } from "./versions/apply-rollout.ts";
 import { knowsPins, reportAsLogged } from "./report-desk.ts";
 import type { CohortState, RequestAnswer } from "./state.ts";
 import { Steward } from "./steward.ts";
@@ -207,9 +208,11 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         next: "try again in a moment",
       });
     this.#waiting.add(requestId);
+    const keepsAdvice = namesBehind(this.#fleet ?? nobody, knownSince.advice).length === 0;
     const command = {
       ...this.#asLogged(change),
       requestId,
+      ...(keepsAdvice ? { keepsAdvice } : {}),
       atMs: this.#wallMs(now),
       actor: change.kind === "met" ? change.node : change.kind === "hold" ? this.#self : "user",
       proposal: this.#proposals.number(),
@@ -351,11 +354,12 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   #withNotes(answer: Extract<RequestAnswer, { ok: true }>): RequestAnswer {
     if (this.#fleet === undefined) return answer;
     const voters = this.#config?.voters ?? this.#state?.voters ?? [];
+    const paused = pauseNote(this.#state);
     const notes = [
       ...toleranceNotes(voters, this.#fleet, this.#state?.spec ?? {}),
-      ...pauseNotes(this.#state),
+      ...(paused === undefined ? [] : [paused.next]),
     ];
-    return ok({ ...answer.value, notes });
+    return ok({ ...answer.value, notes, ...helpsField(paused?.helps) });
   }
 
   #refuseNoSteward(requestId: string): void {

@@ -2,6 +2,7 @@
  * What every member of a cohort knows: the value that log entries change. Treated as immutable; a
  * command yields a new one, so a snapshot may be taken of it at any time.
  */
+import type { Advice } from "../../model/advice.ts";
 import type { ReplicaNetwork } from "../../model/endpoints.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
@@ -58,6 +59,8 @@ export interface WriteReceipt {
   readonly index: number;
   /** Empty in the log; added by the steward that replies. */
   readonly notes: readonly string[];
+  /** The commands that the notes name, as data. */
+  readonly helps?: readonly Advice[];
 }
 
 export type RequestAnswer = Outcome<WriteReceipt, Problem>;
@@ -114,6 +117,8 @@ export interface CohortState {
     readonly reasons: readonly string[];
     /** The same as data, as it was found since the last request; a member of an earlier release does without. */
     readonly obstacles?: readonly Obstacle[];
+    /** The commands that the reasons name, as data. */
+    readonly helps?: readonly Advice[];
   };
   /** The newest `historyMax` lines, oldest first. */
   readonly history: readonly HistoryEvent[];

@@ -12,7 +12,12 @@ import {
   type Place,
   type Site,
 } from "../../model/place.ts";
-import { closedDetail, type CallAnswer, type PlacementRequest, type Refusal } from "../../model/placement.ts";
+import {
+  closedRefusalOf,
+  type CallAnswer,
+  type PlacementRequest,
+  type Refusal,
+} from "../../model/placement.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
 import { areOne, placeOf, placeWords } from "../../model/port-place.ts";
 import { policyRefusal } from "../../model/node-policy.ts";
@@ -120,8 +125,7 @@ function placeRefusal(book: BookSummary, need: Need): Refusal | undefined {
 }
 
 function closedRefusal({ node, isClosed }: BookSummary): Refusal | undefined {
-  if (isClosed !== true) return undefined;
-  return { node, reason: "policy", detail: closedDetail };
+  return isClosed === true ? closedRefusalOf(node) : undefined;
 }
 
 function unableRefusal({ node, unable }: BookSummary, deployment: DeploymentId): Refusal | undefined {

@@ -35,6 +35,7 @@ import type {
 } from "../../node/node-api.ts";
 import type { ImageEvent } from "../../node/containers/node-images.ts";
 import type { ImageDetails, PruneReport, StoredImage } from "../../ports/image-store.ts";
+import { adviceOf } from "../../wire/advice.ts";
 import { nameViewOf, nodeNetworkViewOf, traceViewOf } from "../../wire/network-views.ts";
 import type { Checked } from "../../wire/template.ts";
 import {
@@ -60,6 +61,12 @@ const resources = strictObject({ cpuMillis: count, memoryBytes: count });
 const described = <Schema extends GenericSchema>(schema: Schema, words: string) =>
   pipe(schema, description(words));
 
+const advice = described(
+  adviceOf(strictObject),
+  "A command that helps, and on whom. Later releases have more kinds: pass those over, the text beside them says the same.",
+);
+const helps = array(advice);
+
 /** This release says no other words than those listed, and has no other fields. */
 const rules: ViewRules = {
   object: strictObject,
@@ -68,6 +75,7 @@ const rules: ViewRules = {
   spec: specSchema,
   prerequisites: prerequisitesSchema,
   port: portSchema,
+  helps,
 };
 
 const problem: Checked<Problem> = strictObject({
@@ -85,6 +93,8 @@ const problem: Checked<Problem> = strictObject({
     ),
   ),
   next: exactOptional(string()),
+  helps: exactOptional(helps),
+  isUnknownRoute: exactOptional(described(literal(true), "What was not found is the request's own path.")),
 });
 
 const empty = strictObject({});
@@ -96,6 +106,7 @@ const write: Checked<WriteAnswer> = strictObject({
   epoch: count,
   index: count,
   notes: texts,
+  helps: exactOptional(helps),
 });
 
 const deployment: Checked<JudgedDeployment> = strictObject({
@@ -125,6 +136,7 @@ const image = {
 const stored = { ...image, pulledAtMs: count, isInUse: boolean(), isReplaced: boolean() };
 
 export const answers = {
+  advice,
   problem: strictObject({ problem }),
   empty,
   status: of<StatusView>(
@@ -244,6 +256,7 @@ export const answers = {
       replica: exactOptional(count),
       promise: exactOptional(string()),
       cause: string(),
+      helps: exactOptional(helps),
     }),
   ),
   usage: of<UsageView>(

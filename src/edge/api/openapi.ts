@@ -11,6 +11,7 @@ const named = {
   DeploymentSpec: specSchema,
   ReplicaTemplate: templateSchema,
   Problem: answers.problem,
+  Advice: answers.advice,
   Deployment: answers.deployment,
   Write: answers.write,
 };

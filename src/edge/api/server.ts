@@ -126,6 +126,7 @@ function handlers(routes: Routes, meter: RequestMeter) {
         code: "not-found",
         message: `there is no ${request.method} ${pathname}`,
         next: "docs/guide/api.md lists every path",
+        isUnknownRoute: true,
       });
       const status = taken === undefined ? answer.status : methodNotAllowed;
       meter.seen({ method: "any", route: "none", status }, 0);

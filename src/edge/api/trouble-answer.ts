@@ -15,7 +15,10 @@ const shape = v.objectWithRest(
         "`time`: work under way. `attention`: wrong, and it may pass. `person`: it stays until somebody acts.",
       ),
     ),
-    helps: v.array(v.objectWithRest({ kind: v.string() }, v.unknown())),
+    helps: v.pipe(
+      v.array(v.objectWithRest({ kind: v.string() }, v.unknown())),
+      v.description("Each is an `Advice`, or something that no single command does."),
+    ),
   },
   v.unknown(),
 );

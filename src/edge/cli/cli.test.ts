@@ -132,6 +132,7 @@ describe("exit codes and failures", () => {
         code: "not-found",
         message: "there is no deployment default/gone",
         next: "muster ps -A lists all of them",
+        helps: [{ kind: "find-deployment", name: "gone" }],
       },
     });
   });

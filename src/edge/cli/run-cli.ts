@@ -1,5 +1,6 @@
 /** One command line from start to end; what it returns is the code the process ends with. */
 import { CommanderError } from "commander";
+import { saysUnknownRoute } from "../../model/earlier-words.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { withEscapes } from "../manifest/plain-text.ts";
 import type { ReportedProblem } from "../client/failures.ts";
@@ -64,11 +65,11 @@ async function explained(
   program: Program | undefined,
   context: CliContext,
 ): Promise<ReportedProblem> {
-  // How an agent speaks of a path that it does not have; what a user names is not found in other words.
-  const isUnknownPath = problem.code === "not-found" && /^there is no [A-Z]+ \/v1\//.test(problem.message);
+  const isUnknownRoute =
+    problem.isUnknownRoute ?? (problem.code === "not-found" && saysUnknownRoute(problem.message));
   if (program === undefined) return problem;
   const client = connect(program.opts(), context);
-  if (problem.code === "invalid-request" || isUnknownPath) return withOtherBuild(problem, client);
+  if (problem.code === "invalid-request" || isUnknownRoute) return withOtherBuild(problem, client);
   return withElsewhere(problem, client);
 }
 

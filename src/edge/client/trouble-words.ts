@@ -1,11 +1,14 @@
 /** What is wrong with a deployment and what helps, in words for people. What is wrong is decided in src/model/trouble.ts. */
+import { commandOf } from "../../model/advice-words.ts";
+import type { Advice } from "../../model/advice.ts";
 import { unreachable } from "../../model/assert.ts";
+import type { DeploymentName } from "../../model/ids.ts";
 import { limitWords } from "../../model/limit-hits.ts";
-import { loadImageWords } from "../../model/missing-image.ts";
+import { loadImageAdvice } from "../../model/missing-image.ts";
 import {
   fitNodeWords,
   refusedDataWords,
-  removeDataWords,
+  removeDataAdvice,
   waitingForDataWords,
   waitingUpdateWords,
 } from "../../model/obstacle.ts";
@@ -159,41 +162,50 @@ function replicaWords(
 function helpWords(key: Key, help: Help): string {
   const name = deploymentName(key);
   switch (help.kind) {
-    case "read-logs":
-      return `muster logs ${name}/${help.replica}${help.container === undefined ? "" : ` -c ${help.container}`} shows what it wrote`;
-    case "read-events":
-      return `muster events ${key.name} -n ${key.namespace} shows what happened`;
     case "declare-anew":
       return "declare it anew with what is missing";
-    case "make-room":
-      return "add or change a machine so that it fits, or declare it otherwise";
-    case "load-image":
-      return loadImageWords(help.image);
-    case "fit-node":
-      return fitNodeWords(help.nodeName);
-    case "remove-data":
-      return `or ${removeDataWords(help.nodeName)}`;
-    case "forget-data":
-      return `or give the data up: muster volume forget ${name} ${help.nodeName}`;
     case "declare-working":
       return "declare a version that runs";
-    case "restart":
-      return `muster restart ${name} runs it again`;
-    case "resume":
-      return `muster rollout resume ${name} lets updates go on`;
-    case "recover":
-      return `muster cohort show ${name} says who is missing; muster recover ${name} begins anew without them`;
-    case "look-at-network":
-      return "muster net shows how each machine stands";
+    case "make-room":
+      return "add or change a machine so that it fits, or declare it otherwise";
     case "raise-limit":
       return `muster stats ${name} shows what it uses; declare it anew with a higher limit`;
-    case "run-doctor":
-      return `muster doctor on ${help.nodeName} names the commands that allow it`;
     case "start-node":
       return `start ${help.nodeName} again`;
+    case "fit-node":
+      return fitNodeWords(help.nodeName);
     case "mend-awaited":
       return `see to ${help.names.join(" and ")} and apply it again; this one begins by itself then`;
     default:
-      return unreachable(help);
+      return adviceWords(name, help);
+  }
+}
+
+function adviceWords(deployment: DeploymentName, advice: Advice): string {
+  const command = commandOf(advice);
+  const machine = ("nodeName" in advice ? advice.nodeName : undefined) ?? "that machine";
+  switch (advice.kind) {
+    case "read-logs":
+      return `${command} shows what it wrote`;
+    case "read-events":
+      return `${command} shows what happened`;
+    case "load-image":
+      return loadImageAdvice(advice.image).next;
+    case "remove-data":
+      return `or ${removeDataAdvice(machine).next}`;
+    case "forget-data":
+      return `or give the data up: ${command}`;
+    case "restart":
+      return `${command} runs it again`;
+    case "resume":
+      return `${command} lets updates go on`;
+    case "recover":
+      return `${commandOf({ kind: "show-cohort", deployment })} says who is missing; ${command} begins anew without them`;
+    case "look-at-network":
+      return `${command} shows how each machine stands`;
+    case "run-doctor":
+      return `${command} on ${machine} names the commands that allow it`;
+    default:
+      return command;
   }
 }

@@ -33,13 +33,16 @@ const binaryPowers: ReadonlyMap<string, bigint> = new Map([
 
 const safeMax = BigInt(Number.MAX_SAFE_INTEGER);
 
-/** `text` times `scale`, rounded up to a whole number; the error is a phrase without a subject. */
-export function parseQuantity(text: string, scale: bigint): Outcome<number, string> {
+/** `text` times `scale`, rounded up to a whole number; the error is a phrase without a subject, `malformed` for what is no quantity at all. */
+export function parseQuantity(
+  text: string,
+  scale: bigint,
+  malformed = "is not a quantity such as 500m, 0.5, 64Mi or 1G",
+): Outcome<number, string> {
   const match = quantityPattern.exec(text);
   const whole = match?.[2] ?? "";
   const fraction = match?.[3] ?? "";
-  if (match === null || whole + fraction === "")
-    return refused("is not a quantity such as 500m, 0.5, 64Mi or 1G");
+  if (match === null || whole + fraction === "") return refused(malformed);
   const suffix = match[4] ?? "";
   const exponent = /^[eE][+-]?\d/.test(suffix) ? Number(suffix.slice(1)) : (decimalPowers.get(suffix) ?? 0);
   const shift = exponent - fraction.length;
@@ -57,7 +60,7 @@ export function parseQuantity(text: string, scale: bigint): Outcome<number, stri
 
 /** Thousandths of a core. */
 export function parseCpu(text: string): Outcome<number, string> {
-  const value = parseQuantity(text, 1000n);
+  const value = parseQuantity(text, 1000n, "is not an amount of CPU such as 500m, 0.5 or 2");
   const [, count, suffix] = /^(.*\d)([MGTPE]|[KMGTPE]i)$/.exec(text) ?? [];
   if (value.ok && value.value > 0 && count !== undefined)
     return refused(
@@ -65,10 +68,7 @@ export function parseCpu(text: string): Outcome<number, string> {
         ? `is ${count} million cores; m means thousandths, write ${count}m`
         : `is more cores than there are: ${suffix} is for bytes`,
     );
-  if (value.ok) return value;
-  return refused(
-    value.error.startsWith("is not") ? "is not an amount of CPU such as 500m, 0.5 or 2" : value.error,
-  );
+  return value;
 }
 
 /** Least memory that may be asked for, bytes: under it no container starts, and `64m` is a slip for `64M`. */
@@ -104,15 +104,11 @@ function notNone(value: Outcome<number, string>, min: number): Outcome<number, s
 }
 
 function parseBytes(text: string, what: string, min: number): Outcome<number, string> {
-  const value = parseQuantity(text, 1n);
-  if (!value.ok) {
-    if (!value.error.startsWith("is not")) return value;
-    // As Docker writes them, and means powers of two.
-    const [, count, unit = ""] = /^(\d+(?:\.\d+)?)([kmgt])i?b?$/i.exec(text) ?? [];
-    const meant = count === undefined ? "" : `; write ${count}${unit.toUpperCase()}i`;
-    return refused(`is not an amount of ${what} such as 64Mi, 1.5Gi or 500M${meant}`);
-  }
-  if (value.value === 0 || value.value >= min) return value;
+  // As Docker writes them, and means powers of two.
+  const [, count, unit = ""] = /^(\d+(?:\.\d+)?)([kmgt])i?b?$/i.exec(text) ?? [];
+  const meant = count === undefined ? "" : `; write ${count}${unit.toUpperCase()}i`;
+  const value = parseQuantity(text, 1n, `is not an amount of ${what} such as 64Mi, 1.5Gi or 500M${meant}`);
+  if (!value.ok || value.value === 0 || value.value >= min) return value;
   return refused(
     /[0-9]m$/.test(text)
       ? `is less than a byte's worth: m means thousandths, write ${text.slice(0, -1)}Mi`

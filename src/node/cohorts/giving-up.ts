@@ -1,5 +1,6 @@
 /** Data that is lost or removed: its cohort is told that no slot is to wait for it. */
 import type { UserChange } from "../../core/cohort/commands.ts";
+import { commandName } from "../../model/advice-words.ts";
 import type { Charter } from "../../model/charter.ts";
 import { shortId, type NodeId } from "../../model/ids.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
@@ -76,10 +77,13 @@ export class GivingUp {
         { kind: "forget-data", node: peers.self },
       );
       if (!outcome.ok)
-        logger.warn("a deployment has not heard that its data was removed: muster volume forget tells it", {
-          deployment: deploymentName(charter),
-          reason: outcome.error.message,
-        });
+        logger.warn(
+          `a deployment has not heard that its data was removed: ${commandName("forget-data")} tells it`,
+          {
+            deployment: deploymentName(charter),
+            reason: outcome.error.message,
+          },
+        );
     }
   }
 

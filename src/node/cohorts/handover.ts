@@ -1,4 +1,5 @@
 /** Before a node leaves its fleet: a deployment that cannot decide anything without it gets other voters, and another steward if need be. */
+import { advise, briefly } from "../../model/advice-words.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { MemberRecord } from "../../model/member.ts";
@@ -58,7 +59,7 @@ export function neededProblem(node: string, deployments: readonly string[]): Pro
   return {
     code: "no-quorum",
     message: `${node} has not left: without it ${which} could not be changed or deleted any more, because too few of the other voters are up`,
-    next: "start the machines that are down and run the command again, or see muster cohort show; --force leaves all the same",
+    ...advise`start the machines that are down and run the command again, or see ${briefly({ kind: "show-cohort", deployment: first })}; --force leaves all the same`,
   };
 }
 

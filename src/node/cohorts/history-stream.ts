@@ -1,5 +1,6 @@
 /** One cohort's history as a stream: what is kept, then what comes, each line once. */
 import * as v from "valibot";
+import { advise } from "../../model/advice-words.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { GroupId } from "../../model/ids.ts";
@@ -118,7 +119,7 @@ async function openMember(
   return refused({
     code: "unreachable",
     message: `no voter of ${charter.namespace}/${charter.name} can be reached`,
-    next: "muster nodes shows who is up",
+    ...advise`${{ kind: "list-nodes" }} shows who is up`,
   });
 }
 

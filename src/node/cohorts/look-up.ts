@@ -4,6 +4,7 @@
  */
 import { nearestIds } from "../../core/directory/guardians.ts";
 import { directoryDefaults } from "../../core/directory/protocol.ts";
+import { advise, brieflyForEach } from "../../model/advice-words.ts";
 import { compareCharters, type Charter } from "../../model/charter.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -69,7 +70,7 @@ export function absence(
   return {
     code: "no-quorum",
     message: `${key.namespace}/${key.name} is not known here, and ${names.join(", ")}, which would know it, cannot be reached`,
-    next: "ask another machine, or run the command again when these answer; for one that never comes back: muster node forget",
+    ...advise`ask another machine, or run the command again when these answer; for one that never comes back: ${brieflyForEach("forget-node", names)}`,
   };
 }
 
@@ -77,6 +78,6 @@ export function notFound({ namespace, name }: DeploymentKey): Problem {
   return {
     code: "not-found",
     message: `there is no deployment ${namespace}/${name}`,
-    next: "muster ps -A lists all of them",
+    ...advise`${{ kind: "find-deployment", name }} lists all of them`,
   };
 }

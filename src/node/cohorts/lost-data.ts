@@ -1,4 +1,5 @@
 /** What a deployment has on a machine that will not come back, or had on one that has it no more, as far as the fleet's registers know. */
+import { advise, briefly } from "../../model/advice-words.ts";
 import { calledSo } from "../../model/member.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -65,7 +66,7 @@ export async function lostData(
     return refused({
       code: "not-found",
       message: `nothing is known of data that ${deploymentName(key)} has on ${node}`,
-      next: "muster inspect says for which machine a replica waits",
+      ...advise`${briefly({ kind: "inspect", deployment: deploymentName(key) })} says for which machine a replica waits`,
     });
   // Somebody else may have given up what they share, and it has begun elsewhere.
   const isMoved = homes.some((home) => home !== undefined && home.node !== id);
@@ -73,7 +74,7 @@ export async function lostData(
     return refused({
       code: "conflict",
       message: `${known.name} is there, and has the data`,
-      next: `muster volume rm removes a volume of the machine on which it is run`,
+      ...advise`${{ kind: "remove-data", nodeName: known.name }} removes a volume of the machine on which it is run`,
     });
   const giveUp = async (): Promise<void> => {
     await Promise.all([

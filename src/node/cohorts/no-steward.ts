@@ -1,7 +1,10 @@
 /** What is said of a cohort whose steward does not answer. */
+import { advise, briefly } from "../../model/advice-words.ts";
+import type { Advice } from "../../model/advice.ts";
 import type { Charter } from "../../model/charter.ts";
 import { shortId, type NodeId } from "../../model/ids.ts";
 import type { Problem } from "../../model/problem.ts";
+import { deploymentName } from "../../model/spec.ts";
 import { singleContainer } from "../../model/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { RouteFailure } from "./steward-route.ts";
@@ -51,17 +54,18 @@ export function noSteward(
   const code = up < needed ? "no-quorum" : "no-steward";
   const said = [...tried].map(([id, reason]) => `${nodeNameOf(view, id)}: ${reason}`).join("; ");
   const mayBeDone = failure?.mayBeDone === true;
-  const later = "this change may still take effect once they reach each other: muster ps shows it";
+  const list = briefly({ kind: "list-deployments", namespace: charter.namespace });
+  const later = advise`this change may still take effect once they reach each other: ${list} shows it`;
+  const recover: Advice = { kind: "recover", deployment: deploymentName(charter) };
   return {
     code,
     message:
       code === "no-quorum"
         ? `${charter.namespace}/${charter.name} cannot be changed: ${up} of its ${charter.voters.length} voters are up and ${needed} are needed (${voterWords(charter, view)})`
         : `no steward of ${charter.namespace}/${charter.name} answered in time${said === "" ? "" : ` (${said})`}`,
-    next:
-      code === "no-quorum"
-        ? `bring a voter back, or begin it anew from what is left: muster recover ${charter.namespace}/${charter.name}; ${mayBeDone ? later : "what runs goes on meanwhile"}`
-        : `try again in a moment${mayBeDone ? `; ${later}` : ""}`,
+    ...(code === "no-quorum"
+      ? advise`bring a voter back, or begin it anew from what is left: ${recover}; ${mayBeDone ? later : "what runs goes on meanwhile"}`
+      : advise`try again in a moment${mayBeDone ? advise`; ${later}` : ""}`),
   };
 }
 

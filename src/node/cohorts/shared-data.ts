@@ -3,6 +3,7 @@
  * else whoever comes first would begin with an empty one.
  */
 import type { DeploymentId } from "../../model/ids.ts";
+import { awayDataAdvice } from "../../model/obstacle.ts";
 import type { Problem } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec, type ReplicaTemplate } from "../../model/spec.ts";
 import { allVolumeMountsOf, sharedVolumesOf } from "../../model/template.ts";
@@ -50,7 +51,7 @@ export async function shareData(
         return {
           code: "unreachable",
           message: `${name} is to share ${volume}, and ${where}, which has its data, does not do its part: ${String(error)}`,
-          next: `start ${where} again, or give the data up: muster volume forget ${name} ${where}`,
+          ...awayDataAdvice(name, where),
         };
       }
   }

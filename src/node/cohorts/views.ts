@@ -1,4 +1,6 @@
 /** Turns what a cohort member knows into what people are shown. Pure functions. */
+import { advise } from "../../model/advice-words.ts";
+import { helpsField, type Advice } from "../../model/advice.ts";
 import { pinsField } from "../../model/pin.ts";
 import type { GroupStatus } from "./group-status.ts";
 import { isWantedSlot } from "../../core/cohort/slots.ts";
@@ -102,10 +104,11 @@ function replicaView(state: CohortState, promise: PromiseRecord, fleet: FleetVie
   if (isOfLostNode(state, promise, fleet)) {
     const hasLeft = fleet.member(promise.node)?.status === "left";
     const cause = `${nodeNameOf(fleet, promise.node)} ${hasLeft ? "has left the fleet" : "is dead"}`;
-    const message = isSpent(state, promise)
-      ? `${cause}, and this may have run there: it is to run once, so muster restart ${deploymentName(state.spec)} decides`
-      : cause;
-    return replicaView(state, { ...promise, stage: "broken", message }, fleet);
+    const restart: Advice = { kind: "restart", deployment: deploymentName(state.spec) };
+    const { next: message, helps } = isSpent(state, promise)
+      ? advise`${cause}, and this may have run there: it is to run once, so ${restart} decides`
+      : advise`${cause}`;
+    return { ...replicaView(state, { ...promise, stage: "broken", message }, fleet), ...helpsField(helps) };
   }
   const unfit = misfitOf(state, fleet.member(promise.node));
   return {
@@ -147,7 +150,7 @@ export function deploymentView(
   freshness: Freshness,
 ): DeploymentView {
   const promises = [...state.promises.values()];
-  const { obstacles } = state.unplaced;
+  const { obstacles, helps } = state.unplaced;
   return {
     id: state.deployment,
     namespace: state.spec.namespace,
@@ -163,6 +166,7 @@ export function deploymentView(
     replicas: shownPromises(state).map((promise) => replicaView(state, promise, fleet)),
     unplaced: state.unplaced.reasons,
     ...(obstacles === undefined ? {} : { obstacles }),
+    ...helpsField(helps),
     rollout: rolloutView(state),
     ...(isWaiting(state) ? { awaits: state.awaits } : {}),
     ...(waitsInVain(state) ? { awaitsInVain: true } : {}),

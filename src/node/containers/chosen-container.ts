@@ -2,6 +2,7 @@
  * Which container a request is about: its replica is chosen where the request came in,
  * its newest run found where it is.
  */
+import { advise } from "../../model/advice-words.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
@@ -44,14 +45,14 @@ export function unknownContainer(view: DeploymentView, container: string | undef
 
 /** One that is there and does not run is in conflict with what was asked for; one that is not there is not found. */
 export function noReplica(view: DeploymentView, replica: number | undefined): Problem {
-  const { name, namespace, replicas } = view;
+  const { replicas } = view;
   const isThere = replicas.some((one) => replica === undefined || one.replica === replica);
   const known = replicas.map((one) => `${one.replica} (${one.phase})`).join(", ");
   const wanted = replica === undefined ? "no replica that runs" : `no running replica ${replica}`;
   return {
     code: isThere ? "conflict" : "not-found",
     message: `${deploymentName(view)} has ${wanted}; its replicas: ${known === "" ? "none" : known}`,
-    next: `muster inspect ${name} -n ${namespace} shows what becomes of them`,
+    ...advise`${{ kind: "inspect", deployment: deploymentName(view) }} shows what becomes of them`,
   };
 }
 

@@ -1,4 +1,5 @@
 /** What users may do with single containers, wherever they run: the deployment is looked up, then its holder asked. */
+import { advise } from "../../model/advice-words.ts";
 import { askedRestartCause } from "../../model/promise.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
@@ -126,7 +127,7 @@ export class Containers implements ContainersApi {
         throw new ProblemError({
           code: "conflict",
           message: "it cannot be restarted: its restart policy is never",
-          next: `muster restart ${name} replaces all replicas by new ones`,
+          ...advise`${{ kind: "restart", deployment: name }} replaces all replicas by new ones`,
         });
       const request = { promise, ...(container === undefined ? {} : { container }) };
       const answer = await this.#ports.peers.call(node, methods.restart, request, restartTimeoutMs);

@@ -1,4 +1,6 @@
 /** What is told of a failure with a container: the same whichever node it happened on, and whatever was asked for. */
+import { advise } from "../../model/advice-words.ts";
+import { helpsField } from "../../model/advice.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import { reasonOf, RuntimeError, type RuntimeErrorInfo } from "../../ports/container-runtime.ts";
 import { TransportError } from "../../ports/transport.ts";
@@ -13,8 +15,13 @@ const codes: Readonly<Partial<Record<RuntimeErrorInfo["code"], Problem["code"]>>
 export function problemFrom(error: unknown): Problem {
   if (error instanceof ProblemError) return error.problem;
   const code = error instanceof RuntimeError ? (codes[error.info.code] ?? "internal") : "internal";
-  if (code !== "conflict") return { code, message: reasonOf(error) };
-  return { code, message: "the container is not running", next: "muster inspect shows why it does not run" };
+  const helps = error instanceof RuntimeError && error.info.code === "bad-path" ? error.info.helps : [];
+  if (code !== "conflict") return { code, message: reasonOf(error), ...helpsField(helps) };
+  return {
+    code,
+    message: "the container is not running",
+    ...advise`${{ kind: "inspect" }} shows why it does not run`,
+  };
 }
 
 /** A node that goes away in the middle is no fault of the agent that tells of it. */
@@ -24,7 +31,7 @@ export function brokenOff(what: string, nodeName: string, error: unknown): unkno
     {
       code: "unreachable",
       message: `${nodeName} broke off ${what}: ${error.message}`,
-      next: "run it again; muster nodes shows who is up",
+      ...advise`run it again; ${{ kind: "list-nodes" }} shows who is up`,
     },
     { cause: error },
   );

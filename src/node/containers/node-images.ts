@@ -1,6 +1,8 @@
 /** The images of this node, as its edges see them: what users do with them, and what must stay because it runs. */
 import type { CohortState } from "../../core/cohort/state.ts";
 import { keptImages } from "../../core/cohort/versions/pins.ts";
+import { advise } from "../../model/advice-words.ts";
+import type { Advised } from "../../model/advice.ts";
 import { withLoadHint } from "../../model/missing-image.ts";
 import { pinnedReference } from "../../model/pin.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
@@ -208,7 +210,7 @@ function failedPull(error: unknown): never {
   const { info } = error;
   if (info.code !== "not-found" && info.code !== "unauthorized") throw error;
   const { next = "", ...problem } = problemOfImage(error.message, info);
-  throw new ProblemError({ ...problem, next: withLoadHint(next, info.reference) }, { cause: error });
+  throw new ProblemError({ ...problem, ...withLoadHint(next, info.reference) }, { cause: error });
 }
 
 /** The port's failures as problems. */
@@ -221,16 +223,18 @@ async function told<T>(work: () => Promise<T>): Promise<T> {
   }
 }
 
-const nextSteps: Readonly<Partial<Record<ImageErrorInfo["code"], string>>> = {
-  "not-found": "check the name and the tag",
-  "not-here": "muster image ls shows what is here; muster image pull brings it",
-  "in-use": "delete or change the deployments that need it first: muster promises --node",
-  unauthorized: "log in, or look at the name",
-  "registry-unreachable": "look at the registry's name and at this machine's network",
-  "rate-limited": "wait, or log in: many registries let those do more whom they know",
-  "digest-mismatch": "something between here and the registry changes what it sends; nothing of it was kept",
-  "plain-http": "exempt it with plainHttpRegistries if that is meant",
-  "disk-full": "make room, or remove what no deployment needs: muster image prune --all",
+const nextSteps: Readonly<Partial<Record<ImageErrorInfo["code"], Advised>>> = {
+  "not-found": { next: "check the name and the tag" },
+  "not-here": advise`${{ kind: "list-images" }} shows what is here; ${{ kind: "pull-image" }} brings it`,
+  "in-use": advise`delete or change the deployments that need it first: ${{ kind: "list-promises" }}`,
+  unauthorized: { next: "log in, or look at the name" },
+  "registry-unreachable": { next: "look at the registry's name and at this machine's network" },
+  "rate-limited": { next: "wait, or log in: many registries let those do more whom they know" },
+  "digest-mismatch": {
+    next: "something between here and the registry changes what it sends; nothing of it was kept",
+  },
+  "plain-http": { next: "exempt it with plainHttpRegistries if that is meant" },
+  "disk-full": advise`make room, or remove what no deployment needs: ${{ kind: "prune-images" }}`,
 };
 
 const codes: Readonly<Partial<Record<ImageErrorInfo["code"], Problem["code"]>>> = {
@@ -241,6 +245,5 @@ const codes: Readonly<Partial<Record<ImageErrorInfo["code"], Problem["code"]>>> 
 };
 
 function problemOfImage(message: string, info: ImageErrorInfo): Problem {
-  const next = nextSteps[info.code];
-  return { code: codes[info.code] ?? "image-failed", message, ...(next === undefined ? {} : { next }) };
+  return { code: codes[info.code] ?? "image-failed", message, ...nextSteps[info.code] };
 }

@@ -1,4 +1,5 @@
 /** The volumes of this node, as its edges see them. */
+import { advise, commandName } from "../../model/advice-words.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -92,7 +93,7 @@ export class NodeVolumes implements VolumesApi {
       throw new ProblemError({
         code: "not-found",
         message: `this node has no volume ${volume} ${of}`,
-        next: "muster volume ls lists those of all nodes; muster volume rm is for the machine that has it",
+        ...advise`${{ kind: "list-volumes" }} lists those of all nodes; ${commandName("remove-data")} is for the machine that has it`,
       });
     const left = (await told(this.#ports.volumes.owners())).flatMap((one) =>
       one.volumes.map((kept) => ({ ...one.owner, volume: kept })),

@@ -1,4 +1,5 @@
 /** The last lines of the run that failed last. Its replica may be gone and its node in no cohort of the deployment, so all nodes are asked. */
+import { advise, briefly } from "../../model/advice-words.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
@@ -19,8 +20,8 @@ export async function previousLogs(
   const name = deploymentName(view);
   const templateHash = hashOf(view, version);
   if (version !== undefined && templateHash === undefined) {
-    const next = `muster rollout history ${name} lists those that are kept`;
-    return refused({ code: "not-found", message: `${name} has no version ${version}`, next });
+    const advised = advise`${briefly({ kind: "list-versions", deployment: name })} ${name} lists those that are kept`;
+    return refused({ code: "not-found", message: `${name} has no version ${version}`, ...advised });
   }
   const question = {
     deployment: view.id,
@@ -42,7 +43,7 @@ export async function previousLogs(
     return refused({
       code: "not-found",
       message: `no lines are kept of a failed run of ${whose}${container === undefined ? "" : ` in container ${container}`}${silent}`,
-      next: `muster logs ${name} shows what its replicas write now`,
+      ...advise`${{ kind: "read-logs", deployment: name }} shows what its replicas write now`,
     });
   }
   const lines = newest.lines.filter(({ atMs }) => atMs >= sinceMs);

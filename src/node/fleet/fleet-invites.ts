@@ -2,6 +2,7 @@
  * Invites of the whole fleet. Every member lets machines in by any of them, so all have to know which were taken back:
  * whoever is there is told at once, and who was not, or has joined since, asks some others before it lets anybody in.
  */
+import { advise } from "../../model/advice-words.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { InvitesView } from "../../model/views.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -103,7 +104,7 @@ export class FleetInvites {
     throw new ProblemError({
       code: found.length === 0 ? "not-found" : "invalid-request",
       message: `${found.length === 0 ? "no" : "more than one"} invite begins with ${wanted}`,
-      next: "muster invite ls lists them; the token itself will do, too",
+      ...advise`${{ kind: "list-invites" }} lists them; the token itself will do, too`,
     });
   }
 

@@ -3,6 +3,7 @@
  * whoever was away finds in gossip that others have keys that it does not know, and asks for them.
  * docs/protocols/trust.md has the invariants.
  */
+import { advise } from "../../model/advice-words.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { isKnownTo, type ForgottenNode, type KeyChain } from "../../model/key-chain.ts";
 import type { MemberRecord } from "../../model/member.ts";
@@ -253,5 +254,5 @@ const otherChangeProblem: Problem = {
 const untakenProblem: Problem = {
   code: "unreachable",
   message: "nothing was changed here: no other machine took the fleet's new keys",
-  next: "see muster nodes, and run the command again",
+  ...advise`see ${{ kind: "list-nodes" }}, and run the command again`,
 };

@@ -7,6 +7,7 @@
  */
 import { firstEntryOf, turned, type NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
 import { kinds } from "../../core/directory/kinds/table.ts";
+import { advise } from "../../model/advice-words.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network-views.ts";
@@ -199,7 +200,7 @@ export class Namespaces implements NamespacesApi {
     return refused({
       code: "conflict",
       message: `others open and close ${namespace} at the same time`,
-      next: "muster namespace ls shows what it has come to",
+      ...advise`${{ kind: "list-namespaces" }} shows what it has come to`,
     });
   }
 
@@ -215,10 +216,9 @@ export class Namespaces implements NamespacesApi {
     return {
       code: "not-found",
       message: `there is no namespace ${namespace}`,
-      next:
-        names.length === 0
-          ? "one begins with its first deployment"
-          : `muster namespace ls shows those that there are: ${names.slice(0, 5).join(", ")}${names.length > 5 ? " and others" : ""}`,
+      ...(names.length === 0
+        ? { next: "one begins with its first deployment" }
+        : advise`${{ kind: "list-namespaces" }} shows those that there are: ${names.slice(0, 5).join(", ")}${names.length > 5 ? " and others" : ""}`),
     };
   }
 

@@ -1,4 +1,5 @@
 /** Which machine a user means who wants it forgotten, and whether it may be. Pure. */
+import { advise } from "../../model/advice-words.ts";
 import { idPattern, shortId, type NodeId } from "../../model/ids.ts";
 import { calledSo, type MemberRecord } from "../../model/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -37,24 +38,23 @@ export function nodeToForget(wanted: string, known: KnownNodes): Outcome<Named, 
     return refused({
       code: "invalid-request",
       message: `${others.length + 1} nodes are called ${wanted}`,
-      next: "give the start of an id, as muster nodes shows it",
+      ...advise`give the start of an id, as ${{ kind: "list-nodes" }} shows it`,
     });
   const { id, name } = first;
   if (id === self)
     return refused({
       code: "conflict",
       message: `${name} is the machine that was asked`,
-      next: "muster down --forget lets it leave for good",
+      ...advise`${{ kind: "leave", nodeName: name }} lets it leave for good`,
     });
   const status = members.find((member) => member.id === id)?.status;
   if (isForgotten(id) || (status !== "alive" && status !== "suspect")) return ok(first);
   return refused({
     code: "conflict",
     message: `${name} is ${status === "alive" ? "up, and a member" : "suspect: it may be up"}`,
-    next:
-      status === "alive"
-        ? "muster down --forget on that machine lets it leave for good; one that is in other hands has to be cut off first"
-        : "run the command again when muster nodes shows it as dead",
+    ...(status === "alive"
+      ? advise`${{ kind: "leave", nodeName: name }} on that machine lets it leave for good; one that is in other hands has to be cut off first`
+      : advise`run the command again when ${{ kind: "list-nodes" }} shows it as dead`),
   });
 }
 

@@ -1,4 +1,5 @@
 /** Users say of any node what it is to be; each node takes it down itself. */
+import { advise } from "../../model/advice-words.ts";
 import { calledSo, type MemberRecord } from "../../model/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
@@ -45,7 +46,7 @@ function findMember(members: readonly MemberRecord[], wanted: string): Outcome<M
       : {
           code: "invalid-request",
           message: `${found.length} nodes are called ${wanted}`,
-          next: "give the start of an id, as muster nodes shows it",
+          ...advise`give the start of an id, as ${{ kind: "list-nodes" }} shows it`,
         },
   );
 }

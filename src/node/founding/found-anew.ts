@@ -21,6 +21,7 @@ import {
 } from "../../core/founding/majority-watch.ts";
 import { charterWithDeclaration } from "../../core/cohort/charter.ts";
 import { lostVoters } from "../../core/founding/lost-voters.ts";
+import { advise } from "../../model/advice-words.ts";
 import { defined } from "../../model/assert.ts";
 import { compareCharters, type Charter } from "../../model/charter.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
@@ -183,7 +184,7 @@ export class FoundAnew {
       return refused({
         code: "conflict",
         message: `${name} is exclusive, and may run where nobody sees it: ${this.#lost(charter).join(", ")}`,
-        next: `make sure that these machines are off, then: muster recover ${charter.name} -n ${charter.namespace} --may-run-twice`,
+        ...advise`make sure that these machines are off, then: ${{ kind: "recover-exclusive", deployment: name }}`,
       });
     return this.#found(charter, left);
   }

@@ -1,6 +1,7 @@
 /** What a user is told about a founding. */
 import type { PlacementPolicy } from "../../core/cohort/places/placement-policy.ts";
 import type { Obstacle } from "../../core/founding/protocol.ts";
+import { advise } from "../../model/advice-words.ts";
 import { unreachable } from "../../model/assert.ts";
 import type { Problem } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
@@ -26,12 +27,12 @@ export function unplaceableProblem(policy: Policy, asked: AskedFor, { refusals }
   const { lines } = policy.explain(refusals, [], callFor(asked.deployment, asked.spec));
   const isMisplaced = refusals.some(({ reason }) => reason === "place");
   const next = isMisplaced
-    ? "look at muster nodes: muster node label and taint say what a machine is for"
+    ? advise`look at ${{ kind: "list-nodes" }}: ${{ kind: "label-node" }} and taint say what a machine is for`
     : "free resources, ask for less, or add a node";
   return {
     code: "unplaceable",
     message: `no node can run ${deploymentName(asked.spec)}: ${lines.join("; ")}`,
-    next: `${next}; this deployment was not created`,
+    ...advise`${next}; this deployment was not created`,
   };
 }
 
@@ -57,7 +58,7 @@ export function obstacleProblem(
       return {
         code: "no-quorum",
         message: `${name} was not founded: ${durable} of ${voters} voters made it durable${because}`,
-        next: "try again; muster nodes shows who is up",
+        ...advise`try again; ${{ kind: "list-nodes" }} shows who is up`,
       };
     }
     case "unanswered":

@@ -5,6 +5,7 @@
  */
 import { directoryDefaults } from "../../core/directory/protocol.ts";
 import { nearestIds } from "../../core/directory/guardians.ts";
+import { advise, brieflyForEach } from "../../model/advice-words.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import type { Problem } from "../../model/problem.ts";
@@ -48,7 +49,7 @@ export async function witnessObjection(
   return {
     code: "no-quorum",
     message: `${name} was not founded: it is exclusive, and may run where ${names.join(", ")} ${names.length === 1 ? "is" : "are"}`,
-    next: "run the command again when these machines answer; for one that never comes back: muster node forget",
+    ...advise`run the command again when these machines answer; for one that never comes back: ${brieflyForEach("forget-node", names)}`,
   };
 }
 

@@ -23,8 +23,11 @@ export type IdentityErrorCode =
 export class IdentityError extends Error {
   override readonly name = "IdentityError";
   readonly code: IdentityErrorCode;
-  constructor(code: IdentityErrorCode, message: string, options?: { cause?: unknown }) {
+  /** A refusal that is about the invite or the machine, and holds at every member; any other is about the member that gave it. */
+  readonly isObjection: boolean;
+  constructor(code: IdentityErrorCode, message: string, options?: { cause?: unknown; isObjection?: true }) {
     super(message, options);
     this.code = code;
+    this.isObjection = options?.isObjection === true;
   }
 }

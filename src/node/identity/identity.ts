@@ -18,6 +18,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
+import { commandName } from "../../model/advice-words.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { rootsOf, type Authority, type KeyChain } from "../../model/key-chain.ts";
 import { sha256Hex } from "../../wire/digest.ts";
@@ -77,7 +78,7 @@ export function copyMessage(dataDirectory: string, original: string): string {
   return (
     `this machine is a copy of the one at ${original}, with the same identity, so its agent ends; ` +
     `for an identity of its own remove ${directory} and ${join(dataDirectory, "muster.db*")}, ` +
-    `and join with a token from muster invite; if the other machine is gone for good, remove ${join(directory, fileNames.copyOf)}`
+    `and join with a token from ${commandName("invite")}; if the other machine is gone for good, remove ${join(directory, fileNames.copyOf)}`
   );
 }
 

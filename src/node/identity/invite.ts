@@ -9,6 +9,7 @@
  */
 import type { KeyObject } from "node:crypto";
 import * as v from "valibot";
+import { commandName } from "../../model/advice-words.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MadeInvite } from "../../model/views.ts";
 import type { Address } from "../../ports/transport.ts";
@@ -39,8 +40,6 @@ const purposes: ReadonlyMap<string, string> = new Map([
   ["muster2", "muster invite 2"],
 ]);
 const [manyPrefix, singlePrefix] = ["muster1", "muster2"] as const;
-/** Ends the refusal of an invite that is void. Machines that join go by these words, also those of other releases. */
-export const askForNewInvite = "ask for a new one with muster invite";
 const tokenLengthMax = 4_096;
 const addressesMax = 16;
 export const inviteTtlMsMin = 1_000;
@@ -121,9 +120,12 @@ export function verifyInvite(
   if (!isSignedText(fleet.key, purposes.get(head) ?? "", body, Buffer.from(signature, "base64url")))
     throw new IdentityError("bad-token", "the invite's signature is not this fleet's");
   if (fleet.nowMs > invite.expiresAtMs)
-    throw new IdentityError(
-      "expired",
-      `the invite ended at ${new Date(invite.expiresAtMs).toISOString()}; ${askForNewInvite}`,
-    );
+    throw voidInvite("expired", `the invite ended at ${new Date(invite.expiresAtMs).toISOString()}`);
   return invite;
+}
+
+/** The refusal of an invite that no member is to take. */
+export function voidInvite(code: "expired" | "refused", why: string): IdentityError {
+  const message = `${why}; ask for a new one with ${commandName("invite")}`;
+  return new IdentityError(code, message, { isObjection: true });
 }

@@ -2,6 +2,7 @@
 import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
 import { outdatedWords } from "../../model/protocol.ts";
+import { commandName } from "../../model/advice-words.ts";
 import type { Admitter } from "../../model/views.ts";
 import type { Address, PeerAddress } from "../../ports/transport.ts";
 import { nodeIdOf } from "../../wire/digest.ts";
@@ -18,13 +19,14 @@ import {
   type Identity,
 } from "./identity.ts";
 import { IdentityError } from "./identity-error.ts";
-import { askForNewInvite, parseInvite, verifyInvite, type Invite } from "./invite.ts";
+import { parseInvite, verifyInvite, voidInvite, type Invite } from "./invite.ts";
 import { createKeyPem, isSignedText, parsePublicKey, publicKeyOf, signText } from "./keys.ts";
 import type { InviteBook } from "./invite-book.ts";
 
 /**
  * Sends `request` to a member at `address`, after it has proved within `timeoutMs` to be of the fleet with this fingerprint, and
- * resolves with its answer. Rejects with an error whose `code` is `unreachable`, `silent` (no answer in time), `wrong-fleet` or `refused`.
+ * resolves with its answer. Rejects with an error whose `code` is `unreachable`, `silent` (no answer in time), `wrong-fleet` or `refused`;
+ * a refusal has `isObjection` as the member's IdentityError had it.
  */
 export type JoinDial = (
   address: Address,
@@ -45,14 +47,6 @@ const silenceMs = 20_000;
 const objectionMs = 1_000;
 const purpose = "muster join 1";
 const silent = "silent";
-/**
- * A refusal is text, in every release. One with these words is about the invite or the machine, and holds at every member;
- * any other is about the member that gave it.
- */
-const objections = {
-  toInvite: askForNewInvite,
-  toMachine: "the fleet has forgotten this machine",
-} as const;
 
 const base64url = v.pipe(v.string(), v.regex(/^[A-Za-z0-9_-]{1,128}$/));
 const requestSchema = v.object({
@@ -150,6 +144,7 @@ async function unopposedAnswer(
 ): Promise<{ readonly address: Address; readonly answer: Uint8Array }> {
   const answers: { readonly address: Address; readonly answer: Uint8Array }[] = [];
   const failures: Failure[] = [];
+  let isOpposed = false;
   const enough = Promise.withResolvers<void>();
   const asked = addresses.map(async (address) => {
     try {
@@ -158,18 +153,19 @@ async function unopposedAnswer(
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);
       failures.push({ code: codeOf(error), text: `${address}: ${reason}` });
-      if (failures.some(isObjection)) enough.resolve();
+      isOpposed ||= isObjection(error);
+      if (isOpposed) enough.resolve();
     }
   });
   await Promise.race([Promise.all(asked), enough.promise]);
   const [first] = answers;
-  if (first === undefined || failures.some(isObjection)) throw joinFailure(failures);
+  if (first === undefined || isOpposed) throw joinFailure(failures);
   return first;
 }
 
 /** Only who has proved to be of the fleet can refuse. */
-function isObjection({ code, text }: Failure): boolean {
-  return code === "refused" && Object.values(objections).some((words) => text.includes(words));
+function isObjection(error: unknown): boolean {
+  return error instanceof Error && "isObjection" in error && error.isObjection === true;
 }
 
 /** The node stays who it is, with the keys that its fleet has now. */
@@ -279,10 +275,10 @@ export class JoinService {
     if (forgottenIn(chain, nodeIdOf(raw)) !== undefined)
       throw new IdentityError(
         "refused",
-        `${objections.toMachine}; after muster down --forget it can join as a new one`,
+        `the fleet has forgotten this machine; after ${commandName("leave")} it can join as a new one`,
+        { isObjection: true },
       );
-    if (await this.#ports.isTakenBack(invite.id))
-      throw new IdentityError("refused", `the invite was taken back; ${objections.toInvite}`);
+    if (await this.#ports.isTakenBack(invite.id)) throw voidInvite("refused", "the invite was taken back");
     if (invite.admitter !== undefined) await this.#spend(invite, publicKey, nowMs);
     const answer: v.InferOutput<typeof answerSchema> = {
       certificatePem: await issueNodeCertificate({
@@ -299,8 +295,7 @@ export class JoinService {
       ...(this.#name === undefined ? {} : { name: this.#name }),
       members: this.#ports.members().map(({ id, addresses }) => ({ id, addresses: [...addresses] })),
     };
-    if (this.#ports.chain() !== chain)
-      throw new IdentityError("refused", `the fleet's keys changed at this moment; ${objections.toInvite}`);
+    if (this.#ports.chain() !== chain) throw voidInvite("refused", "the fleet's keys changed at this moment");
     return new TextEncoder().encode(JSON.stringify(answer));
   }
 
@@ -309,10 +304,7 @@ export class JoinService {
     if (invite.admitter !== this.#identity.id)
       throw new IdentityError("refused", "this invite is good at the machine that made it, and only there");
     if (!(await this.#ports.book.spend(invite, publicKey, nowMs)))
-      throw new IdentityError(
-        "refused",
-        `the invite was for one machine, and has been used; ${objections.toInvite}`,
-      );
+      throw voidInvite("refused", "the invite was for one machine, and has been used");
   }
 }
 
@@ -321,9 +313,9 @@ function refuseEarlier(token: string, { founding, changes }: KeyChain): void {
   const { fingerprint } = parseInvite(token);
   const earlier = [founding, ...changes].slice(0, -1);
   if (earlier.some(({ rootPem }) => fingerprintOf(rootPem) === fingerprint))
-    throw new IdentityError(
+    throw voidInvite(
       "expired",
-      `the invite is from before a machine was forgotten, when the fleet's keys changed; ${objections.toInvite}`,
+      "the invite is from before a machine was forgotten, when the fleet's keys changed",
     );
 }
 

@@ -1,4 +1,5 @@
 /** Who a node is when it starts: the member that it was, one that joins, or the first of a fleet. */
+import { advise } from "../../model/advice-words.ts";
 import { defined } from "../../model/assert.ts";
 import { rootsOf } from "../../model/key-chain.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -46,7 +47,7 @@ export async function identityFor(
       throw new ProblemError({
         code: "invalid-request",
         message: "joining a fleet takes an invite",
-        next: "run `muster invite` on any of its nodes and pass the token with --invite",
+        ...advise`run \`${{ kind: "invite" }}\` on any of its nodes and pass the token with --invite`,
       });
     }
     if (fleet === undefined) await foundFleet(dataDirectory, { name: "muster", nowMs: Date.now() });
@@ -85,7 +86,7 @@ function otherFleet(dataDirectory: string, cause: IdentityError): ProblemError {
   const problem = {
     code: "conflict",
     message: `the invite is for another fleet than the one that ${dataDirectory} belongs to, as far as can be told: ${cause.message}`,
-    next: "start without the invite; or leave the old fleet by muster down --forget: then it can join",
+    ...advise`start without the invite; or leave the old fleet by ${{ kind: "leave" }}: then it can join`,
   } as const;
   return new ProblemError(problem, { cause });
 }

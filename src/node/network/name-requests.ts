@@ -1,5 +1,6 @@
 /** What a replica hears that asks for a name, for people who wonder. */
 import { isIP } from "node:net";
+import { advise } from "../../model/advice-words.ts";
 import type { DeploymentEndpoints } from "../../model/endpoints.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { NameView } from "../../model/network-views.ts";
@@ -45,7 +46,7 @@ export async function resolveName(
     return refused({
       code: "unreachable",
       message: `nobody who answers knows what ${query} is`,
-      next: "muster nodes shows which machines are missing",
+      ...advise`${{ kind: "list-nodes" }} shows which machines are missing`,
     });
   const [owner, ...others] = ownersOf(ports.names, name, records);
   const known = owner && ports.following.current(deploymentIdOf(owner.namespace, owner.name));
@@ -148,23 +149,23 @@ function unknownProblem(query: string, name: string, from: string, { hiddenBy, r
     return {
       code: "not-found",
       message: `no deployment that this machine leads connections to has the address ${query}${told}`,
-      next: "muster resolve NAME shows the addresses of one, and makes its addresses known here",
+      ...advise`${{ kind: "resolve" }} NAME shows the addresses of one, and makes its addresses known here`,
     };
   if (hiddenBy !== undefined)
     return {
       code: "not-found",
       message: `the fleet has no name ${query}, and does not ask outside for it: ${hiddenBy} is a namespace here`,
-      next: `muster ps -n ${hiddenBy} lists its deployments; a replica reaches a host of that name outside by extraHosts`,
+      ...advise`${{ kind: "list-deployments", namespace: hiddenBy }} lists its deployments; a replica reaches a host of that name outside by extraHosts`,
     };
   if (records.length > 0)
     return {
       code: "not-found",
       message: `${query} is no name of a deployment${told}`,
-      next: "muster ps -A lists the deployments",
+      ...advise`${{ kind: "list-deployments" }} lists the deployments`,
     };
   return {
     code: "not-found",
     message: `the fleet has no name ${query} for replicas of the namespace ${from}`,
-    next: "they hear what their machine's resolvers say; muster ps -A lists the deployments",
+    ...advise`they hear what their machine's resolvers say; ${{ kind: "list-deployments" }} lists the deployments`,
   };
 }

@@ -1,4 +1,6 @@
 /** What users ask of the network between machines. */
+import { advise } from "../../model/advice-words.ts";
+import { helpsField } from "../../model/advice.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type {
   AbsentPortView,
@@ -110,7 +112,7 @@ export class NetworkRequests implements NetworkApi {
       return refused({
         code: "unsupported",
         message: `replicas on ${this.#self.name} are told no names: ${network === undefined ? noPart : network.problem}`,
-        next: "muster net shows how each machine stands",
+        ...advise`${{ kind: "look-at-network" }} shows how each machine stands`,
       });
     return resolveName({ ...this.#ports, names: network.names }, query, from);
   }
@@ -136,6 +138,7 @@ export class NetworkRequests implements NetworkApi {
     } = view;
     const { block } = network;
     const why = problem ?? network.problem;
+    const overlaps = network.overlaps();
     return {
       node: id,
       nodeName: name,
@@ -144,7 +147,13 @@ export class NetworkRequests implements NetworkApi {
       plain,
       mtuBytes,
       silent: this.#silent(ways),
-      problems: [...(why === undefined ? [] : [why]), ...problems, ...network.overlaps(), ...this.#detours()],
+      problems: [
+        ...(why === undefined ? [] : [why]),
+        ...problems,
+        ...overlaps.map(({ next }) => next),
+        ...this.#detours(),
+      ],
+      ...helpsField(overlaps.flatMap(({ helps = [] }) => helps)),
       repairs,
       heldPorts: await this.#heldPorts(network),
       ...(firewall.length === 0 ? {} : { firewall }),

@@ -9,6 +9,7 @@ import type { Instant } from "../../core/machine.ts";
 import type { MembershipEvent } from "../../core/membership/protocol.ts";
 import type { TakenPort } from "../../core/placement/book.ts";
 import { fleetNetwork } from "../../model/address.ts";
+import type { Advised } from "../../model/advice.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Ipv4Range } from "../../model/ipv4-range.ts";
 import type { MemberRecord } from "../../model/member.ts";
@@ -274,7 +275,7 @@ export class Network {
   }
 
   /** Where addresses of the fleet are in the way of the machine's networks, in words for people. */
-  overlaps(): readonly string[] {
+  overlaps(): readonly Advised[] {
     const { block } = this.#own;
     const own = block === undefined ? [] : [{ id: this.#options.id, block }];
     return this.#surroundings.problems(this.#ports.membership.everybody(), [...own, ...this.#peers.claims]);

@@ -1,5 +1,7 @@
 /** What this node answers others that follow a packet on its way: its replicas are found by their addresses. */
 import type * as v from "valibot";
+import { advise } from "../../model/advice-words.ts";
+import { stepAdvice } from "../../model/network-views.ts";
 import type { Endpoint, Fabric } from "../../ports/fabric.ts";
 import type { PacketQuestion, PacketStep } from "../../ports/overlay.ts";
 import { methods } from "../../wire/calls.ts";
@@ -30,7 +32,12 @@ export function answerPackets(ports: PacketAnswersPorts): void {
 }
 
 function stop(detail: string): PacketStep {
-  return { at: "fabric", passes: false, detail, advice: "muster net shows how each machine stands" };
+  return {
+    at: "fabric",
+    passes: false,
+    detail,
+    ...stepAdvice(advise`${{ kind: "look-at-network" }} shows how each machine stands`),
+  };
 }
 
 async function questionOf(

@@ -2,6 +2,8 @@
  * The network around this machine, as far as it concerns the fleet: networks that blocks have to keep out of, and a firewall. Nobody announces
  * a change of them, so they are looked at every few seconds.
  */
+import { advise } from "../../model/advice-words.ts";
+import type { Advised } from "../../model/advice.ts";
 import {
   contains,
   formatIpv4Range,
@@ -107,12 +109,12 @@ export class Surroundings {
   problems(
     members: readonly MemberRecord[],
     claims: readonly Pick<OtherClaim, "id" | "block">[],
-  ): readonly string[] {
-    const overlap = (range: Ipv4Range | undefined, whose: string, next: string): readonly string[] => {
+  ): readonly Advised[] {
+    const overlap = (range: Ipv4Range | undefined, whose: string, next: Advised): readonly Advised[] => {
       const network = range && this.#networkAt(range);
       if (range === undefined || network === undefined) return [];
       const what = `the addresses of ${whose}, ${formatIpv4Range(range)}, overlap its network ${formatIpv4Range(network)}`;
-      return [`${what}, so replicas do not reach all of that; ${next}`];
+      return [advise`${what}, so replicas do not reach all of that; ${next}`];
     };
     const awaited = this.#awaited(members);
     return [
@@ -121,14 +123,14 @@ export class Surroundings {
         return overlap(
           rangeOf(block),
           `${name}'s replicas`,
-          `muster up --replica-range on ${name} sets others`,
+          advise`${{ kind: "set-replica-range", nodeName: name }} on ${name} sets others`,
         );
       }),
-      ...overlap(this.#services(), "its services", "muster up --service-range sets others"),
+      ...overlap(this.#services(), "its services", advise`${{ kind: "set-service-range" }} sets others`),
       ...(awaited.length === 0
         ? []
         : [
-            `its replicas get addresses of ${formatIpv4Range(this.#range)} once these are upgraded: ${awaited.join(", ")}`,
+            advise`its replicas get addresses of ${formatIpv4Range(this.#range)} once these are upgraded: ${awaited.join(", ")}`,
           ]),
     ];
   }

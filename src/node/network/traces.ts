@@ -3,10 +3,12 @@
  * then a real packet is sent from one end to the other.
  */
 import { nodeAddress } from "../../model/address.ts";
+import { advise, commandName } from "../../model/advice-words.ts";
+import type { Advised } from "../../model/advice.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { calledSo, type MemberRecord } from "../../model/member.ts";
 import { labelOf } from "../../model/label.ts";
-import type { TraceStepView, TraceView } from "../../model/network-views.ts";
+import { stepAdvice, type TraceStepView, type TraceView } from "../../model/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import { isCaller, type Reach } from "../../model/reach.ts";
@@ -56,7 +58,7 @@ interface Ends {
 type Asked = Parameters<typeof ask>[2];
 
 const pathsMax = 8;
-const whenDead = "muster nodes shows the machines that are there";
+const whenDead = advise`${{ kind: "list-nodes" }} shows the machines that are there`;
 /** An exchange with who is silent takes two seconds. */
 const timeoutMs = 4_000;
 /** And so does a name that nobody asked for yet. */
@@ -119,7 +121,7 @@ export class Traces {
         : refused({
             code: "not-found",
             message: `there is no deployment ${inNamespace}/${name}, and no node ${name}`,
-            next: "muster ps -A lists the deployments, muster nodes the machines",
+            ...advise`${{ kind: "list-deployments" }} lists the deployments, ${{ kind: "list-nodes" }} the machines`,
           });
     return ok({ ends: [{ name: node.name, node: node.id, replica: undefined }], isSingle: true });
   }
@@ -141,7 +143,7 @@ export class Traces {
     if (last?.passes === false && this.#isDead(receiver.node))
       return [
         ...steps.slice(0, -1),
-        { ...last, detail: `${this.#nameOf(receiver.node)} is dead`, advice: whenDead },
+        { ...last, detail: `${this.#nameOf(receiver.node)} is dead`, ...stepAdvice(whenDead) },
       ];
     if (last?.passes === false)
       return last.at === "tunnel"
@@ -184,8 +186,8 @@ export class Traces {
   /** A machine that does not answer is where the way is lost sight of. */
   async #ask(node: NodeId, asked: Asked): Promise<readonly TraceStepView[]> {
     const nodeName = this.#nameOf(node);
-    const lost = (detail: string, advice: string): readonly TraceStepView[] => [
-      { nodeName, at: "agent", passes: false, detail, advice },
+    const lost = (detail: string, advised: Advised): readonly TraceStepView[] => [
+      { nodeName, at: "agent", passes: false, detail, ...stepAdvice(advised) },
     ];
     if (this.#isDead(node)) return lost("the machine is dead", whenDead);
     try {
@@ -193,7 +195,7 @@ export class Traces {
     } catch (error) {
       return lost(
         `its agent does not say: ${error instanceof Error ? error.message : String(error)}`,
-        "muster nodes shows whether the machine is there",
+        advise`${{ kind: "list-nodes" }} shows whether the machine is there`,
       );
     }
   }
@@ -265,6 +267,7 @@ export function explained(
     ...step,
     at: "rules",
     detail: `${to} lets in only its own namespace and whom it allows, and ${from} is neither`,
-    advice: `${advice}, or open both namespaces by muster namespace open`,
+    advice: `${advice}, or open both namespaces by ${commandName("open-namespace")}`,
+    helps: [sender, receiver].map(({ namespace }) => ({ kind: "open-namespace", namespace })),
   };
 }

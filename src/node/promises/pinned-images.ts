@@ -1,5 +1,6 @@
 /** Which image a container gets on this node: that of its version's pin, wherever the tag has gone since. */
 import type { BookRecord } from "../../core/keeper/messages.ts";
+import { commandName } from "../../model/advice-words.ts";
 import { isTag, pinnedReference, shortDigest, type Pin } from "../../model/pin.ts";
 import type { ContainerTemplate } from "../../model/spec.ts";
 import { needsImages } from "../../model/template.ts";
@@ -95,7 +96,7 @@ async function pinOf(images: ImageStore, { image, pull }: Wanted, digest: string
 /** No fault of the declaration: another machine may have it still. */
 function dropped(pin: Pin, cause: ImageError): ImageError {
   return new ImageError(
-    `the registry no longer has the ${pin.image} of this version (${shortDigest(pin.digest)}); muster restart --pull always takes what the tag means now`,
+    `the registry no longer has the ${pin.image} of this version (${shortDigest(pin.digest)}); ${commandName("pull-and-restart")} takes what the tag means now`,
     { code: "not-here", reference: pinnedReference(pin) },
     { cause },
   );

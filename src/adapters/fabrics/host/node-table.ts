@@ -7,6 +7,7 @@
  */
 import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { commandName } from "../../../model/advice-words.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { EndpointRecord } from "./endpoints/endpoint-records.ts";
 import { dropTable, elementsOf, nodeTableRules, publicationSets, type NftTableOptions } from "./nft-table.ts";
@@ -144,7 +145,7 @@ export class NodeTable {
     if (chains !== "" && chains !== this.#stoppingChains)
       this.#ports.log.warn(
         "a firewall drops or rejects what this machine forwards; replicas are cut off unless it allows them",
-        { chains, allow: `interfaces ${interfacePrefix}*`, next: "muster doctor says how" },
+        { chains, allow: `interfaces ${interfacePrefix}*`, next: `${commandName("run-doctor")} says how` },
       );
     this.#stoppingChains = chains;
   }

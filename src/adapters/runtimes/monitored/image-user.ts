@@ -22,8 +22,8 @@ export type ImageUserResult =
 
 const fileBytesMax = 1024 * 1024;
 
-/** `root` is the image's root directory on this node; `user` as the image or the caller wrote it, empty for root. */
-export function resolveImageUser(root: string, user: string): ImageUserResult {
+/** `root` is the image's root directory on this node; `user` as the image or the caller wrote it, empty for root. `where` is for the refusal. */
+export function resolveImageUser(root: string, user: string, where = "in the image"): ImageUserResult {
   const separator = user.indexOf(":");
   const userPart = separator === -1 ? user : user.slice(0, separator);
   const groupPart = separator === -1 ? "" : user.slice(separator + 1);
@@ -34,14 +34,14 @@ export function resolveImageUser(root: string, user: string): ImageUserResult {
   const entry =
     passwd.find((fields) => fields[0] === wanted) ?? passwd.find((fields) => fields[2] === wanted);
   const uid = parseId(entry?.[2] ?? wanted);
-  if (uid === undefined) return { ok: false, detail: `no user "${userPart}" in the image` };
+  if (uid === undefined) return { ok: false, detail: `no user "${userPart}" ${where}` };
 
   const home = entry?.[5] || "/";
   if (groupPart !== "") {
     const found = group.find((fields) => fields[0] === groupPart);
     const gid = parseId(found?.[2] ?? groupPart);
     return gid === undefined
-      ? { ok: false, detail: `no group "${groupPart}" in the image` }
+      ? { ok: false, detail: `no group "${groupPart}" ${where}` }
       : { ok: true, user: { uid, gid, additionalGids: [gid] }, home };
   }
   const gid = parseId(entry?.[3] ?? "0") ?? 0;

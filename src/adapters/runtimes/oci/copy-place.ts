@@ -6,11 +6,13 @@
 import { readdirSync, statSync } from "node:fs";
 import { join, posix } from "node:path";
 import * as v from "valibot";
+import { commandName } from "../../../model/advice-words.ts";
+import type { Advice } from "../../../model/advice.ts";
 import { isMountTree } from "./staging.ts";
 
 export type CopyPlace =
   | { readonly ok: true; readonly root: string; readonly path: string }
-  | { readonly ok: false; readonly detail: string };
+  | { readonly ok: false; readonly detail: string; readonly helps?: readonly Advice[] };
 
 const mountsSchema = v.object({
   mounts: v.array(
@@ -40,7 +42,8 @@ export function copyPlace({ merged, config, path, isWriting, isSandboxed }: Copy
   const isIn = (directory: string): boolean => `${clean}/`.startsWith(`${directory}/`);
   const memory = (directory: string): CopyPlace => ({
     ok: false,
-    detail: `${directory} is memory that only the program sees; muster exec with tar reaches it while it runs`,
+    detail: `${directory} is memory that only the program sees; ${commandName("exec")} with tar reaches it while it runs`,
+    helps: [{ kind: "exec" }],
   });
   const mount = v.parse(mountsSchema, JSON.parse(config)).mounts.findLast((one) => isIn(one.destination));
   if (mount?.type === "tmpfs") return memory(mount.destination);

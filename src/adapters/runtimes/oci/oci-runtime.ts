@@ -2,6 +2,7 @@
 import { basename } from "node:path";
 import { readIfThere } from "../../../linux/files.ts";
 import { KeyedLock } from "../../../linux/keyed-lock.ts";
+import { helpsField } from "../../../model/advice.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { RuntimeError, type ExecRequest, type ExecSession } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -158,8 +159,14 @@ class OciContainers implements ContainerKind {
     const isSandboxed = pid !== undefined;
     const place = copyPlace({ merged: paths.merged, config, path, isWriting, isSandboxed });
     if (place.ok) return { ...target, root: place.root, path: place.path };
-    const { detail } = place;
-    throw new RuntimeError(`copy ${path} of ${id}: ${detail}`, { code: "bad-path", id, path, detail });
+    const { detail, helps } = place;
+    throw new RuntimeError(`copy ${path} of ${id}: ${detail}`, {
+      code: "bad-path",
+      id,
+      path,
+      detail,
+      ...helpsField(helps),
+    });
   }
 
   async release({ id, paths }: MonitoredContainer): Promise<void> {

@@ -94,8 +94,8 @@ type Who =
 
 /** Looked up in the machine's own files. */
 function userOf(name: string): Who {
-  const result = resolveImageUser("/", name);
-  if (!result.ok) return { ok: false, detail: result.detail.replace("in the image", "on this machine") };
+  const result = resolveImageUser("/", name, "on this machine");
+  if (!result.ok) return result;
   const { uid, gid, additionalGids } = result.user;
   return { ok: true, ids: { uid, gid, additionalGids: [...additionalGids] }, home: result.home };
 }

@@ -10,13 +10,13 @@ import { TransportError, type Address, type TransportHandlers } from "../../../p
 import { formatAddress } from "./address.ts";
 import { Connection, type ConnectionEvents } from "./connection.ts";
 import { protocolVersions } from "./dial.ts";
-import { encodeText, frameTypes } from "./frames.ts";
+import { encodeText, frameTypes, joinRefusals } from "./frames.ts";
 import { JoinRateLimit } from "./join-rate-limit.ts";
 import { JoinRefusals } from "./join-refusals.ts";
 import type { FleetRoots } from "./peer-check.ts";
 import { ServerSession } from "./server-session.ts";
 
-/** Answers a guest that asks to join; a throw is told to the guest as text. */
+/** Answers a guest that asks to join; a throw is told to the guest as text, and whether it has `isObjection`. */
 export type JoinHandler = (request: Uint8Array, from: Address) => Promise<Uint8Array>;
 
 export interface AcceptorPorts {
@@ -278,7 +278,9 @@ export class Acceptor {
     } catch (error) {
       this.#refusals.add(from, String(error), performance.now());
       const reason = error instanceof Error ? error.message : String(error);
-      connection?.send("urgent", frameTypes.refuse, 0, encodeText(reason));
+      const isObjection = error instanceof Error && "isObjection" in error && error.isObjection === true;
+      const id = isObjection ? joinRefusals.objection : joinRefusals.ofMember;
+      connection?.send("urgent", frameTypes.refuse, id, encodeText(reason));
     }
     if (this.#accepted.has(accepted)) this.#endSoon(accepted);
   }

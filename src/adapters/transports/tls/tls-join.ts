@@ -1,9 +1,10 @@
 /** How a machine that is no member yet asks one to let it in. */
 import { createHash, X509Certificate } from "node:crypto";
+import { saysObjection } from "../../../model/earlier-words.ts";
 import type { Address } from "../../../ports/transport.ts";
 import type { Connection } from "./connection.ts";
 import { dial } from "./dial.ts";
-import { FrameError, decodeText, frameTypes, type Message } from "./frames.ts";
+import { decodeText, FrameError, frameTypes, joinRefusals, type Message } from "./frames.ts";
 import { FleetRoot } from "./peer-check.ts";
 
 type JoinFault = "unreachable" | "silent" | "wrong-fleet" | "refused";
@@ -15,9 +16,12 @@ type JoinFault = "unreachable" | "silent" | "wrong-fleet" | "refused";
 export class JoinDialError extends Error {
   override readonly name = "JoinDialError";
   readonly code: JoinFault;
-  constructor(code: JoinFault, message: string) {
+  /** The member says that its refusal holds at every member. */
+  readonly isObjection: boolean;
+  constructor(code: JoinFault, message: string, isObjection = false) {
     super(message);
     this.code = code;
+    this.isObjection = isObjection;
   }
 }
 
@@ -73,7 +77,7 @@ export function askToJoin(address: Address, options: JoinDialOptions): Promise<U
           end(() => resolve(message.body));
           return;
         case frameTypes.refuse:
-          fail("refused", decodeText(message.body));
+          end(() => reject(refusalIn(message)));
           return;
         default:
           throw new FrameError(`type ${message.type} to a guest`);
@@ -109,6 +113,12 @@ export function askToJoin(address: Address, options: JoinDialOptions): Promise<U
       },
     );
   });
+}
+
+function refusalIn({ id, body }: Message): JoinDialError {
+  const text = decodeText(body);
+  const isObjection = id === joinRefusals.untold ? saysObjection(text) : id === joinRefusals.objection;
+  return new JoinDialError("refused", text, isObjection);
 }
 
 /**

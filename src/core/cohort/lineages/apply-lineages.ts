@@ -1,11 +1,13 @@
 /**
  * Two lineages of one deployment meet, and this one holds: what was declared in the other one, and what still runs of it, comes here.
  */
+import { commandOf } from "../../../model/advice-words.ts";
+import type { Advice } from "../../../model/advice.ts";
 import type { Ancestor } from "../../../model/charter.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Pin } from "../../../model/pin.ts";
 import type { InstanceReport } from "../../../model/promise.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import { isSameVersion } from "../../../model/spec-version.ts";
 import { imageWords, keepsData } from "../../../model/template.ts";
 import type { UserChange } from "../commands.ts";
@@ -91,11 +93,15 @@ function takeIn(
     ? "deleted"
     : `declared as ${spec.replicas} ${spec.replicas === 1 ? "replica" : "replicas"} of ${imageWords(spec.template)}`;
   if (!isOnlyThere) {
-    const commands = commandsFor(draft, declared).join(" && ");
+    const helps = waysBack(draft, declared);
+    const commands = helps
+      .map((one) => `${commandOf(one)}${one.kind === "apply" ? " with its manifest" : ""}`)
+      .join(" && ");
     note(draft, {
       kind: "conflict",
       node,
       cause: `it was ${words} ${where}, and changed here as well: what was declared here holds. To have the other: ${commands}`,
+      helps,
     });
     return;
   }
@@ -106,10 +112,10 @@ function takeIn(
 }
 
 /** What brings the other declaration back. */
-function commandsFor(draft: Draft, { spec, templateHash, isDeleted }: OtherDeclaration): readonly string[] {
-  const of = `${spec.name} -n ${spec.namespace}`;
-  if (isDeleted) return [`muster delete ${of}`];
-  const commands: string[] = [];
+function waysBack(draft: Draft, { spec, templateHash, isDeleted }: OtherDeclaration): readonly Advice[] {
+  const deployment = deploymentName(spec);
+  if (isDeleted) return [{ kind: "delete", deployment }];
+  const ways: Advice[] = [];
   if (templateHash !== draft.templateHash) {
     draft.specVersion += 1;
     const rollout = draft.rollout ?? firstRollout(draft);
@@ -121,10 +127,11 @@ function commandsFor(draft: Draft, { spec, templateHash, isDeleted }: OtherDecla
     };
     const former = rollout.former.filter((one) => one.templateHash !== templateHash);
     draft.rollout = { ...rollout, former: boundedVersions([...former, other]) };
-    commands.push(`muster rollout undo ${of} --to ${version}`);
+    ways.push({ kind: "undo", deployment, version });
   }
-  if (spec.replicas !== draft.spec.replicas) commands.push(`muster scale ${of} ${spec.replicas}`);
-  return commands.length > 0 ? commands : ["muster apply with its manifest"];
+  if (spec.replicas !== draft.spec.replicas)
+    ways.push({ kind: "scale", deployment, replicas: spec.replicas });
+  return ways.length > 0 ? ways : [{ kind: "apply", deployment }];
 }
 
 /** In place, when it is as it should be and no older one has its slot; what is not taken over its node lets go of. */

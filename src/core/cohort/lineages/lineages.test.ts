@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { pinsField, type Pin } from "../../../model/pin.ts";
 import { singleContainer } from "../../../model/template.ts";
 import { applyCommand } from "../apply.ts";
-import type { UserChange } from "../commands.ts";
+import type { RequestStamp, UserChange } from "../commands.ts";
 import { foundingState } from "../founding.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import type { CohortState } from "../state.ts";
@@ -19,7 +19,7 @@ function state(): CohortState {
   });
 }
 
-function after(before: CohortState, change: UserChange): CohortState {
+function after(before: CohortState, change: UserChange & Pick<RequestStamp, "keepsAdvice">): CohortState {
   const stamp = { requestId: `${change.kind}-${before.index}`, atMs: 5, actor: "user", proposal: 1 } as const;
   return applyCommand(before, { ...change, ...stamp }, before.index + 1).state;
 }
@@ -108,6 +108,30 @@ test("of two declarations the holding one stays, and the other is a version to g
   const [, version] = /muster rollout undo web -n shop --to (\d+)/.exec(words) ?? [];
   const back = after(joined, { kind: "undo", to: Number(version) });
   expect(back.templateHash).toBe("web:2");
+});
+
+test("a state keeps advice as data only by an entry that says so, and has the same words either way", () => {
+  const left = state();
+  const other = scaled(anew(left), 3);
+  const declared = { spec: other.spec, templateHash: other.templateHash, isDeleted: false };
+  const from = branchOf(other);
+  const outcome = (stamp: Pick<RequestStamp, "keepsAdvice">) => {
+    const joined = after(scaled(left, 7), { kind: "met", node: "c", from, declared, held: [], ...stamp });
+    const { history, requests } = decodeState(encodeState(after(joined, { kind: "undo", to: 9, ...stamp })));
+    return { line: history.at(-1), answer: [...requests.values()].at(-1) };
+  };
+  const error = {
+    code: "not-found",
+    message: "shop/web has no earlier version 9",
+    next: "muster rollout history web -n shop lists those that are kept",
+  } as const;
+  const { line, answer } = outcome({});
+  expect(line).not.toHaveProperty("helps");
+  expect(answer).toEqual({ ok: false, error });
+  expect<unknown>(outcome({ keepsAdvice: true })).toEqual({
+    line: { ...line, helps: [{ kind: "scale", deployment: "shop/web", replicas: 3 }] },
+    answer: { ok: false, error: { ...error, helps: [{ kind: "list-versions", deployment: "shop/web" }] } },
+  });
 });
 
 test("a deletion is taken over when nothing else was declared since, and told when something was", () => {

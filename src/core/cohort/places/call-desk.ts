@@ -4,10 +4,11 @@
  * What is left of a call's offers serves as next best for a moment; a node that refused an award is
  * left alone for a while; what cannot be placed is said once and tried again.
  */
+import { helpsField, type Advice } from "../../../model/advice.ts";
 import { defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import {
-  closedDetail,
+  closedRefusalOf,
   type CallAnswer,
   type Offer,
   type PlacementRequest,
@@ -182,12 +183,17 @@ export class CallDesk {
 
   /** Says once why slots stay empty, and once that none does any more. */
   #tell(step: StewardStep, missing: readonly number[], waiting: Reasons): void {
-    const { key, lines, obstacles } = joined(waiting, this.#refused ?? noReasons);
+    const { key, lines, obstacles, helps } = joined(waiting, this.#refused ?? noReasons);
     const { key: before, obstacles: logged } = step.state.unplaced;
     if (key !== "" && !step.isInFlight("unplaceable")) {
       const isTold = obstacles !== undefined && namesBehind(step.fleet, knownSince.obstacles).length === 0;
       if (key !== before || (isTold && !areLogged(obstacles, logged)))
-        step.propose({ kind: "unplaceable", key, reasons: lines, ...(isTold ? { obstacles } : {}) });
+        step.propose({
+          kind: "unplaceable",
+          key,
+          reasons: lines,
+          ...(isTold ? { obstacles, ...helpsField(helps) } : {}),
+        });
     }
     if (key === "" && missing.length === 0 && before !== "" && !step.isInFlight("placeable"))
       step.propose({ kind: "placeable" });
@@ -298,16 +304,19 @@ export class CallDesk {
         });
     for (const { id, isClosed, isLeaving } of step.fleet.alive.values())
       if ((isClosed === true || isLeaving === true) && !refusals.some(({ node }) => node === id))
-        refusals.push({
-          node: id,
-          reason: "policy",
-          detail: isClosed === true ? closedDetail : "leaves the fleet",
-        });
+        refusals.push(
+          isClosed === true
+            ? closedRefusalOf(id)
+            : { node: id, reason: "policy", detail: "leaves the fleet" },
+        );
     const explained = this.#policy.explain(refusals, round.offers, round.request);
+    const helps = refusals
+      .filter(({ isClosed }) => isClosed)
+      .map(({ node }): Advice => ({ kind: "uncordon", nodeName: nodeName(step.fleet, node) }));
     const lacksPath = refusals.some(({ reason }) => reason === "path");
     this.#refused = noPlace(
       step,
-      joined(lacksPath ? awaited(step) : noReasons, { ...noReasons, ...explained }),
+      joined(lacksPath ? awaited(step) : noReasons, { ...noReasons, ...explained, helps }),
     );
   }
 

@@ -3,7 +3,7 @@
  * then on, which leaves nothing in the log, and gets the next award when it answers otherwise.
  */
 import type { NodeId } from "../../../model/ids.ts";
-import { closedDetail, type CallAnswer, type Refusal } from "../../../model/placement.ts";
+import type { CallAnswer, Refusal } from "../../../model/placement.ts";
 import { deploymentName } from "../../../model/spec.ts";
 import type { Instant } from "../../machine.ts";
 import type { CohortOptions } from "../options.ts";
@@ -97,5 +97,5 @@ export class HomeDesk {
 /** A node takes awards that it would not volunteer for: when it is cordoned, and when less important replicas can make room. */
 function refusesAward(said: Refusal, before: Refusal): boolean {
   const isSame = said.reason === before.reason && said.home === before.home;
-  return isSame && said.displaces === undefined && said.detail !== closedDetail;
+  return isSame && said.displaces === undefined && said.isClosed !== true;
 }

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
-import { closedDetail, type Refusal } from "../../../model/placement.ts";
+import { closedRefusalOf, type Refusal } from "../../../model/placement.ts";
 import type { DeploymentSpec } from "../../../model/spec.ts";
 import { singleContainer } from "../../../model/template.ts";
 import type { UserChange } from "../commands.ts";
@@ -52,6 +52,9 @@ describe("a slot with data", () => {
     expect(bench.places()).toEqual(["g/1 0@b broken"]);
     expect(reasons(bench)).toEqual([
       "replica 0 waits for node-b, which has the data; start node-b again, or give the data up: muster volume forget shop/web node-b",
+    ]);
+    expect(bench.machine.state?.history.at(-1)?.helps).toEqual([
+      { kind: "forget-data", deployment: "shop/web", nodeName: "node-b" },
     ]);
     bench
       .members({ alive: ["b"] })
@@ -109,7 +112,7 @@ describe("a slot with data", () => {
     const policy: Refusal = { node: "b", reason: "policy", detail: "refuses the image" };
     for (const [first, then] of [
       [full, { ...full, displaces: { count: 1, rank: 0 } }],
-      [policy, { ...policy, detail: closedDetail }],
+      [policy, closedRefusalOf(policy.node)],
     ] as const) {
       const bench = refusedBy(first).pass(1_000);
       refuseCalls(bench, then);

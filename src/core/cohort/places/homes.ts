@@ -2,9 +2,10 @@
  * Where the data of slots is. A slot that has written to a volume is started on the node that has it and nowhere else: an
  * empty directory of the same name would look like the data. While that node is away the slot waits.
  */
+import { helpsField } from "../../../model/advice.ts";
 import { defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { waitingForDataWords } from "../../../model/obstacle.ts";
+import { awayDataAdvice, waitingForDataWords } from "../../../model/obstacle.ts";
 import type { InstancePhase } from "../../../model/promise.ts";
 import type { Refusal } from "../../../model/placement.ts";
 import type { ReplicaTemplate } from "../../../model/spec.ts";
@@ -100,9 +101,14 @@ export function waitingReasons(waiting: readonly BoundSlot[], fleet: KnownFleet,
         nodeName: where,
         replicas: slots.map(({ replica }) => replica),
       } as const;
-      const ways = `start ${where} again, or give the data up: muster volume forget ${name} ${where}`;
-      const line = `${waitingForDataWords(obstacle)}; ${ways}`;
-      return { key: `data:${node}:${slots.length}`, lines: [line], obstacles: [obstacle] };
+      const { next, helps } = awayDataAdvice(name, where);
+      const line = `${waitingForDataWords(obstacle)}; ${next}`;
+      return {
+        key: `data:${node}:${slots.length}`,
+        lines: [line],
+        ...helpsField(helps),
+        obstacles: [obstacle],
+      };
     }),
   );
 }

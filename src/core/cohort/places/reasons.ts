@@ -1,6 +1,8 @@
 /** Why slots stay empty, or an update does not go on: for the history in words, and for whoever judges it as data. */
+import { advise } from "../../../model/advice-words.ts";
+import { helpsField, type Advice } from "../../../model/advice.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { fitNodeWords, refusedDataWords, removeDataWords, type Obstacle } from "../../../model/obstacle.ts";
+import { fitNodeWords, refusedDataWords, removeDataAdvice, type Obstacle } from "../../../model/obstacle.ts";
 import { misfit } from "../../../model/place.ts";
 import type { Refusal } from "../../../model/placement.ts";
 import { nodeName } from "../fleet.ts";
@@ -10,6 +12,8 @@ export interface Reasons {
   /** Which reasons these are, without the numbers that change all the time; empty when there are none. */
   readonly key: string;
   readonly lines: readonly string[];
+  /** The commands that these name, as data. */
+  readonly helps?: readonly Advice[];
   /** Undefined while nodes are asked anew, after somebody has asked for something. */
   readonly obstacles: readonly Obstacle[] | undefined;
 }
@@ -21,6 +25,7 @@ export function joined(...all: readonly Reasons[]): Reasons {
   return {
     key: all.flatMap(({ key }) => (key === "" ? [] : key)).join(","),
     lines: all.flatMap(({ lines }) => lines),
+    ...helpsField(all.flatMap(({ helps = [] }) => helps)),
     obstacles: isDoubted ? undefined : all.flatMap(({ obstacles = [] }) => obstacles),
   };
 }
@@ -42,9 +47,11 @@ export function refusedData(
     ...({ kind: "data-refused", nodeName: name, replicas } as const),
     ...{ detail: unfit ?? refusal.detail, isLasting: unfit !== undefined },
   };
+  const { next, helps } = advise`${fitNodeWords(name)}, or ${removeDataAdvice(name)}`;
   return {
     key: `refused:${node}:${unfit ?? refusal.reason}:${replicas.length}`,
-    lines: [`${refusedDataWords(obstacle)}; ${fitNodeWords(name)}, or ${removeDataWords(name)}`],
+    lines: [`${refusedDataWords(obstacle)}; ${next}`],
+    ...helpsField(helps),
     obstacles: [obstacle],
   };
 }
@@ -52,12 +59,17 @@ export function refusedData(
 /** Nobody volunteers. A node that is away might: what labels it has is not known. */
 export function noPlace(
   { state, fleet }: StewardStep,
-  { key, lines }: Pick<Reasons, "key" | "lines">,
+  { key, lines, helps }: Omit<Reasons, "obstacles">,
 ): Reasons {
   const isAnyAway =
     fleet.suspect.size > 0 || [...fleet.dead.values()].some(({ hasLeft }) => hasLeft !== true);
   const fits = [...fleet.alive.values()].some((site) => misfit(state.spec.place, site) === undefined);
-  return { key, lines, obstacles: [{ kind: "no-place", reasons: lines, isLasting: !isAnyAway && !fits }] };
+  return {
+    key,
+    lines,
+    ...helpsField(helps),
+    obstacles: [{ kind: "no-place", reasons: lines, isLasting: !isAnyAway && !fits }],
+  };
 }
 
 /** Whether the log has them, but for their words and numbers. */

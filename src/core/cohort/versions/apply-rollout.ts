@@ -1,4 +1,6 @@
 /** How a version comes out, is held, fails and goes back, applied to the replicated state. */
+import { advise } from "../../../model/advice-words.ts";
+import type { Advised } from "../../../model/advice.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
 import { deploymentName, type ReplicaTemplate } from "../../../model/spec.ts";
@@ -47,9 +49,10 @@ export function endFailure(draft: Draft): void {
 }
 
 /** For whoever has asked for something that a pause holds back. */
-export function pauseNotes(state: CohortState | undefined): readonly string[] {
-  if (state?.rollout?.isPaused !== true || !state.rollout.isUnderWay) return [];
-  return [`updates are paused: muster rollout resume ${deploymentName(state.spec)} lets them go on`];
+export function pauseNote(state: CohortState | undefined): Advised | undefined {
+  if (state?.rollout?.isPaused !== true || !state.rollout.isUnderWay) return undefined;
+  const deployment = deploymentName(state.spec);
+  return advise`updates are paused: ${{ kind: "resume", deployment }} lets them go on`;
 }
 
 /** True when something changed by it. */
@@ -99,7 +102,7 @@ export function formerVersion(draft: Draft, to: number | undefined): Outcome<For
     code: "not-found",
     message:
       to === undefined ? `${name} has no earlier version that ran` : `${name} has no earlier version ${to}`,
-    next: `muster rollout history ${spec.name} -n ${spec.namespace} lists those that are kept`,
+    ...advise`${{ kind: "list-versions", deployment: name }} lists those that are kept`,
   });
 }
 

@@ -1,3 +1,4 @@
+import { withNext } from "../../../model/problem.ts";
 import type { ReportedProblem } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { commit, version } from "../version.ts";
@@ -16,5 +17,5 @@ export async function withOtherBuild(
   const next =
     `the agent is ${agent.version} (${agent.commit}) and this command ${version} (${commit}): ` +
     "restart the agent, by systemctl restart muster or by muster down --keep and muster up";
-  return { ...problem, next };
+  return withNext(problem, next);
 }

@@ -1,4 +1,4 @@
-import { ProblemError } from "../../../model/problem.ts";
+import { ProblemError, withNext } from "../../../model/problem.ts";
 import type { Outcome } from "../../../model/outcome.ts";
 import type { DeploymentKey, LogQuery, ReplicaLogLine } from "../../../node/node-api.ts";
 import { followLogsOfAll, tellLogsOf, type SharedLogQuery } from "../../client/logs-of-all.ts";
@@ -119,7 +119,7 @@ function withDockersMeaning(error: unknown, namespace: string): unknown {
   if (!(error instanceof ProblemError) || error.problem.code !== "not-found" || !/^\d+$/.test(namespace))
     return error;
   const next = `-n is the namespace here; --tail ${namespace} shows the last lines`;
-  return new ProblemError({ ...error.problem, next }, { cause: error });
+  return new ProblemError(withNext(error.problem, next), { cause: error });
 }
 
 function since(text: string): Outcome<number, string> {

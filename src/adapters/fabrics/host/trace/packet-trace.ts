@@ -2,7 +2,9 @@
  * Follows a packet on its way from replica to replica, through what this machine's kernel has at the moment. Nothing is changed by it:
  * what it sends are echo requests, and one connection where a port is asked for.
  */
+import { advise } from "../../../../model/advice-words.ts";
 import type { NodeId } from "../../../../model/ids.ts";
+import { stepAdvice } from "../../../../model/network-views.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { PacketQuestion, PacketStep, PacketTarget } from "../../../../ports/overlay.ts";
 import { ipv4Bytes, ipv6Bytes } from "../kernel/addresses.ts";
@@ -30,8 +32,9 @@ export interface PacketTracePorts {
 type Question<Part extends PacketQuestion["part"]> = Extract<PacketQuestion, { readonly part: Part }>;
 
 const loopback = "lo";
-const whenLed =
-  "it is led to when it is ready and its machine answers: muster inspect and muster net show whether they do";
+const whenLed = stepAdvice(
+  advise`it is led to when it is ready and its machine answers: ${{ kind: "inspect" }} and ${{ kind: "look-at-network" }} show whether they do`,
+);
 const dropped =
   "a rule on the way drops it: of a firewall, of the replica itself, or one that keeps other namespaces out";
 
@@ -111,7 +114,7 @@ export class PacketTrace {
         at: "service",
         passes: false,
         detail: `${addresses} lead to no replica: connections are refused`,
-        advice: whenLed,
+        ...whenLed,
       };
     const all = led === 1 ? "this replica" : `${led} replicas, and this is one of them`;
     return {
@@ -127,7 +130,7 @@ export class PacketTrace {
     const { led, isAmong } = this.#ledBy(service, to);
     // With more replicas than it has room for, each node leads to others.
     if (isAmong || led === slotsMax) return undefined;
-    return { at: "service", passes: false, detail: "does not lead to this replica", advice: whenLed };
+    return { at: "service", passes: false, detail: "does not lead to this replica", ...whenLed };
   }
 
   #ledBy(service: { readonly ipv6: string }, to: PacketTarget) {
@@ -150,7 +153,9 @@ export class PacketTrace {
         at: "fabric",
         passes: false,
         detail: problem ?? `there is no way to ${to.ipv6}: connections are refused`,
-        advice: "muster net shows how each machine stands, muster inspect whether the replica is ready",
+        ...stepAdvice(
+          advise`${{ kind: "look-at-network" }} shows how each machine stands, ${{ kind: "inspect" }} whether the replica is ready`,
+        ),
       };
     // That is looked at where the packet arrives.
     if (way.isReplica) return undefined;
@@ -171,7 +176,9 @@ export class PacketTrace {
         passes: false,
         detail:
           "that machine is not among those that this one reaches: it is dead, or has no part in the network",
-        advice: "muster nodes and muster net show how it stands",
+        ...stepAdvice(
+          advise`${{ kind: "list-nodes" }} and ${{ kind: "look-at-network" }} show how it stands`,
+        ),
       };
     const { address, port, roundTripMs } = way;
     const where = `UDP port ${port} of ${address}`;

@@ -1,4 +1,6 @@
 /** A replica of this node as packets meet it: its interface, and the programs behind it. */
+import { advise } from "../../../../model/advice-words.ts";
+import { stepAdvice } from "../../../../model/network-views.ts";
 import type { Protocol } from "../../../../model/spec.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Endpoint, Listener } from "../../../../ports/fabric.ts";
@@ -12,8 +14,9 @@ import { isLinkUp, linkTowards } from "./kernel-ways.ts";
 import { askForEcho, inMilliseconds } from "./real-packets.ts";
 
 const linkInside = "eth0";
-const madeAnew =
-  "a program inside has changed it; muster restart with the deployment's name makes new replicas, with new interfaces";
+const madeAnew = stepAdvice(
+  advise`a program inside has changed it; ${{ kind: "restart" }} with the deployment's name makes new replicas, with new interfaces`,
+);
 
 export class ReplicaLook {
   readonly #clock: Clock;
@@ -35,7 +38,7 @@ export class ReplicaLook {
         at: "interface",
         passes: false,
         detail: `the replica's way to ${ipv6} is ${link === undefined ? "none" : `by ${link}`}, not by ${linkInside}`,
-        advice: madeAnew,
+        ...madeAnew,
       };
     });
   }
@@ -123,7 +126,7 @@ function linkFault(socket: NetlinkSocket, { ipv6 }: Endpoint): PacketStep | unde
     at: "interface",
     passes: false,
     detail,
-    advice: madeAnew,
+    ...madeAnew,
   });
   if (isLinkThere === undefined) return fault(`the replica has no ${linkInside}`);
   if (!isLinkThere) return fault(`${linkInside} is down`);

@@ -5,6 +5,7 @@
  * What comes from a silent peer tells which way is closed: its requests arrive here, then ours do not arrive there.
  */
 import type { Instant } from "../../../../core/machine.ts";
+import { commandName } from "../../../../model/advice-words.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import { pause, type Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
@@ -147,7 +148,7 @@ export class PeerPulse {
       .map(([, { name, address }]) => `${name} (${address})`);
     if (silent.length === 0) return;
     const others = silent.length > namedMax ? `, and ${silent.length - namedMax} more` : "";
-    log.warn("no answer from other machines' replicas; muster net says what to do", {
+    log.warn(`no answer from other machines' replicas; ${commandName("look-at-network")} says what to do`, {
       machines: silent.slice(0, namedMax).join(", ") + others,
     });
   }

@@ -7,6 +7,7 @@
 import { constants } from "node:os";
 import { readFileSync } from "node:fs";
 import { SystemCallError } from "../../../../linux/libc.ts";
+import { commandName } from "../../../../model/advice-words.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import { addLink, deleteLink, linkAttribute, moveLink, setUp } from "../kernel/links.ts";
 import { attribute, uint32, type NetlinkSocket } from "../kernel/netlink.ts";
@@ -147,7 +148,7 @@ export class Wireguard {
   /** It leaves a process of its own behind, which ends with the device. */
   async #startProgram(name: string): Promise<void> {
     if (this.#options.use !== "on")
-      throw new Error("its kernel has no WireGuard; muster doctor says what to do");
+      throw new Error(`its kernel has no WireGuard; ${commandName("run-doctor")} says what to do`);
     const program = Bun.which("wireguard-go");
     if (program === null)
       throw new Error(

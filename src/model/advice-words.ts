@@ -1,0 +1,141 @@
+/**
+ * Advice in the words of the command line: the one file below the edge that names commands.
+ *
+ * It is not at the edge, because words leave a node on other ways too: programs and agents of version 2 know nothing but the
+ * text, in answers of peers as in a cohort's history. So whoever advises makes both at once, by `advise`, and they cannot differ.
+ */
+import { helpsField, type Advice, type Advised } from "./advice.ts";
+import type { DeploymentName } from "./ids.ts";
+
+/** What follows the program's name. */
+export const adviceCommands: Readonly<Record<Advice["kind"], string>> = {
+  "list-nodes": "nodes",
+  "list-namespaces": "namespace ls",
+  "list-volumes": "volume ls",
+  "list-invites": "invite ls",
+  "look-at-network": "net",
+  resolve: "resolve",
+  invite: "invite",
+  "label-node": "node label",
+  "list-images": "image ls",
+  "list-promises": "promises --node",
+  "pull-image": "image pull",
+  "prune-images": "image prune --all",
+  "remove-data": "volume rm",
+  "run-doctor": "doctor",
+  "stop-agent": "down --keep",
+  leave: "down --forget",
+  "set-replica-range": "up --replica-range",
+  "set-service-range": "up --service-range",
+  inspect: "inspect",
+  "read-events": "events",
+  "show-cohort": "cohort show",
+  "list-versions": "rollout history",
+  exec: "exec",
+  apply: "apply",
+  restart: "restart",
+  "pull-and-restart": "restart --pull always",
+  resume: "rollout resume",
+  stop: "stop",
+  delete: "delete",
+  recover: "recover",
+  "recover-exclusive": "recover",
+  "forget-node": "node forget",
+  uncordon: "node uncordon",
+  "list-deployments": "ps",
+  "find-deployment": "ps",
+  "open-namespace": "namespace open",
+  "load-image": "image load",
+  "read-logs": "logs",
+  scale: "scale",
+  undo: "rollout undo",
+  "forget-data": "volume forget",
+};
+
+/** Without on whom, such as `muster rollout undo`. */
+export function commandName(kind: Advice["kind"]): string {
+  return `muster ${adviceCommands[kind]}`;
+}
+
+/** With all that the advice knows, such as `muster rollout undo web -n shop --to 3`. */
+export function commandOf(advice: Advice): string {
+  const command = [commandName(advice.kind), ...argumentsOf(advice)].join(" ");
+  return advice.kind === "load-image" ? `docker save ${advice.image} | ${command} -` : command;
+}
+
+/**
+ * A sentence with commands in it: advise`run it again; ${{ kind: "list-nodes" }} shows who is up`.
+ * An advice stands there as its whole command, and a part that was advised before as it is.
+ */
+export function advise(
+  texts: TemplateStringsArray,
+  ...values: readonly (string | Advice | Advised)[]
+): Advised {
+  const parts = values.map((value): Advised => {
+    if (typeof value === "string") return { next: value };
+    return "kind" in value ? { next: commandOf(value), helps: [value] } : value;
+  });
+  return {
+    next: texts.map((text, at) => `${text}${parts[at]?.next ?? ""}`).join(""),
+    ...helpsField(parts.flatMap(({ helps = [] }) => helps)),
+  };
+}
+
+/** For a sentence that only names the command: on whom, the data says all the same. */
+export function briefly(advice: Advice): Advised {
+  return { next: commandName(advice.kind), helps: [advice] };
+}
+
+/** The same for a command that is for any of these machines. */
+export function brieflyForEach(kind: "forget-node" | "uncordon", nodeNames: readonly string[]): Advised {
+  return { next: commandName(kind), ...helpsField(nodeNames.map((nodeName) => ({ kind, nodeName }))) };
+}
+
+/** Some of these stand in replicated states, which every release has to write alike. */
+function argumentsOf(advice: Advice): readonly string[] {
+  switch (advice.kind) {
+    case "inspect":
+    case "read-events":
+    case "list-versions":
+    case "delete":
+      return inNamespace(advice.deployment);
+    case "show-cohort":
+    case "exec":
+    case "restart":
+    case "pull-and-restart":
+    case "resume":
+    case "recover":
+      return advice.deployment === undefined ? [] : [advice.deployment];
+    case "stop":
+      return inNamespace(advice.deployment, "--namespace");
+    case "recover-exclusive":
+      return [...inNamespace(advice.deployment), "--may-run-twice"];
+    case "scale":
+      return [...inNamespace(advice.deployment), `${advice.replicas}`];
+    case "undo":
+      return [...inNamespace(advice.deployment), "--to", `${advice.version}`];
+    case "forget-data":
+      return [advice.deployment, advice.nodeName];
+    case "read-logs": {
+      const { deployment, replica, container } = advice;
+      const whose = replica === undefined ? deployment : `${deployment}/${replica}`;
+      return container === undefined ? [whose] : [whose, "-c", container];
+    }
+    case "forget-node":
+    case "uncordon":
+      return [advice.nodeName];
+    case "list-deployments":
+      return advice.namespace === undefined ? ["-A"] : ["-n", advice.namespace];
+    case "find-deployment":
+      return ["-A"];
+    case "open-namespace":
+      return [advice.namespace];
+    default:
+      return [];
+  }
+}
+
+function inNamespace(deployment: DeploymentName | undefined, flag = "-n"): readonly string[] {
+  const [namespace, name] = deployment?.split("/") ?? [];
+  return namespace === undefined || name === undefined ? [] : [name, flag, namespace];
+}

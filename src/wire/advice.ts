@@ -1,0 +1,43 @@
+/** Advice as peers tell it and disks keep it; with the API's own kind of object it describes the API's answers. */
+import * as v from "valibot";
+import { deploymentAdviceKinds, fleetAdviceKinds, machineAdviceKinds, type Advice } from "../model/advice.ts";
+import { countSchema, deploymentNameSchema, textSchema } from "./scalars.ts";
+import { peerRules, type Checked, type TemplateRules } from "./template.ts";
+
+const optional = v.exactOptional;
+const deployment = deploymentNameSchema;
+
+export function adviceOf(object: TemplateRules["object"]): Checked<Advice> {
+  return v.union([
+    object({ kind: v.picklist(fleetAdviceKinds) }),
+    object({ kind: v.picklist(machineAdviceKinds), nodeName: optional(textSchema) }),
+    object({ kind: v.picklist(deploymentAdviceKinds), deployment: optional(deployment) }),
+    object({ kind: v.picklist(["forget-node", "uncordon"]), nodeName: textSchema }),
+    object({ kind: v.literal("list-deployments"), namespace: optional(textSchema) }),
+    object({ kind: v.literal("find-deployment"), name: textSchema }),
+    object({ kind: v.literal("open-namespace"), namespace: textSchema }),
+    object({ kind: v.literal("load-image"), image: textSchema }),
+    object({
+      kind: v.literal("read-logs"),
+      deployment,
+      replica: optional(countSchema),
+      container: optional(textSchema),
+    }),
+    object({ kind: v.literal("scale"), deployment, replicas: countSchema }),
+    object({ kind: v.literal("undo"), deployment, version: countSchema }),
+    object({ kind: v.literal("forget-data"), deployment, nodeName: textSchema }),
+  ]);
+}
+
+const adviceSchema = adviceOf(peerRules.object);
+
+/** What only a newer release knows is left out: the sentence beside it still says it. */
+export const helpsSchema: Checked<readonly Advice[]> = v.pipe(
+  v.array(v.unknown()),
+  v.transform((all) =>
+    all.flatMap((one) => {
+      const read = v.safeParse(adviceSchema, one);
+      return read.success ? [read.output] : [];
+    }),
+  ),
+);
