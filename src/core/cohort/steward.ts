@@ -31,6 +31,7 @@ import { Preparation } from "./places/preparation.ts";
 import type { Proposals } from "./proposals.ts";
 import { isSpent } from "./once.ts";
 import { reconcile } from "./reconcile.ts";
+import { sightingsOf, type Sightings } from "./versions/sightings.ts";
 import { Succession } from "./versions/succession.ts";
 import { successorSlot } from "./versions/replacements.ts";
 import { ReportDesk } from "./report-desk.ts";
@@ -38,7 +39,7 @@ import { Returns } from "./returns.ts";
 import { isAvailable, isOccupying, isServing, type CohortState, type PromiseRecord } from "./state.ts";
 import { Trial } from "./versions/trial.ts";
 import { earlier, type StewardStep } from "./steward-step.ts";
-import { VersionWatch } from "./versions/version-watch.ts";
+import { watchVersion } from "./versions/version-watch.ts";
 import { VoterDesk, type GroupConfig } from "./voter-desk.ts";
 
 type Input<Kind extends CohortInput["kind"]> = Extract<CohortInput, { readonly kind: Kind }>;
@@ -59,7 +60,7 @@ export class Steward {
   readonly #succession = new Succession();
   readonly #balance = new Balance();
   readonly #departures = new Departures();
-  readonly #versions = new VersionWatch();
+  #sightings: Sightings = new Map();
   readonly #leases = new Leases();
   readonly #returns = new Returns();
   readonly #goingOn = new GoingOn();
@@ -307,9 +308,10 @@ export class Steward {
       return;
     }
     const kept = this.#goingOn.advance(step, back);
-    const trial = this.#trial.look(step.state, step.now);
+    this.#sightings = sightingsOf(step.state, this.#sightings, step.now);
+    const trial = this.#trial.look(step.state, this.#sightings, step.now);
     this.#deadline = earlier(this.#deadline, trial.dueAt);
-    this.#deadline = earlier(this.#deadline, this.#versions.advance(step));
+    this.#deadline = earlier(this.#deadline, watchVersion(step, this.#sightings));
     const { spec, rollout } = step.state;
     const about = { replicas: spec.replicas, keepsData: keepsData(spec.template) };
     const pace = {

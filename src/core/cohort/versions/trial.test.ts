@@ -4,6 +4,7 @@ import type { Probes } from "../../../model/probe.ts";
 import { singleContainer } from "../../../model/template.ts";
 import { foundingState } from "../founding.ts";
 import type { CohortState } from "../state.ts";
+import { sightingsOf, type Sightings } from "./sightings.ts";
 import { Trial, type Verdict } from "./trial.ts";
 
 const trialMs = 3_000;
@@ -54,13 +55,29 @@ const begun = (phase: InstancePhase, restarts = 0, probes: Probes = {}) =>
     probes,
   );
 
-function looked(trial: Trial, state: CohortState, now: number): Pick<Verdict, "isOver" | "dueAt"> {
+/** With the sightings that a steward keeps for it. */
+function watchedTrial(): { look(state: CohortState, now: number): Verdict } {
+  const trial = new Trial(trialMs);
+  let sightings: Sightings = new Map();
+  return {
+    look(state, now) {
+      sightings = sightingsOf(state, sightings, now);
+      return trial.look(state, sightings, now);
+    },
+  };
+}
+
+function looked(
+  trial: ReturnType<typeof watchedTrial>,
+  state: CohortState,
+  now: number,
+): Pick<Verdict, "isOver" | "dueAt"> {
   const { isProven: _proven, isWatched: _watched, ...rest } = trial.look(state, now);
   return rest;
 }
 
 test("the first replica is replaced at once, and the next when that one has run for a while", () => {
-  const trial = new Trial(trialMs);
+  const trial = watchedTrial();
   expect(looked(trial, untouched, 0)).toEqual({ isOver: true });
   expect(looked(trial, begun("starting"), 100)).toEqual({ isOver: false });
   expect(looked(trial, begun("running"), 200)).toEqual({ isOver: false, dueAt: 200 + trialMs });
@@ -71,7 +88,7 @@ test("the first replica is replaced at once, and the next when that one has run 
 });
 
 test("who crashes in between begins anew, also when nobody saw it down", () => {
-  const trial = new Trial(trialMs);
+  const trial = watchedTrial();
   trial.look(begun("running"), 0);
   expect(looked(trial, begun("running", 1), trialMs)).toEqual({ isOver: false, dueAt: 2 * trialMs });
   trial.look(begun("backoff", 1), trialMs + 1);
@@ -79,7 +96,7 @@ test("who crashes in between begins anew, also when nobody saw it down", () => {
 });
 
 test("a later crash takes the proof away, until all have run for as long", () => {
-  const trial = new Trial(trialMs);
+  const trial = watchedTrial();
   const both = (first: number, second: number) =>
     stateOf([
       ["new", "running", first],
@@ -104,12 +121,12 @@ test("probes tell sooner, and so does work that is done", () => {
     successThreshold: 1,
     failureThreshold: 1,
   };
-  expect(looked(new Trial(trialMs), begun("running", 0, { readiness: probe }), 0)).toEqual({ isOver: true });
-  expect(looked(new Trial(trialMs), begun("completed"), 0)).toEqual({ isOver: true });
+  expect(looked(watchedTrial(), begun("running", 0, { readiness: probe }), 0)).toEqual({ isOver: true });
+  expect(looked(watchedTrial(), begun("completed"), 0)).toEqual({ isOver: true });
 });
 
 test("with a time to be watched for, each one counts only after that, whatever its probes say", () => {
-  const trial = new Trial(trialMs);
+  const trial = watchedTrial();
   const watched = (...slots: Parameters<typeof stateOf>[0]): CohortState => {
     const state = stateOf([...slots, ["old", "running"]]);
     return { ...state, spec: { ...state.spec, update: { watchMs: 5_000 } } };
@@ -127,5 +144,5 @@ test("with a time to be watched for, each one counts only after that, whatever i
 });
 
 test("where nothing is to be replaced there is nothing to wait for", () => {
-  expect(looked(new Trial(trialMs), stateOf([["new", "backoff"]]), 0)).toEqual({ isOver: true });
+  expect(looked(watchedTrial(), stateOf([["new", "backoff"]]), 0)).toEqual({ isOver: true });
 });

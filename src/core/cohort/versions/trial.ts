@@ -8,19 +8,16 @@
  */
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
-import { isAvailable, isServing, type CohortState, type PromiseRecord } from "../state.ts";
+import type { CohortState, PromiseRecord } from "../state.ts";
+import { isMixed, type Sightings } from "./sightings.ts";
 import { isReturn } from "./versions.ts";
-
-interface Run {
-  readonly restarts: number;
-  readonly since: Instant;
-}
 
 export interface Verdict {
   /** The wanted template may take the place of what runs. */
   readonly isOver: boolean;
   /** And it has shown that it runs: several may be replaced at a time. */
   readonly isProven: boolean;
+  /** Of one that is available: it has been so for as long as its deployment asks. */
   readonly isWatched: (promise: PromiseRecord) => boolean;
   /** When one of these may change by itself. */
   readonly dueAt?: Instant;
@@ -32,74 +29,60 @@ export class Trial {
   readonly #trialMs: number;
   #provenHash: string | undefined;
   #hasFailed = false;
-  #runs: ReadonlyMap<PromiseId, Run> = new Map();
 
   /** `trialMs`: how long one replica without a probe has to run. */
   constructor(trialMs: number) {
     this.#trialMs = trialMs;
   }
 
-  look(state: CohortState, now: Instant): Verdict {
-    const promises = [...state.promises.values()];
-    const isNew = (promise: PromiseRecord): boolean => promise.templateHash === state.templateHash;
+  look(state: CohortState, sightings: Sightings, now: Instant): Verdict {
     // The first one is the trial.
-    const isUnderWay =
-      !promises.every(isNew) && promises.some((promise) => isServing(promise) && isNew(promise));
-    if (!isUnderWay) {
-      this.#runs = new Map();
+    if (!isMixed(state)) {
       this.#hasFailed = false;
       return { isOver: true, isProven: false, isWatched: isAlwaysWatched };
     }
     // It has run before, and is waited for.
     if (isReturn(state.rollout, state.templateHash))
       return { isOver: true, isProven: true, isWatched: isAlwaysWatched };
-    const runs = this.#followed(promises.filter(isNew), now);
+    if ([...sightings.values()].some(({ hasRelapsed }) => hasRelapsed)) {
+      this.#hasFailed = true;
+      this.#provenHash = undefined;
+    }
+    const runs = runsOf(state, sightings);
     const watchMs = state.spec.update?.watchMs;
-    const watch = this.#watch(watchMs ?? 0, now);
+    const watch = watchOf(runs, watchMs ?? 0, now);
     if (this.#provenHash === state.templateHash) return { isOver: true, isProven: true, ...watch };
     const untried = { isOver: false, isProven: false, ...watch };
-    if (runs.length === 0) return untried;
+    if (runs.size === 0) return untried;
     const trialMs = watchMs ?? (isProbed(state) && !this.#hasFailed ? 0 : this.#trialMs);
-    const sinces = runs.map(({ since }) => since);
-    const dueAt = (this.#hasFailed ? Math.max(...sinces) : Math.min(...sinces)) + trialMs;
+    const dueAt = (this.#hasFailed ? Math.max(...runs.values()) : Math.min(...runs.values())) + trialMs;
     if (dueAt > now) return { ...untried, dueAt };
     this.#provenHash = state.templateHash;
     this.#hasFailed = false;
     return { isOver: true, isProven: true, ...watch };
   }
+}
 
-  #watch(watchMs: number, now: Instant): Pick<Verdict, "isWatched" | "dueAt"> {
-    if (watchMs === 0) return { isWatched: isAlwaysWatched };
-    const runs = this.#runs;
-    const left = [...runs.values()]
-      .map(({ since }) => since + watchMs)
-      .filter((until) => until > now && until !== Infinity);
-    return {
-      // What is not followed is of another template.
-      isWatched: ({ id }) => (runs.get(id)?.since ?? -Infinity) + watchMs <= now,
-      ...(left.length === 0 ? {} : { dueAt: Math.min(...left) }),
-    };
-  }
+/** Since when each one that is well has run; one that has ended for good has nothing left to show. */
+function runsOf({ promises }: CohortState, sightings: Sightings): ReadonlyMap<PromiseId, Instant> {
+  const runs = new Map<PromiseId, Instant>();
+  for (const [id, { standing, since }] of sightings)
+    if (promises.get(id)?.phase === "completed") runs.set(id, -Infinity);
+    else if (standing === "well") runs.set(id, since);
+  return runs;
+}
 
-  /** The runs of those that are available; one that was started again takes the proof away. */
-  #followed(promises: readonly PromiseRecord[], now: Instant): readonly Run[] {
-    const runs = new Map<PromiseId, Run>();
-    for (const promise of promises) {
-      const { id, restarts, phase } = promise;
-      const run = this.#runs.get(id);
-      if (run !== undefined && run.restarts < restarts) {
-        this.#hasFailed = true;
-        this.#provenHash = undefined;
-      }
-      if (phase === "completed") runs.set(id, { restarts, since: -Infinity });
-      else if (isAvailable(promise)) {
-        const isSameRun = run?.restarts === restarts && run.since !== Infinity;
-        runs.set(id, isSameRun ? run : { restarts, since: now });
-      } else if (run !== undefined) runs.set(id, { ...run, since: Infinity });
-    }
-    this.#runs = runs;
-    return [...runs.values()].filter(({ since }) => since !== Infinity);
-  }
+function watchOf(
+  runs: ReadonlyMap<PromiseId, Instant>,
+  watchMs: number,
+  now: Instant,
+): Pick<Verdict, "isWatched" | "dueAt"> {
+  const left = [...runs.values()].map((since) => since + watchMs).filter((until) => until > now);
+  return {
+    // What is available and has no run here is of another template.
+    isWatched: ({ id }) => (runs.get(id) ?? -Infinity) + watchMs <= now,
+    ...(left.length === 0 ? {} : { dueAt: Math.min(...left) }),
+  };
 }
 
 function isProbed({ spec }: CohortState): boolean {

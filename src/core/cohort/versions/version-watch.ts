@@ -5,99 +5,64 @@
  * An image that cannot be had and a lack of room are no failure: nothing has changed by then, and the update waits. Nor is it one what happens
  * to a program that runs once: the one before it is not to run a second time.
  */
-import type { PromiseId } from "../../../model/ids.ts";
 import { startupAllowanceMs } from "../../../model/probe.ts";
 import { deploymentName } from "../../../model/spec.ts";
 import { readyWithinMsDefault } from "../../../model/update.ts";
 import type { Instant } from "../../machine.ts";
 import { isOwnSlot } from "../slots.ts";
-import { isAvailable, isServing, type CohortState, type PromiseRecord } from "../state.ts";
+import { isAvailable, isServing, type PromiseRecord } from "../state.ts";
 import { earlier, type StewardStep } from "../steward-step.ts";
+import type { Sightings } from "./sightings.ts";
 import { mayFail } from "./versions.ts";
 
 /** A replica that was started again so often and ends once more has failed: once may be chance. */
 const restartsMax = 3;
 
-interface Sighting {
-  readonly isAvailable: boolean;
-  readonly restarts: number;
-  readonly since: Instant;
-}
-
-export class VersionWatch {
-  #sightings: ReadonlyMap<PromiseId, Sighting> = new Map();
-
-  /** Writes down what has become of it; says when to look again. */
-  advance(step: StewardStep): Instant | undefined {
-    const { state, now, options } = step;
-    if (state.rollout?.isUnderWay !== true || state.status !== "active") {
-      this.#sightings = new Map();
-      return undefined;
-    }
-    const { templateHash, spec } = state;
-    const serving = [...state.promises.values()].filter((one) => isServing(one) && !step.isLost(one.node));
-    const fresh = serving.filter((promise) => promise.templateHash === templateHash);
-    this.#look(fresh, now);
-    const failure = mayFail(state.rollout) ? this.#failure(state, fresh, now) : {};
-    if (failure.cause !== undefined) {
-      if (!step.isInFlight("failed")) step.propose({ kind: "failed", templateHash, cause: failure.cause });
-      return undefined;
-    }
-    const hasAll = fresh.length === serving.length && (fresh.length > 0 || spec.replicas === 0);
-    const isFull = fresh.filter(({ replica }) => isOwnSlot(state, replica)).length === spec.replicas;
-    if (!hasAll || !fresh.every(isAvailable) || (!isFull && state.unplaced.key === "")) return failure.dueAt;
-    const watchMs = Math.max(options.trialMs, spec.update?.watchMs ?? 0);
-    const settledAt = Math.max(now, ...[...this.#sightings.values()].map(({ since }) => since + watchMs));
-    if (settledAt > now) return earlier(failure.dueAt, settledAt);
-    if (!step.isInFlight("settled")) step.propose({ kind: "settled", templateHash });
+/** Writes down what has become of it; says when to look again. */
+export function watchVersion(step: StewardStep, sightings: Sightings): Instant | undefined {
+  const { state, now, options } = step;
+  if (state.rollout?.isUnderWay !== true || state.status !== "active") return undefined;
+  const { templateHash, spec } = state;
+  const serving = [...state.promises.values()].filter((one) => isServing(one) && !step.isLost(one.node));
+  const fresh = serving.filter((promise) => promise.templateHash === templateHash);
+  const failure = mayFail(state.rollout) ? failureOf(step, fresh, sightings) : {};
+  if (failure.cause !== undefined) {
+    if (!step.isInFlight("failed")) step.propose({ kind: "failed", templateHash, cause: failure.cause });
     return undefined;
   }
-
-  #look(fresh: readonly PromiseRecord[], now: Instant): void {
-    const sightings = new Map<PromiseId, Sighting>();
-    for (const promise of fresh) {
-      if (!hasBegun(promise)) continue;
-      const { id, restarts } = promise;
-      const before = this.#sightings.get(id);
-      const seen = { isAvailable: isAvailable(promise), restarts };
-      // One that never is ready is not so for longer by being started again.
-      const isSame =
-        before?.isAvailable === seen.isAvailable && (!seen.isAvailable || before.restarts === restarts);
-      sightings.set(id, isSame ? before : { ...seen, since: now });
-    }
-    this.#sightings = sightings;
-  }
-
-  #failure(
-    { spec }: CohortState,
-    fresh: readonly PromiseRecord[],
-    now: Instant,
-  ): { readonly cause?: string; readonly dueAt?: Instant } {
-    const { template, update } = spec;
-    if (template.restart === "never") return {};
-    const readyWithinMs =
-      (update?.readyWithinMs ?? readyWithinMsDefault) +
-      Math.max(0, ...template.containers.map(({ probes }) => startupAllowanceMs(probes)));
-    let dueAt: Instant | undefined;
-    for (const promise of fresh) {
-      const name = `${deploymentName(spec)}/${promise.replica}`;
-      const how = endOf(promise);
-      if (how !== undefined) return { cause: `${name} ${how}` };
-      const seen = this.#sightings.get(promise.id);
-      if (seen === undefined || seen.isAvailable) continue;
-      const lateAt = seen.since + readyWithinMs;
-      const why = promise.message === undefined ? "" : `: ${promise.message}`;
-      if (lateAt <= now) return { cause: `${name} is not ready after ${readyWithinMs / 1_000} s${why}` };
-      dueAt = earlier(dueAt, lateAt);
-    }
-    return dueAt === undefined ? {} : { dueAt };
-  }
+  const hasAll = fresh.length === serving.length && (fresh.length > 0 || spec.replicas === 0);
+  const isFull = fresh.filter(({ replica }) => isOwnSlot(state, replica)).length === spec.replicas;
+  if (!hasAll || !fresh.every(isAvailable) || (!isFull && state.unplaced.key === "")) return failure.dueAt;
+  const watchMs = Math.max(options.trialMs, spec.update?.watchMs ?? 0);
+  const settledAt = Math.max(now, ...fresh.map(({ id }) => (sightings.get(id)?.since ?? now) + watchMs));
+  if (settledAt > now) return earlier(failure.dueAt, settledAt);
+  if (!step.isInFlight("settled")) step.propose({ kind: "settled", templateHash });
+  return undefined;
 }
 
-/** Its images are there, and its init containers have done their work. */
-function hasBegun({ phase, restarts, exitCode, imageDigest }: PromiseRecord): boolean {
-  const hasStarted = restarts > 0 || exitCode !== undefined || imageDigest !== undefined;
-  return phase === "running" || phase === "completed" || (phase === "backoff" && hasStarted);
+function failureOf(
+  { state: { spec }, now }: StewardStep,
+  fresh: readonly PromiseRecord[],
+  sightings: Sightings,
+): { readonly cause?: string; readonly dueAt?: Instant } {
+  const { template, update } = spec;
+  if (template.restart === "never") return {};
+  const readyWithinMs =
+    (update?.readyWithinMs ?? readyWithinMsDefault) +
+    Math.max(0, ...template.containers.map(({ probes }) => startupAllowanceMs(probes)));
+  let dueAt: Instant | undefined;
+  for (const promise of fresh) {
+    const name = `${deploymentName(spec)}/${promise.replica}`;
+    const how = endOf(promise);
+    if (how !== undefined) return { cause: `${name} ${how}` };
+    const seen = sightings.get(promise.id);
+    if (seen?.standing !== "unwell") continue;
+    const lateAt = seen.since + readyWithinMs;
+    const why = promise.message === undefined ? "" : `: ${promise.message}`;
+    if (lateAt <= now) return { cause: `${name} is not ready after ${readyWithinMs / 1_000} s${why}` };
+    dueAt = earlier(dueAt, lateAt);
+  }
+  return dueAt === undefined ? {} : { dueAt };
 }
 
 /** How it ended for good, or too often. */
