@@ -174,11 +174,10 @@ export const refusalSchema = v.object({
   displaces: v.exactOptional(v.object({ count: countSchema, rank: countSchema })),
   madeRoomFor: v.exactOptional(deploymentNameSchema),
   isMakingRoom: v.exactOptional(v.literal(true)),
-  isClosed: v.exactOptional(v.literal(true)),
 });
 
 const callRefusalSchema = v.pipe(
-  refusalSchema,
+  v.object({ ...refusalSchema.entries, isClosed: v.exactOptional(v.literal(true)) }),
   v.transform((refusal): Refusal => (saysClosed(refusal.detail) ? { ...refusal, isClosed: true } : refusal)),
 );
 
