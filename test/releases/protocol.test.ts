@@ -32,7 +32,7 @@ and name them in test/releases/open-version.txt. The end of a line names a field
 
 test(`all of version ${closed} is still read`, () => {
   const advice = `Machines of version ${closed} send and store these: keep them in the schemas.
-Where only a schema's name has changed, change it in test/releases/protocol.ts too.`;
+Where only a schema's name has changed, give the new name a row in test/releases/protocol.ts.`;
   const lines = new Set(today.lines);
   expect(topmost([...released].filter((line) => !lines.has(line))), advice).toEqual([]);
 });

@@ -8,39 +8,43 @@
 import { join } from "node:path";
 import { Glob } from "bun";
 
-/** What is decoded as a whole, and the name that src/wire or src/node exports its schema by. Questions come from `methods`. */
+/**
+ * The schemas that decode a whole message or record, by the names that src/wire or src/node exports, and how their lines begin.
+ * A name that only a release has stays, so that the release can be recorded again. Questions come from `methods`.
+ */
 const wholes = {
-  gossip: "membershipMessageSchema",
-  "full-state": "fullStateSchema",
-  consensus: "groupMessagesSchema",
-  beats: "beatsSchema",
-  directory: "directoryMessageSchema",
-  following: "followingMessageSchema",
-  detour: "detourSchema",
-  "detour-answer": "detourAnswerSchema",
-  "detour-passed-on": "passedOnSchema",
-  "log-entry": "cohortCommandSchema",
-  snapshot: "cohortStateSchema",
-  "stored-hard-state": "hardStateSchema",
-  "stored-promise": "bookRecordSchema",
-  "stored-last-words": "keptWordsSchema",
-  "attach-header": "attachHeaderSchema",
-  "copy-header": "copyHeaderSchema",
-  "copy-frame": "copyFrameSchema",
-  "events-header": "eventsHeaderSchema",
-  "exec-header": "execHeaderSchema",
-  "exec-input": "execInputSchema",
-  "exec-output": "execOutputSchema",
-  "forward-header": "forwardHeaderSchema",
-  "logs-header": "logsHeaderSchema",
-  "log-lines": "logLinesSchema",
-  "cohort-view": "cohortViewSchema",
-  "deployment-view": "deploymentViewSchema",
-  "invites-view": "knownInvitesSchema",
-  "network-view": "nodeNetworkViewSchema",
-  "promises-view": "promiseViewsSchema",
-  "usage-view": "nodeUsageViewSchema",
-  "volumes-view": "volumeViewsSchema",
+  membershipMessageSchema: "gossip",
+  fullStateSchema: "full-state",
+  groupMessagesSchema: "consensus",
+  beatsSchema: "beats",
+  directoryMessageSchema: "directory",
+  eitherMessageSchema: "directory",
+  followingMessageSchema: "following",
+  detourSchema: "detour",
+  detourAnswerSchema: "detour-answer",
+  passedOnSchema: "detour-passed-on",
+  cohortCommandSchema: "log-entry",
+  cohortStateSchema: "snapshot",
+  hardStateSchema: "stored-hard-state",
+  bookRecordSchema: "stored-promise",
+  keptWordsSchema: "stored-last-words",
+  attachHeaderSchema: "attach-header",
+  copyHeaderSchema: "copy-header",
+  copyFrameSchema: "copy-frame",
+  eventsHeaderSchema: "events-header",
+  execHeaderSchema: "exec-header",
+  execInputSchema: "exec-input",
+  execOutputSchema: "exec-output",
+  forwardHeaderSchema: "forward-header",
+  logsHeaderSchema: "logs-header",
+  logLinesSchema: "log-lines",
+  cohortViewSchema: "cohort-view",
+  deploymentViewSchema: "deployment-view",
+  knownInvitesSchema: "invites-view",
+  nodeNetworkViewSchema: "network-view",
+  promiseViewsSchema: "promises-view",
+  nodeUsageViewSchema: "usage-view",
+  volumeViewsSchema: "volumes-view",
 };
 
 export interface Protocol {
@@ -53,7 +57,7 @@ export interface Protocol {
 export async function protocolIn(tree: string): Promise<Protocol> {
   const exported = await exportsIn(tree);
   const roots = [
-    ...Object.entries(wholes).map(([path, name]) => [path, exported.get(name)] as const),
+    ...Object.entries(wholes).map(([name, path]) => [path, exported.get(name)] as const),
     ...Object.values(fieldsOf(exported.get("methods")))
       .map(fieldsOf)
       .flatMap(({ name, request, response }) => [
@@ -76,7 +80,7 @@ async function exportsIn(tree: string): Promise<ReadonlyMap<string, unknown>> {
   for (const file of new Glob("src/{wire,node}/**/*.ts").scanSync(tree)) {
     const [path, isWire] = [join(tree, file), file.startsWith("src/wire/")];
     const text = await Bun.file(path).text();
-    const wanted = Object.values(wholes).filter((name) => text.includes(`export const ${name}`));
+    const wanted = Object.keys(wholes).filter((name) => text.includes(`export const ${name}`));
     if (file.endsWith(".test.ts") || !(isWire || wanted.length > 0)) continue;
     for (const [name, value] of Object.entries(await import(path)))
       if (isWire || wanted.includes(name)) exported.set(name, value);

@@ -11,7 +11,7 @@ export const blockSize = 512;
 /** 10.208.0.0/12: where a node takes its block unless it is told another range. */
 export const usualRange: Ipv4Range = { base: 10 * 2 ** 24 + 208 * 2 ** 16, size: usualBlocks * blockSize };
 
-/** Agents of the first release use 10.210.0.0/16 each for itself, and 10.223.0.0/16 has the service addresses of each node. */
+/** Replicas that the first release started have addresses in 10.210.0.0/16, and 10.223.0.0/16 has the service addresses of each node. */
 export const reservedRanges = [210, 223].map((second): Ipv4Range => ({
   base: 10 * 2 ** 24 + second * 2 ** 16,
   size: 65_536,
