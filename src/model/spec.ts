@@ -1,4 +1,7 @@
-/** What a user declares, after parsing, validation and defaults: no optional field has a hidden meaning left. */
+/**
+ * What a user declares, after parsing, validation and defaults: no optional field has a hidden meaning left. The tables below the
+ * types say what else the model knows of each field.
+ */
 import type { Device } from "./device.ts";
 import type { DeploymentName } from "./ids.ts";
 import type { Prerequisites } from "./order.ts";
@@ -203,8 +206,20 @@ export type ExtraHost = string;
 /** Stands for the address at which a replica reaches its node; Docker's word. */
 export const nodeAsHost = "host-gateway";
 
+/** What the containers of a replica have in common; the agent hands it on to the runtime with each of them. */
+export interface SharedSettings {
+  /** Size of the /dev/shm that its containers share; undefined: `sharedMemoryBytesDefault`. */
+  readonly sharedMemoryBytes?: number;
+  /** Lines of /etc/hosts beside its own, in order; undefined: none. */
+  readonly extraHosts?: readonly ExtraHost[];
+  /** Settings of the kernel that the replica's network and IPC have for themselves, by names such as `net.core.somaxconn`; undefined: none. */
+  readonly sysctls?: Readonly<Record<string, string>>;
+  /** Undefined: as the machine has it. */
+  readonly resolvers?: Resolvers;
+}
+
 /** What every replica of a deployment runs. Its hash is the identity of what runs: equal hash, nothing is replaced. */
-export interface ReplicaTemplate {
+export interface ReplicaTemplate extends SharedSettings {
   readonly labels: Readonly<Record<string, string>>;
   /** Run one after another to a successful end, before any of `containers` starts. */
   readonly initContainers: readonly ContainerTemplate[];
@@ -219,16 +234,8 @@ export interface ReplicaTemplate {
   readonly runtime?: string;
   /** Undefined: the deployment's name and the replica's number. */
   readonly hostname?: string;
-  /** Size of the /dev/shm that its containers share; undefined: `sharedMemoryBytesDefault`. */
-  readonly sharedMemoryBytes?: number;
-  /** Lines of /etc/hosts beside its own, in order; undefined: none. */
-  readonly extraHosts?: readonly ExtraHost[];
-  /** Settings of the kernel that the replica's network and IPC have for themselves, by names such as `net.core.somaxconn`; undefined: none. */
-  readonly sysctls?: Readonly<Record<string, string>>;
   /** Undefined: a network of its own, with a way to everybody. */
   readonly networkMode?: NetworkMode;
-  /** Undefined: as the machine has it. */
-  readonly resolvers?: Resolvers;
   /** Its programs see all processes of the machine; undefined: each container its own. */
   readonly pid?: typeof ofMachine;
   /** IPC and /dev/shm are the machine's; undefined: the replica's own. */
@@ -251,6 +258,94 @@ export interface DeploymentSpec extends Reach {
   /** At most one instance of each replica runs (lease.ts). Undefined: one is there again as soon as may be. */
   readonly guarantee?: "exclusive";
 }
+
+/**
+ * The version of the protocol (protocol.ts) that brought each field that a part of a spec may do without. The compiler asks
+ * for every one: what has no version would reach nodes that drop it.
+ */
+type Since<Part> = {
+  readonly [Field in keyof Part as object extends Pick<Part, Field> ? Field : never]-?: number;
+};
+
+export const portSince: Since<PortSpec> = { published: 2, local: 2, address: 2, direct: 3 };
+export const resourcesSince: Since<ContainerResources> = { reservedCpuMillis: 2, reservedMemoryBytes: 2 };
+export const probesSince: Since<Probes> = { startup: 2, readiness: 2, liveness: 2, asksImage: 2 };
+export const fileSince: Since<FileSpec> = { content: 2, owner: 2, secret: 2 };
+export const mountSince: {
+  readonly [Kind in Mount["kind"]]: Since<Extract<Mount, { readonly kind: Kind }>>;
+} = {
+  volume: { cache: 2, perReplica: 2, shared: 2, subpath: 3 },
+  bind: { propagation: 2 },
+  tmpfs: {},
+};
+export const containerSince: Since<ContainerTemplate> = {
+  entrypoint: 2,
+  command: 2,
+  workingDirectory: 2,
+  user: 2,
+  preStop: 2,
+  stopSignal: 2,
+  stdin: 2,
+  terminal: 2,
+  init: 2,
+  ulimits: 2,
+  privileged: 2,
+  allSystemCalls: 2,
+  groups: 2,
+  devices: 2,
+};
+export const replicaSince: Since<ReplicaTemplate> = {
+  runtime: 2,
+  hostname: 2,
+  restartLimit: 2,
+  sharedMemoryBytes: 2,
+  extraHosts: 2,
+  sysctls: 2,
+  networkMode: 2,
+  resolvers: 2,
+  pid: 2,
+  ipc: 2,
+};
+export const deploymentSince: Since<DeploymentSpec> = {
+  allow: 2,
+  private: 2,
+  aliases: 2,
+  application: 2,
+  after: 2,
+  update: 2,
+  place: 2,
+  guarantee: 2,
+};
+
+/** What a runtime is handed, as far as a container may ask for it. */
+export type Setting = keyof RuntimeSettings | keyof SharedSettings | "mounts" | "ephemeralBytes";
+
+/**
+ * What takes a file tree of its own, in words: the runtime `process` refuses it. Undefined: that runtime carries it out. The
+ * compiler asks for every setting, so none is silently left out.
+ */
+export const treeNeeds: Readonly<Record<Setting, string | undefined>> = {
+  mounts: "mounts",
+  files: "files",
+  readOnlyRoot: "a read-only root",
+  userNamespace: "a user namespace",
+  init: "an init",
+  terminal: "a terminal",
+  privileged: "a privileged container",
+  groups: "more groups",
+  devices: "devices of its own",
+  ephemeralBytes: "a limit of disk",
+  sharedMemoryBytes: "a size of /dev/shm",
+  extraHosts: "lines of /etc/hosts",
+  sysctls: "settings of the kernel",
+  resolvers: "resolvers of its own",
+  capabilities: undefined,
+  allowNewPrivileges: undefined,
+  stdin: undefined,
+  ulimits: undefined,
+  allSystemCalls: undefined,
+  logs: undefined,
+};
 
 /** Most replicas one deployment may ask for. */
 export const replicasMax = 10_000;

@@ -6,13 +6,15 @@ import type { PlacementRequest } from "./placement.ts";
 import {
   deploymentName,
   ofMachine,
+  treeNeeds,
   type ContainerResources,
   type ContainerTemplate,
   type Mount,
   type PortSpec,
   type ReplicaTemplate,
   type Resources,
-  type RuntimeSettings,
+  type Setting,
+  type SharedSettings,
 } from "./spec.ts";
 
 export const stopTimeoutMsDefault = 10_000;
@@ -105,54 +107,39 @@ export function portsOf({ containers }: ReplicaTemplate): readonly PortSpec[] {
   return containers.flatMap(({ ports }) => ports);
 }
 
-/**
- * What takes a file tree of its own, and so cannot be had by a program of the machine: as manifests name it,
- * and in words.
- * Nothing of it is silently left out.
- */
-export function treeNeedsOf(
-  container: Partial<RuntimeSettings> & {
-    readonly mounts?: readonly unknown[];
-    readonly ephemeralBytes?: number;
-    readonly sharedMemoryBytes?: number;
-    readonly extraHosts?: readonly unknown[];
-    readonly sysctls?: object;
-    readonly resolvers?: object;
-  },
-): readonly { readonly field: string; readonly words: string }[] {
-  const { mounts = [], files = [], ephemeralBytes = 0 } = container;
-  const asked: readonly (readonly [field: string, words: string, isAsked: boolean])[] = [
-    ["mounts", "mounts", mounts.length > 0],
-    ["files", "files", files.length > 0],
-    ["readOnlyRoot", "a read-only root", container.readOnlyRoot === true],
-    ["userNamespace", "a user namespace", container.userNamespace === true],
-    ["init", "an init", container.init === true],
-    ["tty", "a terminal", container.terminal === true],
-    ["privileged", "a privileged container", container.privileged === true],
-    ["groups", "more groups", container.groups !== undefined],
-    ["devices", "devices of its own", container.devices !== undefined],
-    ["resources", "a limit of disk", ephemeralBytes > 0],
-    ["sharedMemory", "a size of /dev/shm", container.sharedMemoryBytes !== undefined],
-    ["extraHosts", "lines of /etc/hosts", container.extraHosts !== undefined],
-    ["sysctls", "settings of the kernel", container.sysctls !== undefined],
-    ["dns", "resolvers of its own", container.resolvers !== undefined],
-  ];
-  return asked.flatMap(([field, words, isAsked]) => (isAsked ? [{ field, words }] : []));
+const defaults: Readonly<Record<string, unknown>> = { ...containerDefaults, ...containerResourcesDefault };
+
+/** Whether a container, or its resources, have something else than the default in that field. */
+export function asksFor(container: object, key: string): boolean {
+  const value: unknown = Reflect.get(container, key);
+  return value !== undefined && JSON.stringify(value) !== JSON.stringify(defaults[key]);
 }
 
-/** What a replica's containers have in common, each of which is made with it. */
+/** What of these settings a program of the machine cannot have. */
+export function treeNeedsOf(
+  settings: Partial<Record<Setting, unknown>>,
+): readonly { readonly key: string; readonly words: string }[] {
+  return Object.entries(treeNeeds).flatMap(([key, words]) =>
+    words !== undefined && asksFor(settings, key) ? [{ key, words }] : [],
+  );
+}
+
+/** All but what the agent itself deals with. */
 export function sharedOf({
-  sharedMemoryBytes,
-  extraHosts,
-  sysctls,
-  resolvers,
-}: ReplicaTemplate): Pick<ReplicaTemplate, "sharedMemoryBytes" | "extraHosts" | "sysctls" | "resolvers"> {
-  return {
-    ...(sharedMemoryBytes === undefined ? {} : { sharedMemoryBytes }),
-    ...(extraHosts === undefined ? {} : { extraHosts }),
-    ...(sysctls === undefined ? {} : { sysctls }),
-    ...(resolvers === undefined ? {} : { resolvers }),
-  };
+  labels: _labels,
+  initContainers: _initContainers,
+  containers: _containers,
+  restart: _restart,
+  restartLimit: _restartLimit,
+  stopTimeoutMs: _stopTimeoutMs,
+  runtime: _runtime,
+  hostname: _hostname,
+  networkMode: _networkMode,
+  pid: _pid,
+  ipc: _ipc,
+  ...shared
+}: ReplicaTemplate): SharedSettings {
+  return shared;
 }
 
 /** Who is asked for names that are not the fleet's; nobody where there is no way out. Undefined: the machine's resolvers. */

@@ -8,13 +8,7 @@
  */
 import type { Advice } from "../model/advice.ts";
 import type { LimitCounts } from "../model/limit-hits.ts";
-import type {
-  ContainerResources,
-  ExtraHost,
-  Propagation,
-  Resolvers,
-  RuntimeSettings,
-} from "../model/spec.ts";
+import type { ContainerResources, Propagation, RuntimeSettings, SharedSettings } from "../model/spec.ts";
 import type { MachineNamespace } from "../model/template.ts";
 import type { ContainerCounters } from "../model/usage.ts";
 
@@ -37,8 +31,10 @@ export type ContainerMount =
 /**
  * What is undefined has the value that a template has by default, and a limit of 0 is none;
  * without `pids` a container may have as many as the node lets any have.
+ * Containers that share a sandbox or a network have the same shared settings. The servers of `resolvers` are for `names.server`
+ * to ask, where there is that.
  */
-export interface ContainerSpec extends Partial<RuntimeSettings & ContainerResources> {
+export interface ContainerSpec extends Partial<RuntimeSettings & ContainerResources>, SharedSettings {
   /** `[a-z0-9][a-z0-9.-]{0,126}`; unique on the node, never used again for another run. */
   readonly id: string;
   /** Given back by `list`, so that a new agent knows what a container belongs to. */
@@ -56,20 +52,12 @@ export interface ContainerSpec extends Partial<RuntimeSettings & ContainerResour
   readonly addresses?: readonly string[];
   /** Whom the program asks for names, and in which domains short ones are first; undefined: the machine's resolvers. */
   readonly names?: { readonly server: string; readonly domains: readonly string[] };
-  /** In place of what the machine's resolv.conf says. Its servers are for `names.server` to ask, where there is that. */
-  readonly resolvers?: Resolvers;
   /** A network namespace to join; undefined for one of its own with only loopback. */
   readonly networkNamespace?: string;
   /** In which it is as the machine's programs are, and has none of its own. Never one that `networkNamespace` or `sandbox` give it. */
   readonly machineNamespaces?: readonly MachineNamespace[];
   /** Containers with one sandbox share IPC; undefined for a namespace of its own. `[a-z0-9][a-z0-9.-]{0,126}`. */
   readonly sandbox?: string;
-  /** Size of /dev/shm; all containers of a sandbox say the same. */
-  readonly sharedMemoryBytes?: number;
-  /** Lines of /etc/hosts beside that of the hostname. */
-  readonly extraHosts?: readonly ExtraHost[];
-  /** Of its network and its IPC; what shares them says the same. */
-  readonly sysctls?: Readonly<Record<string, string>>;
   /** 0 means no limit. */
   readonly cpuMillis: number;
   readonly memoryBytes: number;

@@ -6,6 +6,7 @@ import { pinOrigins } from "../model/pin.ts";
 import { refusalReasons, type Refusal } from "../model/placement.ts";
 import { problemCodes } from "../model/problem.ts";
 import { containerPhases, instancePhases } from "../model/promise.ts";
+import type { DeploymentSpec } from "../model/spec.ts";
 import { updateOrders } from "../model/update.ts";
 import { helpsSchema } from "./advice.ts";
 import {
@@ -22,7 +23,7 @@ import {
   textSchema,
   reachEntries,
 } from "./scalars.ts";
-import { portsSchema, resourcesSchema, templateSchema } from "./template.ts";
+import { portsSchema, resourcesSchema, templateSchema, type FieldsOf } from "./template.ts";
 
 const updateSchema = v.object({
   parallel: v.exactOptional(v.pipe(countSchema, v.minValue(1))),
@@ -43,7 +44,7 @@ export const specSchema = v.object({
   update: v.exactOptional(updateSchema),
   place: v.exactOptional(placeSchema),
   guarantee: v.exactOptional(v.literal("exclusive")),
-});
+} satisfies FieldsOf<DeploymentSpec>);
 
 const referenceSchema = v.pipe(v.string(), v.maxLength(2_048));
 export const pinSchema = v.object({

@@ -6,16 +6,18 @@ import { canonicalGuarantee, guarantees } from "../../model/lease.ts";
 import { constraintsMax, priorities } from "../../model/place.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { aliasesMax, callersMax } from "../../model/reach.ts";
-import { protocols, pullPolicies, replicasMax } from "../../model/spec.ts";
+import { protocols, pullPolicies, replicasMax, type DeploymentSpec } from "../../model/spec.ts";
 import { failureActions, updateOrders } from "../../model/update.ts";
 import { inviteTtlMsMax, inviteTtlMsMin } from "../../node/identity/invite.ts";
-import { checkDocument, closedObject } from "../manifest/check.ts";
-import type { Checked } from "../../wire/template.ts";
+import { closedObject } from "../manifest/check.ts";
+import { checkDocument } from "../manifest/faults.ts";
+import type { Checked, FieldsOf } from "../../wire/template.ts";
 import { namePattern, spanMsMax, specBytesMax } from "../manifest/fields.ts";
-import { canonicalPrerequisites, fullNamePattern } from "../manifest/order.ts";
-import { canonicalPlace, parseConstraint, parseTaint } from "../manifest/place.ts";
-import { canonicalReach, parseAlias, parseCaller } from "../manifest/reach.ts";
+import { fullNamePattern } from "../manifest/order.ts";
+import { parseConstraint, parseTaint } from "../manifest/place.ts";
+import { parseAlias, parseCaller } from "../manifest/reach.ts";
 import { formatPath, reservedKeys, type PathKey } from "../manifest/field-path.ts";
+import { canonicalSpec } from "../manifest/tables/spec-fields.ts";
 import { canonicalUpdate, orderConflict } from "../manifest/update-schema.ts";
 import { choice as choiceOf, expected, listOf } from "../manifest/text-schemas.ts";
 import { isFreeLabel, labelValuePattern, taintPattern } from "../manifest/node-words.ts";
@@ -86,7 +88,7 @@ export const specSchema = v.pipe(
     update: v.exactOptional(updateSchema),
     place: v.exactOptional(placeSchema),
     guarantee: v.exactOptional(choiceOf(guarantees)),
-  }),
+  } satisfies FieldsOf<DeploymentSpec>),
   v.check(
     (spec) => Buffer.byteLength(JSON.stringify(spec)) <= specBytesMax,
     `the spec is larger than ${specBytesMax / 1024} KiB`,
@@ -95,22 +97,11 @@ export const specSchema = v.pipe(
     const conflict = dataset.typed ? orderConflict(dataset.value, dataset.value.template) : undefined;
     if (conflict !== undefined) addIssue({ message: `update.order ${conflict}` });
   }),
-  v.transform(
-    ({
-      allow = [],
-      private: isPrivate = false,
-      aliases = [],
-      after = {},
-      update = {},
-      place,
-      guarantee,
-      ...spec
-    }) => ({
+  v.transform(({ private: isPrivate, update = {}, guarantee, ...spec }) =>
+    canonicalSpec({
       ...spec,
-      ...canonicalReach({ allow, private: isPrivate, aliases }),
-      ...canonicalPrerequisites(after),
+      ...(isPrivate === true ? { private: isPrivate } : {}),
       ...canonicalUpdate(update),
-      ...(place === undefined ? {} : canonicalPlace(place, spec.namespace)),
       ...canonicalGuarantee(guarantee),
     }),
   ),

@@ -6,7 +6,6 @@ import * as v from "valibot";
 import type { Outcome } from "../../model/outcome.ts";
 import { anyPort } from "../../model/spec.ts";
 import { portOf, templateOf, type TemplateRules } from "../../wire/template.ts";
-import { canonicalTemplate } from "../manifest/canonical.ts";
 import { closedObject, describe } from "../manifest/check.ts";
 import { conflictsOf } from "../manifest/conflicts.ts";
 import * as values from "../manifest/container-values.ts";
@@ -14,6 +13,7 @@ import * as fields from "../manifest/fields.ts";
 import { logBytesMin, memoryBytesMin, sizeBytesMin } from "../manifest/quantity.ts";
 import { parseExtraHost, parseSysctl } from "../manifest/replica-values.ts";
 import { parseDomain, parseResolver, parseResolverOption } from "../manifest/resolver-values.ts";
+import { canonicalTemplate } from "../manifest/tables/spec-fields.ts";
 import { choice, expected, issuePath, listOf, textOf, type NamedParser } from "../manifest/text-schemas.ts";
 import { flag, text, texts, whole } from "./body-values.ts";
 

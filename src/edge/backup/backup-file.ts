@@ -11,7 +11,8 @@ import { sha256Hex } from "../../wire/digest.ts";
 import { keyChainSchema } from "../../wire/key-chain.ts";
 import { pinsSchema } from "../../wire/nouns.ts";
 import { specSchema } from "../api/bodies.ts";
-import { checkDocument, closedObject } from "../manifest/check.ts";
+import { closedObject } from "../manifest/check.ts";
+import { checkDocument } from "../manifest/faults.ts";
 import { formatPath, type PathKey } from "../manifest/field-path.ts";
 
 /** What makes machines and invites of a fleet known to each other. */

@@ -12,11 +12,19 @@ import {
   type PortSpec,
   type ReplicaTemplate,
 } from "../../model/spec.ts";
-import { needsImages, noImageName, reservationOf, sharedOf, treeNeedsOf } from "../../model/template.ts";
+import {
+  asksFor,
+  needsImages,
+  noImageName,
+  reservationOf,
+  sharedOf,
+  treeNeedsOf,
+} from "../../model/template.ts";
 import { isPlaceFor, isSystemPath } from "../../model/system-paths.ts";
 import { isWithin } from "../../model/tree-path.ts";
 import { exactBytes, formatCpu } from "./quantity.ts";
 import { containerSharingConflicts, sharingConflicts } from "./sharing-conflicts.ts";
+import { allRows, containerRows } from "./tables/spec-fields.ts";
 
 export interface Conflict {
   readonly path: readonly (string | number)[];
@@ -75,9 +83,10 @@ function programConflicts(container: ContainerTemplate): readonly Conflict[] {
   return [...conflicts, ...treeNeedsOf({ ...container, ...container.resources }).map(treeConflict)];
 }
 
-function treeConflict({ field, words }: ReturnType<typeof treeNeedsOf>[number]): Conflict {
+function treeConflict({ key, words }: ReturnType<typeof treeNeedsOf>[number]): Conflict {
   return {
-    path: [field],
+    // The limit of disk has no row of its own.
+    path: [allRows.find((row) => row.key === key)?.name ?? "resources"],
     message: `the runtime process cannot give ${words}: it runs programs in the machine's own file tree`,
   };
 }
@@ -105,15 +114,9 @@ function hostsConflicts({ files, mounts }: ContainerTemplate): readonly Conflict
 
 /** What only a container that goes on running can have. */
 function initConflicts(container: ContainerTemplate, path: Path): readonly Conflict[] {
-  const given = [
-    container.ports.length > 0 ? "ports" : "",
-    Object.keys(container.probes).length > 0 ? "probes" : "",
-    container.preStop === undefined ? "" : "preStop",
-    container.stopSignal === undefined ? "" : "stopSignal",
-    container.stdin === true ? "stdin" : "",
-    container.terminal === true ? "tty" : "",
-  ].filter((name) => name !== "");
-  return given.map((name) => ({ path: [...path, name], message: `an init container has no ${name}` }));
+  return containerRows
+    .filter(({ key, notOfInit }) => notOfInit === true && asksFor(container, key))
+    .map(({ name }) => ({ path: [...path, name], message: `an init container has no ${name}` }));
 }
 
 function portConflicts(

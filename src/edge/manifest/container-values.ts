@@ -229,11 +229,6 @@ export function parseMount(text: string): Outcome<Mount, string> {
     : refused(`has a source that ${volume.error}`);
 }
 
-/** `TARGET[:SIZE]`. */
-export function parseTmpfs(text: string): Outcome<Mount, string> {
-  return parseMount(`${tmpfsSource}:${text}`);
-}
-
 function tmpfsMount(target: string, option: string | undefined): Outcome<Mount, string> {
   const size = option === undefined ? ok(0) : parseSize(option.replace(/^size=/, ""));
   return size.ok

@@ -1,24 +1,27 @@
 /**
- * Muster's own manifest format. Scalars arrive as the text the user wrote (see source.ts), so each
- * field says what its text has to be. What `muster explain` and the reference say is in here, too.
+ * Muster's own manifest format, made of the rows in tables/. Scalars arrive as the text the user wrote (see source.ts), so each
+ * field says what its text has to be.
  */
 import * as v from "valibot";
-import { canonicalGuarantee } from "../../model/lease.ts";
-import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../../model/spec.ts";
-import { mainContainerName } from "../../model/template.ts";
-import { canonicalTemplate } from "./canonical.ts";
+import type { ContainerTemplate, ReplicaTemplate } from "../../model/spec.ts";
+import { containerDefaults, mainContainerName } from "../../model/template.ts";
 import { closedObject } from "./check.ts";
 import { conflictsOf, type Conflict } from "./conflicts.ts";
-import { containerEntries, containerOf, initEntries, writtenContainer } from "./container-schema.ts";
 import { containersMax, parseName } from "./fields.ts";
-import { orderConflicts, prerequisitesOf, writtenPrerequisites } from "./order.ts";
-import { exactBytes, formatSpan } from "./quantity.ts";
-import { canonicalPlace, placeConflict, writtenPlace } from "./place.ts";
-import { canonicalReach } from "./reach.ts";
-import { replicaEntries } from "./replica-schema.ts";
-import { sharingOf, writtenSharing } from "./sharing-schema.ts";
-import { expected, field, issuePath, parsedText, type Written } from "./text-schemas.ts";
-import { orderConflict, updateOf, writtenUpdate } from "./update-schema.ts";
+import { orderConflicts } from "./order.ts";
+import { placeConflict } from "./place.ts";
+import { containerFields } from "./tables/container-fields.ts";
+import { deploymentFields } from "./tables/deployment-fields.ts";
+import { entriesOf, readFields } from "./tables/field.ts";
+import { replicaFields } from "./tables/replica-fields.ts";
+import { canonicalSpec, containerRows, deploymentRows, replicaRows } from "./tables/spec-fields.ts";
+import { expected, field, issuePath, parsedText } from "./text-schemas.ts";
+import { orderConflict } from "./update-schema.ts";
+
+/** What stands at the top of every manifest. */
+export const topEntries = entriesOf([...deploymentRows, ...replicaRows]);
+export const containerEntries = entriesOf(containerRows);
+const initEntries = entriesOf(containerRows.filter(({ notOfInit }) => notOfInit === undefined));
 
 function containersOf<const Entries extends v.ObjectEntries>(entries: Entries) {
   return v.pipe(
@@ -79,43 +82,21 @@ export const longEntries = {
 
 type At = (list: "containers" | "initContainers", index: number) => Conflict["path"];
 
-interface DeploymentFields extends v.InferOutput<v.ObjectSchema<typeof replicaEntries, undefined>> {
-  readonly initContainers: v.InferOutput<typeof longEntries.initContainers>;
-}
+type CheckedFields = Readonly<Record<string, unknown>>;
 
-function templateOf(fields: DeploymentFields, containers: readonly ContainerTemplate[]): ReplicaTemplate {
-  return {
-    labels: fields.labels,
-    initContainers: fields.initContainers.map((container) => containerOf(container.name, container)),
-    containers,
-    restart: fields.restart,
-    ...(fields.restartLimit === undefined ? {} : { restartLimit: fields.restartLimit }),
-    stopTimeoutMs: fields.stopTimeout,
-    ...(fields.runtime === undefined ? {} : { runtime: fields.runtime }),
-    ...(fields.hostname === undefined ? {} : { hostname: fields.hostname }),
-    ...(fields.sharedMemory === undefined ? {} : { sharedMemoryBytes: fields.sharedMemory }),
-    ...(fields.extraHosts.length === 0 ? {} : { extraHosts: fields.extraHosts }),
-    ...(Object.keys(fields.sysctls).length === 0 ? {} : { sysctls: fields.sysctls }),
-    ...sharingOf(fields),
-  };
+/** What an init container cannot say is as a container has it by default. */
+function containerOf(name: string, fields: CheckedFields): ContainerTemplate {
+  return { ...containerDefaults, name, ...readFields(containerFields, fields) };
 }
 
 /** The same whichever way its containers are written. */
-function specOf(fields: DeploymentFields, containers: readonly ContainerTemplate[]) {
-  return {
-    namespace: fields.namespace,
-    name: fields.name,
-    replicas: fields.replicas,
-    allow: fields.allow,
-    private: fields.private,
-    aliases: fields.aliases,
-    application: fields.application,
-    after: fields.after,
-    ...updateOf(fields.update),
-    place: fields.place,
-    guarantee: fields.guarantee,
-    template: templateOf(fields, containers),
-  };
+function specOf(
+  fields: CheckedFields & { readonly initContainers: readonly { readonly name: string }[] },
+  containers: readonly ContainerTemplate[],
+) {
+  const initContainers = fields.initContainers.map((container) => containerOf(container.name, container));
+  const template: ReplicaTemplate = { ...readFields(replicaFields, fields), initContainers, containers };
+  return { ...readFields(deploymentFields, fields), template };
 }
 
 type AddIssue = (info: {
@@ -132,7 +113,7 @@ function addConflicts(spec: { readonly template: ReplicaTemplate }, at: At, addI
 }
 
 const shortSchema = v.pipe(
-  closedObject({ ...replicaEntries, ...containerEntries, initContainers: longEntries.initContainers }),
+  closedObject({ ...topEntries, ...containerEntries, initContainers: longEntries.initContainers }),
   v.transform((fields) => specOf(fields, [containerOf(mainContainerName, fields)])),
   v.rawCheck(({ dataset, addIssue }) => {
     const at: At = (list, index) => (list === "initContainers" ? [list, index] : []);
@@ -147,7 +128,7 @@ const misplaced = refusedEntries(
 );
 
 const longSchema = v.pipe(
-  closedObject({ ...replicaEntries, ...longEntries, ...misplaced }),
+  closedObject({ ...topEntries, ...longEntries, ...misplaced }),
   v.rawTransform(({ dataset, addIssue }) => {
     const fields = dataset.value;
     const containers = fields.containers.map((container, index) => {
@@ -176,7 +157,7 @@ export const deploymentSchema = (namespace: string) =>
     v.lazy((input: unknown) => (isLong(input) ? longSchema : shortSchema)),
     v.rawCheck(({ dataset, addIssue }) => {
       if (!dataset.typed) return;
-      const { after, name, namespace: own = namespace, place, replicas } = dataset.value;
+      const { after = {}, name, namespace: own = namespace, place, replicas } = dataset.value;
       if (place?.everywhere === true && replicas > 1) {
         const path = issuePath(dataset.value, ["replicas"]);
         const message = "is a number, and there is one on each machine: leave it out";
@@ -196,50 +177,5 @@ export const deploymentSchema = (namespace: string) =>
       const path = issuePath(dataset.value, ["update", "order"]);
       addIssue({ message: conflict, ...(path === undefined ? {} : { path }) });
     }),
-    v.transform((spec): DeploymentSpec => ({
-      namespace: spec.namespace ?? namespace,
-      name: spec.name,
-      replicas: spec.replicas,
-      template: canonicalTemplate(spec.template),
-      ...canonicalReach(spec),
-      ...(spec.application === undefined ? {} : { application: spec.application }),
-      ...prerequisitesOf(spec.after, spec.namespace ?? namespace),
-      ...(spec.update === undefined ? {} : { update: spec.update }),
-      ...(spec.place === undefined ? {} : canonicalPlace(spec.place, spec.namespace ?? namespace)),
-      ...canonicalGuarantee(spec.guarantee),
-    })),
+    v.transform((spec) => canonicalSpec({ namespace, ...spec })),
   );
-
-/** A resolved spec written as a manifest again, every field in its one long form: `parseManifests` gives the same spec. */
-export function writtenSpec(spec: DeploymentSpec): { readonly [key: string]: Written | undefined } {
-  const { template } = spec;
-  return {
-    name: spec.name,
-    namespace: spec.namespace,
-    replicas: `${spec.replicas}`,
-    aliases: spec.aliases ?? [],
-    allow: spec.allow ?? [],
-    private: spec.private === true ? "true" : undefined,
-    application: spec.application,
-    after: writtenPrerequisites(spec),
-    update: writtenUpdate(spec),
-    place: writtenPlace(spec.place),
-    guarantee: spec.guarantee,
-    labels: template.labels,
-    restart: template.restart,
-    restartLimit: template.restartLimit === undefined ? undefined : `${template.restartLimit}`,
-    stopTimeout: formatSpan(template.stopTimeoutMs),
-    runtime: template.runtime,
-    hostname: template.hostname,
-    sharedMemory:
-      template.sharedMemoryBytes === undefined ? undefined : exactBytes(template.sharedMemoryBytes),
-    extraHosts: template.extraHosts,
-    sysctls: template.sysctls,
-    ...writtenSharing(template),
-    initContainers: template.initContainers.map((container) => {
-      const { ports: _ports, probes: _probes, ...rest } = writtenContainer(container);
-      return rest;
-    }),
-    containers: template.containers.map(writtenContainer),
-  };
-}

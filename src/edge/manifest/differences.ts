@@ -3,8 +3,8 @@ import type { ContainerTemplate, DeploymentSpec, Mount } from "../../model/spec.
 import { mainContainerName } from "../../model/template.ts";
 import { exactBytes } from "./quantity.ts";
 import { formatPath, type PathKey } from "./field-path.ts";
-import { writtenContainer } from "./container-schema.ts";
-import { writtenSpec } from "./deployment-schema.ts";
+import { writtenMode } from "./mount-schema.ts";
+import { writtenContainer, writtenSpec } from "./tables/spec-fields.ts";
 import type { Written } from "./text-schemas.ts";
 
 export interface Difference {
@@ -87,7 +87,7 @@ function addContainer(
       ...(secret === true ? { isSecret: secret } : {}),
     });
     add(fields, [...path, "files", file.path, "secret"], secret === true ? "true" : undefined);
-    add(fields, [...path, "files", file.path, "mode"], file.mode.toString(8).padStart(4, "0"));
+    add(fields, [...path, "files", file.path, "mode"], writtenMode(file.mode));
     add(fields, [...path, "files", file.path, "owner"], file.owner);
   }
 }

@@ -1,12 +1,15 @@
-/** How a manifest writes what a container may use, and how much of its output is kept. */
+/** How a manifest and flags write what a container may use, and how much of its output is kept. */
 import * as v from "valibot";
+import type { ContainerResources, LogLimits } from "../../model/spec.ts";
+import { pidsDefault } from "../../model/template.ts";
 import { closedObject } from "./check.ts";
 import { parsePids, parseUlimit } from "./container-values.ts";
 import { logFilesMax, parseLogFiles } from "./fields.ts";
-import { exactBytes, logBytesMin, parseCpu, parseLogBytes, parseMemory } from "./quantity.ts";
+import { exactBytes, formatCpu, logBytesMin, parseCpu, parseLogBytes, parseMemory } from "./quantity.ts";
+import type { Flag, Form } from "./tables/field.ts";
 import { field, parsedText, type NamedTexts } from "./text-schemas.ts";
 
-export const resourcesSchema = v.pipe(
+const resourcesSchema = v.pipe(
   closedObject({
     cpu: v.optional(
       field(parsedText("an amount of CPU such as 500m", parseCpu), {
@@ -72,7 +75,89 @@ export const resourcesSchema = v.pipe(
   })),
 );
 
-export const logsSchema = v.pipe(
+export const resourcesForm: Form<ContainerResources> = {
+  schema: v.optional(resourcesSchema, {}),
+  write: ({ cpuMillis, reservedCpuMillis, memoryBytes, reservedMemoryBytes, pids, ephemeralBytes }) => ({
+    cpu: formatCpu(cpuMillis),
+    cpuReservation: reservedCpuMillis === undefined ? undefined : formatCpu(reservedCpuMillis),
+    memory: exactBytes(memoryBytes),
+    memoryReservation: reservedMemoryBytes === undefined ? undefined : exactBytes(reservedMemoryBytes),
+    pids: `${pids}`,
+    disk: exactBytes(ephemeralBytes),
+  }),
+  canonical: canonicalResources,
+};
+
+/** Who says twice the same number has said one. */
+function canonicalResources({
+  reservedCpuMillis,
+  reservedMemoryBytes,
+  ...limits
+}: ContainerResources): ContainerResources {
+  return {
+    ...limits,
+    ...(reservedCpuMillis === undefined || reservedCpuMillis === limits.cpuMillis
+      ? {}
+      : { reservedCpuMillis }),
+    ...(reservedMemoryBytes === undefined || reservedMemoryBytes === limits.memoryBytes
+      ? {}
+      : { reservedMemoryBytes }),
+  };
+}
+
+const useCpu = "--cpu, an amount such as 500m";
+
+export const resourceFlags: readonly Flag[] = [
+  {
+    usage: "--cpu <amount>",
+    help: "most CPU that it gets, and what is reserved, such as 500m",
+    member: "cpu",
+    check: parseCpu,
+    others: {
+      "-c": useCpu,
+      "--cpus": useCpu,
+      "--cpu-shares": useCpu,
+      "--cpu-period": useCpu,
+      "--cpu-quota": useCpu,
+    },
+  },
+  {
+    usage: "--cpu-reservation <amount>",
+    help: "CPU to reserve, such as 100m (default: as much as --cpu)",
+    member: "cpuReservation",
+    check: parseCpu,
+  },
+  {
+    usage: "--memory <amount>",
+    help: "most memory that it gets, and what is reserved, such as 64Mi",
+    member: "memory",
+    check: parseMemory,
+    others: { "-m": "--memory, an amount such as 512Mi" },
+  },
+  {
+    usage: "--memory-reservation <amount>",
+    help: "memory to reserve, such as 32Mi (default: as much as --memory)",
+    member: "memoryReservation",
+    check: parseMemory,
+  },
+  {
+    usage: "--disk <amount>",
+    help: "most bytes of its own layer and logs, such as 1Gi",
+    member: "disk",
+    check: parseMemory,
+    others: { "--storage-opt": "--disk, an amount such as 1Gi" },
+  },
+  {
+    usage: "--pids <number>",
+    help: "most processes at a time",
+    member: "pids",
+    check: parsePids,
+    default: `${pidsDefault}`,
+    others: { "--pids-limit": "--pids" },
+  },
+];
+
+const logsSchema = v.pipe(
   closedObject({
     size: v.optional(
       field(parsedText("an amount of bytes such as 10Mi", parseLogBytes), {
@@ -93,6 +178,11 @@ export const logsSchema = v.pipe(
   }),
   v.transform(({ size, files }) => ({ fileBytes: size, files })),
 );
+
+export const logsForm: Form<LogLimits> = {
+  schema: v.optional(logsSchema, {}),
+  write: ({ fileBytes, files }) => ({ size: exactBytes(fileBytes), files: `${files}` }),
+};
 
 /** Which names there are, the parser says. */
 export const ulimitNames: NamedTexts = { what: "limit", pattern: /^/, parse: parseUlimit };

@@ -4,11 +4,12 @@ import { namespaceDefault } from "../../model/declaration.ts";
 import type { DeploymentSpec, Mount } from "../../model/spec.ts";
 import { mainContainerName } from "../../model/template.ts";
 import { tmpfsSource } from "./container-values.ts";
-import { deploymentSchema, writtenSpec } from "./deployment-schema.ts";
+import { deploymentSchema } from "./deployment-schema.ts";
 import { hasOnlyMain } from "./differences.ts";
 import { exactBytes } from "./quantity.ts";
 import { everyField, manualOfSpec } from "./manual.ts";
 import { writtenMount } from "./mount-schema.ts";
+import { writtenSpec } from "./tables/spec-fields.ts";
 import type { Written } from "./text-schemas.ts";
 import { yamlText } from "./yaml-text.ts";
 

@@ -2,8 +2,8 @@
 import { refused, type Outcome } from "../../model/outcome.ts";
 import type { FilePlace, Problem } from "../../model/problem.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
-import { checkWhole } from "./check.ts";
 import { deploymentSchema } from "./deployment-schema.ts";
+import { checkWhole } from "./faults.ts";
 import { mended } from "./mended.ts";
 import { specBytesMax } from "./fields.ts";
 import type { Fault, SourceDocument } from "./source.ts";

@@ -1,9 +1,7 @@
 /** The manual of the manifest, read from the schema that checks it. */
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { containerEntries } from "./container-schema.ts";
-import { longEntries } from "./deployment-schema.ts";
-import { replicaEntries } from "./replica-schema.ts";
+import { containerEntries, longEntries, topEntries } from "./deployment-schema.ts";
 import { nearest } from "./nearest.ts";
 import { ourNameOf } from "./other-names.ts";
 
@@ -24,7 +22,7 @@ export interface FieldManual {
 
 /** All fields of a manifest. Those of a single container may stand at the top, too; here they stand in `containers`. */
 export function manualOfSpec(): readonly FieldManual[] {
-  return manualsOf({ ...replicaEntries, ...longEntries }, "");
+  return manualsOf({ ...topEntries, ...longEntries }, "");
 }
 
 /** Names of the fields that may stand at the top when there is one container. */

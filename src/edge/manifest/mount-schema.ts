@@ -1,6 +1,9 @@
-/** Mounts and files of a container as a manifest writes them. */
+/** Mounts and files of a container as a manifest and flags write them. */
 import * as v from "valibot";
+import { ok } from "../../model/outcome.ts";
+import { toldContent } from "../../model/secret-file.ts";
 import type { FileSpec, Mount } from "../../model/spec.ts";
+import { order } from "./canonical.ts";
 import { closedObject } from "./check.ts";
 import {
   contentLengthMax,
@@ -13,8 +16,10 @@ import {
   parseTarget,
   parseUser,
   parseVolumeName,
+  tmpfsSource,
 } from "./container-values.ts";
 import { exactBytes, parseSize } from "./quantity.ts";
+import type { Flag, Form } from "./tables/field.ts";
 import { field, listOf, parsedText, shortOrLong, textOf, type Written } from "./text-schemas.ts";
 
 const longMount = v.pipe(
@@ -140,10 +145,34 @@ const longMount = v.pipe(
   }),
 );
 
-export const mountsSchema = listOf(
-  "a list of mounts",
-  shortOrLong(parsedText("a mount", parseMount), longMount),
-);
+export const mountsForm: Form<readonly Mount[]> = {
+  schema: v.optional(
+    listOf("a list of mounts", shortOrLong(parsedText("a mount", parseMount), longMount)),
+    [],
+  ),
+  write: (mounts) => mounts.map(writtenMount),
+  // Their order means nothing: what lies in another is mounted after it.
+  canonical: (mounts) => mounts.toSorted((a, b) => order(a.target, b.target)),
+};
+
+export const mountFlags: readonly Flag[] = [
+  {
+    usage: "-v, --volume <mount>",
+    help: "VOLUME:TARGET[:ro], or /SOURCE:TARGET[:ro][,slave] of the machine",
+    repeats: "items",
+    check: parseMount,
+    others: { "--mount": "-v SOURCE:TARGET[:ro], or --tmpfs TARGET" },
+  },
+  {
+    usage: "--tmpfs <target>",
+    help: "TARGET[:SIZE], memory",
+    repeats: "items",
+    translate: (text) => {
+      const mount = parseMount(`${tmpfsSource}:${text}`);
+      return mount.ok ? ok(writtenMount(mount.value)) : mount;
+    },
+  },
+];
 
 const fileSchema = v.pipe(
   closedObject({
@@ -195,7 +224,22 @@ const fileSchema = v.pipe(
   })),
 );
 
-export const filesSchema = listOf("a list of files", fileSchema);
+export const filesForm: Form<readonly FileSpec[]> = {
+  schema: v.optional(listOf("a list of files", fileSchema), []),
+  write: (files) =>
+    files.map((file) => ({
+      path: file.path,
+      content: toldContent(file),
+      mode: writtenMode(file.mode),
+      owner: file.owner,
+      secret: file.secret === true ? "true" : undefined,
+    })),
+  canonical: (files) => files.toSorted((a, b) => order(a.path, b.path)),
+};
+
+export function writtenMode(mode: number): string {
+  return mode.toString(8).padStart(4, "0");
+}
 
 export function writtenMount(mount: Mount): { readonly [key: string]: Written } {
   const { target } = mount;

@@ -46,7 +46,7 @@ export function prerequisitesOf(
   return canonicalPrerequisites(Object.fromEntries(pairs));
 }
 
-export function canonicalPrerequisites(after: Prerequisites): Pick<DeploymentSpec, "after"> {
+function canonicalPrerequisites(after: Prerequisites): Pick<DeploymentSpec, "after"> {
   const pairs = Object.entries(after).sort(([a], [b]) => (a < b ? -1 : 1));
   return pairs.length === 0 ? {} : { after: Object.fromEntries(pairs) };
 }

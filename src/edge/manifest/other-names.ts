@@ -1,94 +1,50 @@
 /** What Kubernetes, Compose and Docker call a field, for those who come from there: named in errors, never understood. */
+import { allRows } from "./tables/spec-fields.ts";
 
-export const otherNames: ReadonlyMap<string, string> = new Map([
-  ["args", "command"],
-  ["backoffLimit", "restartLimit"],
+/** Of members of fields, which have no row. */
+const ofMembers: readonly (readonly [theirs: string, ours: string])[] = [
   ["cap_add", "capabilities.add"],
   ["cap_drop", "capabilities.drop"],
   ["containerPort", "container"],
-  ["container_name", "name"],
-  ["count", "replicas"],
   ["cpus", "cpu"],
-  ["depends_on", "after"],
   ["emptyDir", "tmpfs"],
-  ["environment", "env"],
   ["ephemeral-storage", "disk"],
-  ["extra_hosts", "extraHosts"],
-  ["healthcheck", "probes"],
-  ["hostAliases", "extraHosts"],
   ["host_ip", "address"],
   ["hostIP", "address"],
-  ["hostIPC", "ipc"],
-  ["hostNetwork", "network"],
-  ["hostPID", "pid"],
   ["hostPath", "bind"],
   ["hostPort", "published"],
   ["httpGet", "http"],
   ["httpHeaders", "headers"],
-  ["imagePullPolicy", "pull"],
   ["initialDelaySeconds", "initialDelay"],
   ["interval", "period"],
-  ["lifecycle", "preStop"],
   ["livenessProbe", "probes.liveness"],
-  ["logging", "logs"],
   ["max-file", "files"],
   ["max-size", "size"],
   ["mem_limit", "resources.memory"],
   ["mem_reservation", "resources.memoryReservation"],
   ["mountPath", "target"],
-  ["network_mode", "network"],
   ["periodSeconds", "period"],
   ["pids_limit", "resources.pids"],
-  ["affinity", "place"],
   ["constraints", "place.on"],
   ["max_replicas_per_node", "place.perNode"],
   ["nodeName", "place.on"],
   ["nodeSelector", "place.on"],
-  ["placement", "place"],
   ["priorityClassName", "place.priority"],
   ["tolerations", "place.tolerate"],
-  ["pull_policy", "pull"],
   ["readinessProbe", "probes.readiness"],
-  ["read_only", "readOnlyRoot"],
-  ["readOnlyRootFilesystem", "readOnlyRoot"],
-  ["restartPolicy", "restart"],
-  ["restart_policy", "restart"],
   ["retries", "failureThreshold"],
-  ["runAsUser", "user"],
-  ["runtimeClassName", "runtime"],
-  ["securityContext", "capabilities"],
-  ["group_add", "groups"],
-  ["supplementalGroups", "groups"],
-  ["shm_size", "sharedMemory"],
   ["start_period", "initialDelay"],
   ["startupProbe", "probes.startup"],
-  ["stop_grace_period", "stopTimeout"],
-  ["stop_signal", "stopSignal"],
   ["tcpSocket", "tcp"],
-  ["terminationGracePeriodSeconds", "stopTimeout"],
   ["timeoutSeconds", "timeout"],
-  ["volumeMounts", "mounts"],
-  ["volumes", "mounts"],
-  ["working_dir", "workingDir"],
-  ["workdir", "workingDir"],
-]);
+];
 
-const reservations = "cpuReservation and memoryReservation say what is reserved";
-
-/** What theirs have and no manifest of ours, and what there is for the purpose. */
-export const notSupported: ReadonlyMap<string, string> = new Map([
-  ["build", "an image is built elsewhere, and named by image"],
-  ["configs", "files holds texts"],
-  ["deploy", "replicas and resources stand on their own here"],
-  ["env_file", "env holds the variables; muster run --env-file FILE --manifest writes them down"],
-  ["envFrom", "env holds the variables"],
-  ["expose", "deployments of a namespace reach each other on every port; ports publishes one"],
-  ["limits", "cpu and memory stand here on their own, and are the limits"],
-  ["links", "a deployment is found by its name, and by those that aliases gives it"],
-  ["networks", "deployments of a namespace reach each other by name; others are kept out"],
-  ["requests", reservations],
-  ["reservations", reservations],
-  ["secrets", "files holds them, each with secret: true"],
+export const otherNames: ReadonlyMap<string, string> = new Map([
+  ...ofMembers,
+  ...allRows.flatMap(({ name, compose, otherNames: others = [] }) => {
+    const theirs = compose === undefined || compose.key === name ? others : [compose.key, ...others];
+    return theirs.map((other) => [other, name] as const);
+  }),
 ]);
 
 /** The path below the same map, when its first field is one of those known there. */

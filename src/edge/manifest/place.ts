@@ -1,4 +1,4 @@
-/** `place`: how a manifest says on which nodes replicas go. */
+/** `place`: how a manifest and flags say on which nodes replicas go. */
 import * as v from "valibot";
 import { constraintParts, constraintsMax, priorities, type Place, type Priority } from "../../model/place.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -8,6 +8,7 @@ import { closedObject } from "./check.ts";
 import { parseFlag } from "./container-values.ts";
 import { labelPattern, namePattern } from "./fields.ts";
 import { labelValuePattern, taintPattern } from "./node-words.ts";
+import type { Flag } from "./tables/field.ts";
 import { choice, field, listOf, parsedText, type Written } from "./text-schemas.ts";
 
 const deploymentPattern = new RegExp(
@@ -50,13 +51,13 @@ export function constraintOfDocker(text: string): Outcome<string, string> {
 }
 
 /** In its own form, or in Docker's. */
-export function parseAnyConstraint(text: string): Outcome<string, string> {
+function parseAnyConstraint(text: string): Outcome<string, string> {
   return /^(node|engine)\./.test(text) ? constraintOfDocker(text) : parseConstraint(text);
 }
 
 /** What would keep it from ever running; undefined where there is nothing. */
 export function placeConflict(
-  { on }: Pick<GivenPlace, "on">,
+  { on = [] }: GivenPlace,
   { namespace, name }: { readonly namespace: string; readonly name: string },
 ): string | undefined {
   const isOwn = on.some((one) => one === `runs=${name}` || one === `runs=${namespace}/${name}`);
@@ -132,10 +133,56 @@ export const placeSchema = closedObject({
   ),
 });
 
-interface GivenPlace {
-  readonly on: readonly string[];
-  readonly prefer: readonly string[];
-  readonly tolerate: readonly string[];
+export const placeFlags: readonly Flag[] = [
+  {
+    usage: "--constraint <constraint>",
+    help: "what its machines have to have, such as disk=ssd, zone!=b or runs=cache",
+    member: "on",
+    repeats: "items",
+    translate: parseAnyConstraint,
+  },
+  {
+    usage: "--prefer <constraint>",
+    help: "the same for machines that are taken first",
+    member: "prefer",
+    repeats: "items",
+    translate: parseAnyConstraint,
+    others: { "--placement-pref": "--prefer CONSTRAINT; replicas are spread over zones anyway" },
+  },
+  {
+    usage: "--tolerate <taint>",
+    help: "go to machines with this taint, too",
+    member: "tolerate",
+    repeats: "items",
+    check: parseTaint,
+  },
+  {
+    usage: "--per-node <number>",
+    help: "the most replicas on one machine",
+    member: "perNode",
+    check: parsePerNode,
+    others: { "--replicas-max-per-node": "--per-node N" },
+  },
+  {
+    usage: "--everywhere",
+    help: "one replica on each machine that fits, also on those that come later",
+    member: "everywhere",
+    conflicts: "replicas",
+    others: { "--mode": "--everywhere for global, --replicas N for replicated" },
+  },
+  {
+    usage: "--priority <word>",
+    help: "where there is no room, less important replicas make it",
+    member: "priority",
+    choices: priorities,
+    default: "normal",
+  },
+];
+
+export interface GivenPlace {
+  readonly on?: readonly string[];
+  readonly prefer?: readonly string[];
+  readonly tolerate?: readonly string[];
   readonly perNode?: number | undefined;
   readonly everywhere?: boolean | undefined;
   readonly priority?: Priority | undefined;
@@ -143,7 +190,7 @@ interface GivenPlace {
 
 /** As a part of a spec: nothing is said of what is so anyway, and deployments have their full names. */
 export function canonicalPlace(
-  { on, prefer, tolerate, perNode, everywhere, priority = "normal" }: GivenPlace,
+  { on = [], prefer = [], tolerate = [], perNode, everywhere, priority = "normal" }: GivenPlace,
   namespace: string,
 ): Pick<DeploymentSpec, "place"> {
   const full = (text: string): string => text.replace(/^(runs!?=)(?=[^/]*$)/, `$1${namespace}/`);
@@ -158,9 +205,7 @@ export function canonicalPlace(
   return Object.keys(place).length === 0 ? {} : { place };
 }
 
-export function writtenPlace(place: Place | undefined): Written | undefined {
-  if (place === undefined) return undefined;
-  const { perNode, everywhere, ...lists } = place;
+export function writtenPlace({ perNode, everywhere, ...lists }: GivenPlace): Written {
   return {
     ...lists,
     ...(perNode === undefined ? {} : { perNode: `${perNode}` }),

@@ -1,14 +1,16 @@
-/** Ports as a manifest writes them. */
+/** Ports as a manifest and flags write them. */
 import * as v from "valibot";
 import { protocols, type PortSpec } from "../../model/spec.ts";
+import { order } from "./canonical.ts";
 import { closedObject } from "./check.ts";
 import { parseFlag } from "./container-values.ts";
 import { parseAddress, parsePort, parsePortNumber, parsePublishedPort, writtenPort } from "./fields.ts";
-import { choice, field, parsedText, shortOrLong, type Written } from "./text-schemas.ts";
+import type { Flag, Form } from "./tables/field.ts";
+import { choice, field, listOf, parsedText, shortOrLong, type Written } from "./text-schemas.ts";
 
 const portNumber = parsedText("a port number", parsePortNumber);
 
-export const portSchema = shortOrLong(
+const portSchema = shortOrLong(
   parsedText("a port", parsePort),
   v.pipe(
     closedObject({
@@ -73,8 +75,33 @@ export const portSchema = shortOrLong(
   ),
 );
 
+export const portsForm: Form<readonly PortSpec[]> = {
+  schema: v.optional(listOf("a list of ports", portSchema), []),
+  write: (ports) => ports.map(shortestPort),
+  canonical: (ports) => ports.toSorted(byPort),
+};
+
+export const portFlags: readonly Flag[] = [
+  {
+    usage: "-p, --publish <port>",
+    help: "[[ADDRESS:]PUBLISHED:]CONTAINER[/PROTOCOL], such as 8080:80, auto:80 for a port that is free, 127.0.0.1:8080:80 for the node alone, or 192.0.2.7:8080:80",
+    repeats: "items",
+    check: parsePort,
+    others: { "-P": "-p auto:PORT for each port", "--publish-all": "-p auto:PORT for each port" },
+  },
+];
+
+function byPort(a: PortSpec, b: PortSpec): number {
+  return (
+    a.container - b.container ||
+    order(a.protocol, b.protocol) ||
+    (a.published ?? -1) - (b.published ?? -1) ||
+    order(a.address ?? "", b.address ?? "")
+  );
+}
+
 /** Its short form where that can say it. */
-export function shortestPort(port: PortSpec): Written {
+function shortestPort(port: PortSpec): Written {
   const { container, published, local, address, direct, protocol } = port;
   if (direct === undefined) return writtenPort(port);
   return {

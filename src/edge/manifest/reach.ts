@@ -1,7 +1,6 @@
 /** How a manifest says by which names a deployment is found, and who may open connections to it. */
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Caller, Reach } from "../../model/reach.ts";
-import { uniqueSorted } from "./canonical.ts";
+import type { Caller } from "../../model/reach.ts";
 import { namePattern } from "./fields.ts";
 
 /** `NAMESPACE/NAME`, or `NAMESPACE/*` for all of a namespace. */
@@ -26,17 +25,4 @@ export function parseAlias(text: string): Outcome<string, string> {
       "is not a name that programs can ask for: use letters, digits, _, - and dots between labels",
     );
   return /^[\d.]+$/.test(name) ? refused("is a number, or an address, and no name") : ok(name);
-}
-
-/** As a part of a spec: nothing is said of what is so anyway. */
-export function canonicalReach({
-  allow = [],
-  private: isPrivate,
-  aliases = [],
-}: Omit<Reach, "private"> & { readonly private?: boolean }): Reach {
-  return {
-    ...(allow.length === 0 ? {} : { allow: uniqueSorted(allow) }),
-    ...(isPrivate === true ? { private: true } : {}),
-    ...(aliases.length === 0 ? {} : { aliases: uniqueSorted(aliases) }),
-  };
 }

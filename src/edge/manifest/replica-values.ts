@@ -3,6 +3,8 @@ import { isIPv4, isIPv6 } from "node:net";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { nodeAsHost } from "../../model/spec.ts";
 import { describe } from "./check.ts";
+import { labelPattern, stopTimeoutMsMax } from "./fields.ts";
+import { parseSpan } from "./quantity.ts";
 import type { NamedTexts } from "./text-schemas.ts";
 
 /** Most characters of a name (RFC 1035, 2.3.4). */
@@ -55,4 +57,18 @@ export function parseSysctlLine(text: string): Outcome<readonly [string, string]
   const name = text.slice(0, at);
   const value = parseSysctl(name, text.slice(at + 1));
   return value.ok ? ok([name, value.value]) : refused(`does not fit: ${value.error}`);
+}
+
+/** `NAME=value`. */
+export function parseLabelLine(text: string): Outcome<readonly [string, string], string> {
+  const at = text.indexOf("=");
+  if (at < 0) return refused("is not of the form NAME=value");
+  return labelPattern.test(text.slice(0, at))
+    ? ok([text.slice(0, at), text.slice(at + 1)])
+    : refused("has a name that is none for a label");
+}
+
+export function parseStopTimeout(text: string): Outcome<number, string> {
+  const span = parseSpan(text);
+  return span.ok && span.value > stopTimeoutMsMax ? refused("is longer than an hour") : span;
 }

@@ -5,7 +5,6 @@ import * as v from "valibot";
 import { capabilityNames } from "../../model/capability.ts";
 import { milestones } from "../../model/order.ts";
 import type { Place } from "../../model/place.ts";
-import { canonicalReach } from "./reach.ts";
 import type { Probe, ProbeAction } from "../../model/probe.ts";
 import { sealedPrefix, toldContent, withFiles } from "../../model/secret-file.ts";
 import { signalNames } from "../../model/signal.ts";
@@ -28,17 +27,16 @@ import { templateHashOf } from "../../wire/digest.ts";
 import { specSchema as peerSpecSchema } from "../../wire/nouns.ts";
 import { templateSchema } from "../../wire/template.ts";
 import { specSchema } from "../api/bodies.ts";
-import { canonicalTemplate } from "./canonical.ts";
-import { writtenSpec } from "./deployment-schema.ts";
 import { differences } from "./differences.ts";
 import { withoutConflicts } from "./fitting-bench.ts";
 import { writtenPort } from "./fields.ts";
 import { manifestText, shortManifest } from "./manifest-text.ts";
 import { deploymentsIn } from "../../model/declaration.ts";
 import { parseManifests } from "../applying/manifests.ts";
-import { canonicalPrerequisites, prerequisitesOf } from "./order.ts";
+import { prerequisitesOf } from "./order.ts";
 import { exactBytes, formatSpan, formatCpu, parseCpu, parseMemory, parseSpan } from "./quantity.ts";
 import { writtenMount } from "./mount-schema.ts";
+import { canonicalSpec, canonicalTemplate, writtenSpec } from "./tables/spec-fields.ts";
 import type { Written } from "./text-schemas.ts";
 
 const name = fc.stringMatching(/^[a-z0-9][a-z0-9-]{0,8}[a-z0-9]$/).filter((text) => text !== "tmpfs");
@@ -341,11 +339,7 @@ const spec: fc.Arbitrary<DeploymentSpec> = fc
       others,
       rest.namespace,
     );
-    return {
-      ...rest,
-      ...canonicalReach({ allow, private: isPrivate, aliases }),
-      ...canonicalPrerequisites(after),
-    };
+    return canonicalSpec({ ...rest, allow, aliases, after, ...(isPrivate ? { private: true } : {}) });
   });
 
 function parsedOne(manifest: string): DeploymentSpec {

@@ -7,6 +7,7 @@ import { failureActions, readyWithinMsDefault, updateOrders, type UpdatePolicy }
 import { closedObject } from "./check.ts";
 import { spanMsMax } from "./fields.ts";
 import { formatSpan, parseSpan } from "./quantity.ts";
+import type { Form } from "./tables/field.ts";
 import { choice, field, parsedText, type Written } from "./text-schemas.ts";
 
 const span = v.pipe(
@@ -68,21 +69,18 @@ const updateFields = closedObject({
   ),
 });
 
-export const updateEntry = v.optional(
-  field(updateFields, {
-    type: "map",
-    meaning: "How a new version comes out. A change replaces no replica.",
-    example: "{parallel: 3, watch: 30s}",
-  }),
-);
-
-type UpdateFields = v.InferOutput<typeof updateFields>;
-
-export function updateOf(fields: UpdateFields | undefined): Pick<DeploymentSpec, "update"> {
-  if (fields === undefined) return {};
-  const { watch: watchMs, readyWithin: readyWithinMs, parallel, order, onFailure } = fields;
-  return canonicalUpdate({ parallel, watchMs, readyWithinMs, order, onFailure });
-}
+export const updateForm: Form<UpdatePolicy | undefined> = {
+  schema: v.optional(
+    v.pipe(
+      updateFields,
+      v.transform(
+        ({ watch, readyWithin, ...rest }) =>
+          canonicalUpdate({ ...rest, watchMs: watch, readyWithinMs: readyWithin }).update,
+      ),
+    ),
+  ),
+  write: writtenUpdate,
+};
 
 /** Without what is so anyway. */
 export function canonicalUpdate(update: {
@@ -99,9 +97,7 @@ export function canonicalUpdate(update: {
   return Object.keys(policy).length === 0 ? {} : { update: policy };
 }
 
-export function writtenUpdate({ update }: DeploymentSpec): Written | undefined {
-  if (update === undefined) return undefined;
-  const { parallel, watchMs, readyWithinMs, order, onFailure } = update;
+function writtenUpdate({ parallel, watchMs, readyWithinMs, order, onFailure }: UpdatePolicy): Written {
   return {
     parallel: parallel === undefined ? undefined : `${parallel}`,
     watch: watchMs === undefined ? undefined : formatSpan(watchMs),

@@ -89,6 +89,23 @@ test("writes a privileged container as such", async () => {
   expect(out).toBe("name: app\nimage: app\nprivileged: true\n");
 });
 
+test("runs a program of the machine", async () => {
+  const { out } = await muster(["run", "--runtime", "process", "--manifest", "none", "/bin/true"]);
+  expect(out).toBe("name: none\nimage: none\ncommand: [/bin/true]\nruntime: process\n");
+});
+
+test("takes what a manifest refuses: a name a second time, and a fourth resolver", async () => {
+  const servers = ["192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4"];
+  const twice = "-l a=1 -l a=2 --ulimit core=1 --ulimit core=2 --after db=ready --after db=ended";
+  const { out } = await node.muster(`run ${twice} --dns ${servers.join(" --dns ")} --manifest --json app`);
+  expect(JSON.parse(out)).toMatchObject({
+    labels: { a: "2" },
+    ulimits: { core: "2:2" },
+    after: { db: "ended" },
+    dns: { servers },
+  });
+});
+
 test("writes what is shared with the machine", async () => {
   const { out } = await muster([
     "run",
@@ -141,6 +158,9 @@ test("refuses what does not fit together or cannot be read, before it asks the a
     [`--file ${directory}/binary:/etc/x`, "no text in UTF-8"],
     ["-v ./here:/x", "no absolute path"],
     ["--env-file /dev/null --runtime process", "image: the runtime process takes none: write none"],
+    ["--after app=ready", "--after app: a deployment cannot wait for itself"],
+    ["--constraint runs=app", "--constraint asks for machines on which it runs already"],
+    [`-e A=${"x".repeat(40_000)}`, "--env: the value of A is longer than 32768 characters"],
     ["--stop-timeout 2h", "longer than an hour"],
     ["--shm-size 64m", "m means thousandths, write 64Mi"],
     ["--shm-size 0", "is less than 4Ki"],

@@ -2,7 +2,8 @@
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
-import { checkDocument, closedObject } from "../../manifest/check.ts";
+import { closedObject } from "../../manifest/check.ts";
+import { checkDocument } from "../../manifest/faults.ts";
 import { listOf, parsedText } from "../../manifest/text-schemas.ts";
 import { nearest } from "../../manifest/nearest.ts";
 import { parseName, parsePortNumber } from "../../manifest/fields.ts";

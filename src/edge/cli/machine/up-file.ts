@@ -1,7 +1,7 @@
 /** The settings file of `muster up`. Loaded only where there is one: its parser weighs more than all settings. */
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
-import { checkDocument } from "../../manifest/check.ts";
+import { checkDocument } from "../../manifest/faults.ts";
 import { manifestProblem } from "../../manifest/manifest.ts";
 import { readSource, type Fault } from "../../manifest/source.ts";
 import { configSchema, type UpConfig } from "./up-config.ts";

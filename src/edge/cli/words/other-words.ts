@@ -1,4 +1,6 @@
 /** What Docker, Kubernetes and their kin call things, for those who come from there: named in errors, never understood. */
+import { refusedFlags } from "../../manifest/not-supported.ts";
+import { allRows } from "../../manifest/tables/spec-fields.ts";
 
 /** Their command, or one below ours, and what is typed here. */
 export const otherCommands: ReadonlyMap<string, string> = new Map([
@@ -148,7 +150,6 @@ const downIsTheMachine =
 const oneOrAll = (command: string): string =>
   `muster ${command} NAME, one at a time; --all takes all of the namespace`;
 
-const health = "probes in a manifest: muster explain probes";
 const none = "Muster has none";
 
 /** What a command is for that is given words where it takes none. */
@@ -173,6 +174,12 @@ export const wholeCommands: ReadonlyMap<string, string> = new Map([
 
 const forPrograms = (command: string): string => `muster ${command} --json, for programs`;
 const asksNothing = "leave it out: nothing is asked";
+
+/** Of `docker run`, about what is declared. */
+const runOptions = [
+  ...allRows.flatMap(({ flags }) => flags.flatMap(({ others = {} }) => Object.entries(others))),
+  ...Object.entries(refusedFlags),
+];
 
 /** Options of theirs, by our command or one below it, and what there is in their place. */
 export const otherOptions: ReadonlyMap<string, string> = new Map([
@@ -231,64 +238,12 @@ export const otherOptions: ReadonlyMap<string, string> = new Map([
   ["ps --no-trunc", "leave it out: nothing is cut"],
   ["inspect -f", "muster inspect NAME --json, for programs"],
   ["inspect --format", "muster inspect NAME --json, for programs"],
-  ["run -P", "-p auto:PORT for each port"],
-  ["run --publish-all", "-p auto:PORT for each port"],
-  ["run -c", "--cpu, an amount such as 500m"],
+  ...runOptions.map(([theirs, ours]) => [`run ${theirs}`, ours] as const),
   ["run -a", "leave it out, and use muster attach NAME or muster logs NAME -f"],
   ["run --attach", "leave it out, and use muster attach NAME or muster logs NAME -f"],
-  ["run --blkio-weight", `${none}: reading and writing of disks has no limits`],
   ["run --cidfile", "leave it out: a deployment is found by its name"],
-  ["run -m", "--memory, an amount such as 512Mi"],
-  ["run --cgroup-parent", "cgroupParent in the settings of the agent"],
-  ["run --cpu-shares", "--cpu, an amount such as 500m"],
-  ["run --cpu-period", "--cpu, an amount such as 500m"],
-  ["run --cpu-quota", "--cpu, an amount such as 500m"],
-  ["run --cpus", "--cpu, an amount such as 500m"],
-  ["run --cpuset-cpus", `${none}: a container runs on all cores; --cpu says how much of them it gets`],
-  ["run --device-cgroup-rule", "--device SOURCE for each device, or --privileged for all"],
-  ["run --dns-opt", "--dns-option"],
-  ["run --domainname", "--hostname, which takes a whole name"],
-  ["run --expose", "leave it out: replicas reach each other on every port; -p publishes one"],
-  ["run --gpus", "--device SOURCE for each device that the program needs, such as /dev/dri/renderD128"],
-  ["run --health-cmd", health],
-  ["run --health-interval", health],
-  ["run --health-retries", health],
-  ["run --health-start-period", health],
-  ["run --health-timeout", health],
-  ["run --ip", `${none}: a replica's address follows from its deployment; -p publishes a port`],
-  ["run --link", "leave it out: a deployment is found by its name, and --alias gives it another one"],
-  ["run --label-file", "-l NAME=VALUE for each label"],
-  ["run --mac-address", `${none}: Muster gives replicas their addresses`],
-  ["run --memory-swap", "--memory alone: with it a container gets no swap"],
-  ["run --memory-swappiness", "--memory alone: with it a container gets no swap"],
-  [
-    "run --log-driver",
-    `${none}: muster logs NAME shows what is written; logs in a manifest says how much is kept`,
-  ],
-  ["run --log-opt", "logs in a manifest: muster explain logs"],
-  ["run --mount", "-v SOURCE:TARGET[:ro], or --tmpfs TARGET"],
-  ["run --network-alias", "--alias NAME"],
-  ["run --ipc private", "leave it out: a replica has IPC of its own"],
-  ["run --ipc shareable", "leave it out: the containers of one replica share it"],
-  [
-    "run --net",
-    "--network, which knows host, none and internal; without it each replica has a network of its own",
-  ],
-  ["run --network bridge", "leave it out: each replica has a network of its own, and -p publishes a port"],
-  ["run --mode", "--everywhere for global, --replicas N for replicated"],
-  ["run --placement-pref", "--prefer CONSTRAINT; replicas are spread over zones anyway"],
-  ["run --replicas-max-per-node", "--per-node N"],
-  ["run --no-healthcheck", "leave it out: only probes in a manifest ask a container whether it is well"],
-  ["run --oom-kill-disable", `${none}: what needs more memory than it may have is ended`],
-  ["run --oom-score-adj", `${none}: the agent says whom the kernel ends first when memory runs out`],
-  ["run --pids-limit", "--pids"],
-  ["run --platform", `${none}: a node takes the image for its own processor`],
   ["run -q", "leave it out: run prints nothing of a pull"],
   ["run --quiet", "leave it out: run prints nothing of a pull"],
-  ["run --security-opt", "--allow-new-privileges, and --all-system-calls for seccomp=unconfined"],
-  ["run --storage-opt", "--disk, an amount such as 1Gi"],
-  ["run --userns", "--user-namespace"],
-  ["run --volumes-from", "-v for each volume; one that several deployments share: muster explain mounts"],
   ["run --restart no", "--restart never"],
   ["run --restart unless-stopped", "--restart always: what was stopped stays stopped anyway"],
   ["run -d", "leave it out: a deployment always runs in the background"],

@@ -5,8 +5,8 @@ import { refused } from "../../../model/outcome.ts";
 import { wordsOf } from "./amounts.ts";
 import { readCompose } from "./compose.ts";
 import { parseEnvLines } from "./files/env-lines.ts";
-import { notedKeys } from "./services/noted-keys.ts";
-import { idleKeys, refusedKeys, takenKeys } from "./services/service-keys.ts";
+import { notedKeys, refusedKeys } from "../not-supported.ts";
+import { idleKeys, takenKeys } from "./services/service-keys.ts";
 import { fillVariables } from "./files/variables.ts";
 
 const seeded = { seed: 20_261_220, numRuns: 300 };

@@ -1,8 +1,8 @@
 /** The sections of a Compose file, and what may be said of each of their members. */
 import { expectMap, withKnownKeys } from "./expect.ts";
 import type { Report } from "./report.ts";
-import { notedKeys } from "../services/noted-keys.ts";
-import { idleKeys, refusedKeys, takenKeys } from "../services/service-keys.ts";
+import { notedKeys, refusedKeys } from "../../not-supported.ts";
+import { idleKeys, takenKeys } from "../services/service-keys.ts";
 import { memberOf, type MapTree } from "./tree.ts";
 
 const stored = ["name", "file", "environment", "external", "labels", "template_driver"];

@@ -2,7 +2,7 @@
 import { describe } from "../../check.ts";
 import { writtenSize } from "../amounts.ts";
 import type { Draft, Made } from "./draft.ts";
-import { expectList, expectMap, expectNamed, expectText, expectTexts } from "../files/expect.ts";
+import { expectList, expectMap, expectText, expectTexts } from "../files/expect.ts";
 import { linesOf } from "../files/merge.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, textOf, type MapTree, type Tree } from "../files/tree.ts";
@@ -20,10 +20,6 @@ export function setKernel(service: MapTree, draft: Draft, report: Report): void 
   draft.setList("extraHosts", [
     ...new Map(lines.map((from) => [from.value, { value: from.value, from }])).values(),
   ]);
-  const sysctls = new Map<string, Made>();
-  for (const [name, text, from] of expectNamed(memberOf(service, "sysctls"), report))
-    sysctls.set(name, { value: text?.value ?? "", from });
-  draft.setMap("sysctls", sysctls);
   draft.setMap("ulimits", ulimitsOf(memberOf(service, "ulimits"), report));
   draft.setList("devices", devicesOf(memberOf(service, "devices"), report));
 }

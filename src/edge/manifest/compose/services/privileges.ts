@@ -6,9 +6,7 @@ import type { Report } from "../files/report.ts";
 import { memberOf, writtenText, type MapTree } from "../files/tree.ts";
 
 export function setPrivileges(service: MapTree, draft: Draft, report: Report): void {
-  const privileged = memberOf(service, "privileged");
-  const isPrivileged = privileged !== undefined && expectFlag(privileged, report) === true;
-  if (isPrivileged) draft.set("privileged", "true", privileged);
+  const isPrivileged = expectFlag(memberOf(service, "privileged"), report) === true;
   const capabilities = capabilitiesOf(service, report);
   const [named] = capabilities.values();
   if (isPrivileged && named !== undefined)
@@ -18,10 +16,6 @@ export function setPrivileges(service: MapTree, draft: Draft, report: Report): v
     );
   else draft.setMap("capabilities", capabilities);
   setSecurity(service, draft, report);
-  const groups = expectTexts(memberOf(service, "group_add"), "groups", report);
-  draft.setList("groups", [
-    ...new Map(groups.map((from) => [from.value, { value: from.value, from }])).values(),
-  ]);
 }
 
 function capabilitiesOf(service: MapTree, report: Report): ReadonlyMap<string, Made> {

@@ -1,22 +1,22 @@
 /** One service as a deployment. */
 import { describe } from "../../check.ts";
+import { notedKeys, refusedKeys } from "../../not-supported.ts";
 import { writtenSpan } from "../amounts.ts";
 import { imageOf } from "./build-advice.ts";
 import { labelsOf, setDeploy, setRestart } from "./deploy.ts";
 import { Draft } from "./draft.ts";
-import { expectFlag, expectText } from "../files/expect.ts";
+import { expectText } from "../files/expect.ts";
 import { readinessOf } from "./health.ts";
 import { setKernel } from "./kernel-settings.ts";
 import { setLogs } from "./logging.ts";
 import { mountsOf } from "../volumes/mount-lists.ts";
 import { checkPlatform } from "./platform.ts";
-import { notedKeys } from "./noted-keys.ts";
+import { setPlainKeys } from "./plain-keys.ts";
 import { setNetwork } from "../networks/network-mode.ts";
 import { setOwnName } from "../networks/own-name.ts";
 import { setPrivileges } from "./privileges.ts";
 import { setProgram } from "./program.ts";
 import type { Report } from "../files/report.ts";
-import { refusedKeys } from "./service-keys.ts";
 import type { ServiceContext } from "./service-context.ts";
 import { setSharing } from "../networks/sharing.ts";
 import { storedFilesOf } from "../volumes/stored-files.ts";
@@ -40,8 +40,9 @@ export function draftOf(name: string, service: MapTree, context: ServiceContext)
   // Without one there is a fault already, and one is enough.
   draft.set("image", image?.value ?? "none", image ?? service);
   setProgram(service, draft, report);
-  setFlags(service, draft, report);
-  setTexts(service, draft, report);
+  setPlainKeys(service, draft, report);
+  setStopTimeout(service, draft, report);
+  setPull(service, draft, report);
   setKernel(service, draft, report);
   setPrivileges(service, draft, report);
   checkPlatform(memberOf(service, "platform"), context);
@@ -75,32 +76,12 @@ function saysNothing(value: Tree, key: string): boolean {
   return value.kind === "nothing" || value.entries.size === 0;
 }
 
-function setFlags(service: MapTree, draft: Draft, report: Report): void {
-  const fields = { init: "init", read_only: "readOnlyRoot", stdin_open: "stdin", tty: "tty" };
-  for (const [key, field] of Object.entries(fields)) {
-    const tree = memberOf(service, key);
-    if (tree !== undefined && expectFlag(tree, report) === true) draft.set(field, "true", tree);
-  }
-}
-
-const textFields: Readonly<Record<string, string>> = {
-  runtime: "runtime",
-  stop_signal: "stopSignal",
-  user: "user",
-  working_dir: "workingDir",
-};
-
-function setTexts(service: MapTree, draft: Draft, report: Report): void {
-  for (const [key, field] of Object.entries(textFields)) {
-    const text = expectText(memberOf(service, key), "a text", report);
-    if (text !== undefined) draft.set(field, text.value, text);
-  }
+function setStopTimeout(service: MapTree, draft: Draft, report: Report): void {
   const grace = expectText(memberOf(service, "stop_grace_period"), "a span of time", report);
   const span = grace === undefined ? undefined : writtenSpan(grace.value);
   if (grace !== undefined && span?.ok === true) draft.set("stopTimeout", span.value, grace);
   else if (grace !== undefined && span?.ok === false)
     report.refuse(grace.at, `${describe(grace.value)} ${span.error}`);
-  setPull(service, draft, report);
 }
 
 function setPull(service: MapTree, draft: Draft, report: Report): void {

@@ -10,7 +10,7 @@ import { bytesOf, carriedBytesMax, carriedTexts, type CarriedText } from "./carr
 import type { Made } from "../services/draft.ts";
 import { expectFlag, expectList, expectMap, expectText, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
-import { tellLabels } from "../services/noted-keys.ts";
+import { tellLabels } from "../services/other-labels.ts";
 import { tellTemplate } from "../services/swarm-templates.ts";
 import type { ServiceContext } from "../services/service-context.ts";
 import type { Surroundings } from "../files/surroundings.ts";

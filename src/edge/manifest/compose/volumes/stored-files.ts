@@ -7,7 +7,7 @@ import type { Written } from "../../text-schemas.ts";
 import type { Made } from "../services/draft.ts";
 import { expectFlag, expectList, expectMap, expectText } from "../files/expect.ts";
 import { sectionKeys } from "../files/section-keys.ts";
-import { tellLabels } from "../services/noted-keys.ts";
+import { tellLabels } from "../services/other-labels.ts";
 import type { ServiceContext } from "../services/service-context.ts";
 import { memberOf, textOf, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
 

@@ -1,7 +1,7 @@
 /** Volumes of a project: its services share them. */
 import { describe } from "../../check.ts";
 import { nearest } from "../../nearest.ts";
-import { tellLabels } from "../services/noted-keys.ts";
+import { tellLabels } from "../services/other-labels.ts";
 import { boundFolderOf } from "./bound-volumes.ts";
 import { expectFlag, expectMap, expectText } from "../files/expect.ts";
 import { isPath, volumeNameOf } from "./mount-lists.ts";

@@ -1,0 +1,38 @@
+/** The keys of a service that rows of the manifest's tables name: their values are taken as they are. */
+import { allRows } from "../../tables/spec-fields.ts";
+import { expectFlag, expectNamed, expectText, expectTexts } from "../files/expect.ts";
+import type { Report } from "../files/report.ts";
+import { memberOf, type MapTree } from "../files/tree.ts";
+import type { Draft } from "./draft.ts";
+
+export function setPlainKeys(service: MapTree, draft: Draft, report: Report): void {
+  for (const { name, compose } of allRows) {
+    const tree = compose === undefined ? undefined : memberOf(service, compose.key);
+    if (compose === undefined || tree === undefined) continue;
+    switch (compose.as) {
+      case "flag":
+        if (expectFlag(tree, report) === true) draft.set(name, "true", tree);
+        break;
+      case "text": {
+        const text = expectText(tree, "a text", report);
+        if (text !== undefined) draft.set(name, text.value, text);
+        break;
+      }
+      case "texts": {
+        const texts = expectTexts(tree, name, report);
+        draft.setList(name, [
+          ...new Map(texts.map((from) => [from.value, { value: from.value, from }])).values(),
+        ]);
+        break;
+      }
+      case "named": {
+        const named = expectNamed(tree, report);
+        draft.setMap(
+          name,
+          new Map(named.map(([key, text, from]) => [key, { value: text?.value ?? "", from }])),
+        );
+        break;
+      }
+    }
+  }
+}

@@ -1,0 +1,179 @@
+/** The fields of a deployment, beside what its replicas run. */
+import * as v from "valibot";
+import { canonicalGuarantee, guarantees } from "../../../model/lease.ts";
+import { prerequisitesMax } from "../../../model/order.ts";
+import { aliasesMax, callersMax } from "../../../model/reach.ts";
+import type { DeploymentSpec } from "../../../model/spec.ts";
+import { parseName, parseReplicas } from "../fields.ts";
+import { parsePrerequisite, prerequisiteNames } from "../order.ts";
+import { placeFlags, placeSchema, writtenPlace, type GivenPlace } from "../place.ts";
+import { parseAlias, parseCaller } from "../reach.ts";
+import { choice, listOf, namedTexts, parsedText } from "../text-schemas.ts";
+import { updateForm } from "../update-schema.ts";
+import type { Table } from "./field.ts";
+import { defaulted, mark, optional, required, textSet } from "./forms.ts";
+
+/** As a manifest has them: the namespace may be left out, also in the names of other deployments. */
+export interface DeploymentFields extends Omit<DeploymentSpec, "template" | "namespace" | "after" | "place"> {
+  readonly namespace?: string;
+  readonly after?: Readonly<Record<string, string>> | undefined;
+  readonly place?: GivenPlace;
+}
+
+const afterSchema = v.pipe(
+  namedTexts(prerequisiteNames),
+  v.check(
+    (after) => Object.keys(after).length <= prerequisitesMax,
+    `more than ${prerequisitesMax} deployments`,
+  ),
+);
+const guaranteeSchema = v.pipe(
+  choice(guarantees),
+  v.transform((word) => canonicalGuarantee(word).guarantee),
+);
+
+export const deploymentFields: Table<DeploymentFields> = {
+  name: {
+    form: required(parsedText("a name", parseName)),
+    type: "name",
+    meaning:
+      "A DNS label: lower-case letters, digits and hyphens, 63 characters at most. Unique within its namespace.",
+    example: "web",
+    flags: [
+      { usage: "--name <name>", help: "name of the deployment (default: the image's)", check: parseName },
+    ],
+    compose: undefined,
+    otherNames: ["container_name"],
+  },
+  namespace: {
+    form: optional(parsedText("a namespace", parseName)),
+    type: "name",
+    meaning: "A DNS label.",
+    example: "shop",
+    absent: "that of `-n`, or `default`",
+    // `-n` is a flag of every command.
+    flags: [],
+    compose: undefined,
+  },
+  replicas: {
+    form: defaulted(parsedText("a whole number", parseReplicas), "1"),
+    type: "whole number",
+    meaning: "How many run, 0 to 10,000.",
+    example: "3",
+    flags: [
+      {
+        usage: "-r, --replicas <number>",
+        help: "how many there shall be",
+        check: parseReplicas,
+        default: "1",
+      },
+    ],
+    compose: undefined,
+    otherNames: ["count"],
+  },
+  aliases: {
+    form: textSet(listOf("a list such as [my_db]", parsedText("a name", parseAlias), aliasesMax)),
+    type: "list of host names",
+    meaning:
+      "Further names by which its namespace finds it, in any case and also with `_`. One that another deployment has for its own name leads there, and one that several have leads to all of them. A change replaces no replica.",
+    example: "[my_db, db.example.com]",
+    flags: [
+      {
+        usage: "--alias <name>",
+        help: "another name by which its namespace finds it, such as my_db",
+        repeats: "items",
+        check: parseAlias,
+        others: { "--network-alias": "--alias NAME" },
+      },
+    ],
+    compose: undefined,
+  },
+  allow: {
+    form: textSet(listOf("a list such as [shop/web]", parsedText("a deployment", parseCaller), callersMax)),
+    type: "list of NAMESPACE/NAME or NAMESPACE/*",
+    meaning:
+      "Which deployments of other namespaces reach its replicas; those of its own always do, unless it is `private`. A change replaces no replica.",
+    example: "[shop/web, blog/*]",
+    flags: [
+      {
+        usage: "--allow <deployment>",
+        help: "NAMESPACE/NAME or NAMESPACE/*, of another namespace, that reaches it",
+        repeats: "items",
+        check: parseCaller,
+      },
+    ],
+    compose: undefined,
+  },
+  private: {
+    form: mark,
+    type: "true or false",
+    meaning:
+      "Of its own namespace, too, only those reach it whom `allow` names, and its own replicas. Published ports are everybody's. A change replaces no replica.",
+    example: "true",
+    flags: [
+      { usage: "--private", help: "of its own namespace, too, only those reach it whom --allow names" },
+    ],
+    compose: undefined,
+  },
+  application: {
+    form: optional(parsedText("a name", parseName)),
+    type: "name",
+    meaning:
+      "What it is a part of, together with others of its namespace. Whoever applies all of it, as a Compose project or with `--application`, is told what has left the files, and deletes it with `--prune`. A change replaces no replica.",
+    example: "shop",
+    flags: [],
+    compose: undefined,
+  },
+  after: {
+    form: { schema: v.optional(afterSchema, {}), write: (after) => after },
+    type: "map of NAME or NAMESPACE/NAME to running, ready or ended",
+    meaning:
+      "What others have to have come to once before its first replica starts: `running` has been started, `ready` has a replica that is ready, `ended` has ended well. A change replaces no replica.",
+    example: "{db: ready, migrate: ended}",
+    flags: [
+      {
+        usage: "--after <name=state>",
+        help: "begin only when another deployment has been running, ready or ended once, such as db=ready",
+        repeats: "lines",
+        check: parsePrerequisite,
+      },
+    ],
+    compose: undefined,
+    otherNames: ["depends_on"],
+  },
+  update: {
+    form: updateForm,
+    type: "map",
+    meaning: "How a new version comes out. A change replaces no replica.",
+    example: "{parallel: 3, watch: 30s}",
+    flags: [],
+    compose: undefined,
+  },
+  place: {
+    form: { schema: v.optional(placeSchema), write: writtenPlace },
+    type: "map",
+    meaning:
+      "On which machines its replicas go. A change replaces none that is where it may be; others serve until one does in their place elsewhere.",
+    example: "{on: [disk=ssd], prefer: [zone=a]}",
+    absent: "wherever there is room",
+    flags: placeFlags,
+    compose: undefined,
+    otherNames: ["affinity", "placement"],
+  },
+  guarantee: {
+    form: { schema: v.optional(guaranteeSchema, "available"), write: String },
+    type: "available or exclusive",
+    meaning:
+      "`exclusive`: at most one instance of each replica runs at any time, whatever fails, while clocks go at most a tenth wrong. What runs on a lost machine begins elsewhere some 13 s later, and a machine that reaches no majority of the deployment's voters ends it. Changes only while nothing of the deployment may run.",
+    example: "exclusive",
+    flags: [
+      {
+        usage: "--guarantee <guarantee>",
+        help: "exclusive: never two instances of a replica at a time, whatever fails",
+        choices: guarantees,
+        default: "available",
+      },
+    ],
+    compose: undefined,
+  },
+};

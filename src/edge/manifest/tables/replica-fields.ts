@@ -1,0 +1,233 @@
+/** The fields of a whole replica, beside its containers. */
+import * as v from "valibot";
+import {
+  networkModes,
+  nodeAsHost,
+  ofMachine,
+  restartPolicies,
+  type ReplicaTemplate,
+} from "../../../model/spec.ts";
+import { sharedMemoryBytesDefault, stopTimeoutMsDefault } from "../../../model/template.ts";
+import { parseHostname, parseRuntime, parseThreshold } from "../container-values.ts";
+import { labelPattern, stopTimeoutMsMax } from "../fields.ts";
+import { exactBytes, formatSpan, parseSharedMemory, parseSpan } from "../quantity.ts";
+import {
+  parseExtraHost,
+  parseLabelLine,
+  parseStopTimeout,
+  parseSysctlLine,
+  sysctlNames,
+} from "../replica-values.ts";
+import { resolverFlags, resolversForm } from "../resolver-schema.ts";
+import { choice, expected, listOf, parsedText } from "../text-schemas.ts";
+import type { Table } from "./field.ts";
+import { defaulted, optional, optionalTextMap, textMap, textSet } from "./forms.ts";
+
+const stopTimeoutSchema = v.pipe(
+  parsedText("a span of time such as 10s", parseSpan),
+  v.maxValue(stopTimeoutMsMax, "longer than an hour"),
+);
+const machineOnly = v.literal(ofMachine, expected(ofMachine));
+
+export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initContainers">> = {
+  labels: {
+    form: textMap({ what: "label", pattern: labelPattern }),
+    type: "map, or list of NAME=value",
+    meaning:
+      "What users note of the deployment. They are a part of what runs: another label is another spec.",
+    example: "{team: shop}",
+    flags: [
+      {
+        usage: "-l, --label <name=value>",
+        help: "label of the deployment",
+        repeats: "lines",
+        check: parseLabelLine,
+      },
+    ],
+    compose: undefined,
+  },
+  restart: {
+    form: defaulted(choice(restartPolicies), "always"),
+    type: "always, on-failure or never",
+    meaning:
+      "When a container that ended is started again: `on-failure` after an exit code other than 0. The first time at once, then with growing pauses.",
+    example: "on-failure",
+    // `--restart` sets this field and the next: it is the command's own.
+    flags: [],
+    compose: undefined,
+    otherNames: ["restartPolicy", "restart_policy"],
+  },
+  restartLimit: {
+    form: optional(parsedText("a whole number", parseThreshold)),
+    type: "whole number",
+    meaning:
+      "How often each container is started again at most, 1 to 1,000 (Kubernetes: backoffLimit). After that it stays ended, until `muster restart`.",
+    example: "5",
+    absent: "as often as it ends",
+    flags: [],
+    compose: undefined,
+    otherNames: ["backoffLimit"],
+  },
+  stopTimeoutMs: {
+    name: "stopTimeout",
+    form: defaulted(stopTimeoutSchema, formatSpan(stopTimeoutMsDefault), formatSpan),
+    type: "span of time",
+    meaning: "Time between the stop signal and the kill, an hour at most. A bare number is seconds.",
+    example: "30s",
+    flags: [
+      {
+        usage: "--stop-timeout <span>",
+        help: "time between that and the kill",
+        check: parseStopTimeout,
+        default: formatSpan(stopTimeoutMsDefault),
+      },
+    ],
+    compose: undefined,
+    otherNames: ["stop_grace_period", "terminationGracePeriodSeconds"],
+  },
+  runtime: {
+    form: optional(parsedText("a runtime", parseRuntime)),
+    type: "name, or absolute path",
+    meaning:
+      "What runs the containers: a runtime of the node such as `runc`, the path of one, or `process` for programs of the machine itself.",
+    example: "crun",
+    absent: "the node's",
+    flags: [
+      {
+        usage: "--runtime <name>",
+        help: "what runs it, such as crun (default: the node's)",
+        check: parseRuntime,
+      },
+    ],
+    compose: { key: "runtime", as: "text" },
+    otherNames: ["runtimeClassName"],
+  },
+  hostname: {
+    form: optional(parsedText("a host name", parseHostname)),
+    type: "host name",
+    meaning: "What the machine is called inside, the same in every container and replica.",
+    example: "web.example.com",
+    absent: "NAME-REPLICA",
+    flags: [{ usage: "--hostname <name>", help: "what the machine is called inside", check: parseHostname }],
+    compose: undefined,
+  },
+  sharedMemoryBytes: {
+    name: "sharedMemory",
+    form: {
+      ...optional(parsedText("an amount of bytes such as 256Mi", parseSharedMemory), exactBytes),
+      // Said or not, the default is the same.
+      canonical: (bytes) => (bytes === sharedMemoryBytesDefault ? undefined : bytes),
+    },
+    type: "amount of bytes",
+    meaning:
+      "Size of `/dev/shm`, which the containers of a replica share. What is in it counts towards the memory of whichever wrote it.",
+    example: "256Mi",
+    absent: exactBytes(sharedMemoryBytesDefault),
+    flags: [
+      {
+        usage: "--shm-size <amount>",
+        help: "size of /dev/shm, such as 256Mi (default: 64Mi)",
+        check: parseSharedMemory,
+      },
+    ],
+    compose: undefined,
+    otherNames: ["shm_size"],
+  },
+  extraHosts: {
+    form: textSet(listOf("a list such as [db.example.com:192.0.2.7]", parsedText("a host", parseExtraHost))),
+    type: "list of NAME:ADDRESS",
+    meaning: `Lines of /etc/hosts. The address \`${nodeAsHost}\` is that of the node, as the replica sees it.`,
+    example: "[db.example.com:192.0.2.7, host.docker.internal:host-gateway]",
+    flags: [
+      {
+        usage: "--add-host <host>",
+        help: `NAME:ADDRESS, a line of /etc/hosts; the address ${nodeAsHost} is the node's`,
+        repeats: "items",
+        check: parseExtraHost,
+      },
+    ],
+    compose: undefined,
+    otherNames: ["extra_hosts", "hostAliases"],
+  },
+  sysctls: {
+    form: optionalTextMap(sysctlNames),
+    type: "map, or list of NAME=value",
+    meaning:
+      "Settings of the kernel that a replica has for itself: those of its network (`net.`) and its IPC (`kernel.msg…`, `kernel.sem`, `kernel.shm…`, `fs.mqueue.`).",
+    example: "{net.core.somaxconn: 1024}",
+    flags: [
+      {
+        usage: "--sysctl <setting>",
+        help: "NAME=VALUE of the kernel for its network or IPC, such as net.core.somaxconn=1024",
+        repeats: "lines",
+        check: parseSysctlLine,
+      },
+    ],
+    compose: { key: "sysctls", as: "named" },
+  },
+  networkMode: {
+    name: "network",
+    form: optional(choice(networkModes)),
+    type: "host, none or internal",
+    meaning:
+      "`host`: the machine's own network, with all its interfaces, ports and loopback. `none`: loopback alone. `internal`: it reaches replicas of the fleet and nothing outside; published ports lead to it as always.",
+    example: "host",
+    absent: "one of its own, with a way to everybody",
+    flags: [
+      {
+        usage: "--network <mode>",
+        help: "the machine's own network, none, or one without a way out (default: one of its own, with a way to everybody)",
+        choices: networkModes,
+        others: {
+          "--net":
+            "--network, which knows host, none and internal; without it each replica has a network of its own",
+          "--network bridge": "leave it out: each replica has a network of its own, and -p publishes a port",
+        },
+      },
+    ],
+    compose: undefined,
+    otherNames: ["hostNetwork", "network_mode"],
+  },
+  resolvers: {
+    name: "dns",
+    form: resolversForm,
+    type: "map",
+    meaning: "Whom its programs ask for names. Those of the fleet are found whatever stands here.",
+    example: "{servers: [192.0.2.53], search: [example.com]}",
+    absent: "as the machine has it",
+    flags: resolverFlags,
+    compose: undefined,
+  },
+  pid: {
+    form: optional(machineOnly),
+    type: "host",
+    meaning:
+      "It sees all processes of the machine with their arguments. Root inside may end them, and read the variables, files and memory of all that have no more privileges than it has, other containers too.",
+    example: "host",
+    absent: "each container sees its own",
+    flags: [{ usage: "--pid <whose>", help: "it sees all processes of the machine", choices: [ofMachine] }],
+    compose: undefined,
+    otherNames: ["hostPID"],
+  },
+  ipc: {
+    form: optional(machineOnly),
+    type: "host",
+    meaning:
+      "Shared memory, semaphores and queues are the machine's, `/dev/shm` too: it reads and changes those of other programs.",
+    example: "host",
+    absent: "the replica's own",
+    flags: [
+      {
+        usage: "--ipc <whose>",
+        help: "shared memory and queues are the machine's",
+        choices: [ofMachine],
+        others: {
+          "--ipc private": "leave it out: a replica has IPC of its own",
+          "--ipc shareable": "leave it out: the containers of one replica share it",
+        },
+      },
+    ],
+    compose: undefined,
+    otherNames: ["hostIPC"],
+  },
+};
