@@ -1,15 +1,13 @@
 /** What a user asked for, applied to the replicated state. */
 import { advise, briefly } from "../../model/advice-words.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { areSamePrerequisites, prerequisiteWords } from "../../model/order.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import type { Pin } from "../../model/pin.ts";
-import { isEverywhere, placeText, placeWords } from "../../model/place.ts";
+import { isEverywhere } from "../../model/place.ts";
 import type { Problem } from "../../model/problem.ts";
-import { reachChanges } from "../../model/reach.ts";
 import { deploymentName, replicasMax, type DeploymentSpec } from "../../model/spec.ts";
+import { changesBeside } from "../../model/spec-changes.ts";
 import { hashAlone, isSameVersion, restartedHash } from "../../model/spec-version.ts";
-import { areSameUpdates, updateWords } from "../../model/update.ts";
 import { endFailure, formerVersion, pause, resume } from "./versions/apply-rollout.ts";
 import type { RequestStamp, UserChange } from "./commands.ts";
 import { note, type Draft } from "./draft.ts";
@@ -169,7 +167,9 @@ function applySpec(
   const isSameTemplate = templateHash === draft.templateHash;
   const isRestart = !isSameTemplate && hashAlone(templateHash) === hashAlone(draft.templateHash);
   const isSameRun = isSameTemplate && spec.replicas === before;
-  const beside = besideWords(draft.spec, spec);
+  const beside = changesBeside(draft.spec, spec)
+    .map((words) => `, ${words}`)
+    .join("");
   if (isSameRun && beside === "") return receipt(draft, false);
   changeSpec(draft, spec, templateHash, change);
   const replicas = spec.replicas === before ? `${before} replicas` : `${before} -> ${spec.replicas} replicas`;
@@ -181,21 +181,6 @@ function applySpec(
       : { kind: "declared", cause: `${how}${replicas} of ${imageWords(spec.template)}${beside}` },
   );
   return receipt(draft, true);
-}
-
-/** What is declared otherwise beside the template and the number of replicas; empty when nothing is. */
-function besideWords(before: DeploymentSpec, spec: DeploymentSpec): string {
-  const { application, after = {}, update = {}, place, guarantee } = spec;
-  return [
-    ...reachChanges(before, spec),
-    ...(application === before.application ? [] : [`application ${application ?? "none"}`]),
-    ...(areSamePrerequisites(after, before.after) ? [] : [`after ${prerequisiteWords(after) || "none"}`]),
-    ...(areSameUpdates(update, before.update) ? [] : [`update ${updateWords(update)}`]),
-    ...(placeText(place) === placeText(before.place) ? [] : [placeWords(place)]),
-    ...(guarantee === before.guarantee ? [] : [`guarantee ${guarantee ?? "available"}`]),
-  ]
-    .map((words) => `, ${words}`)
-    .join("");
 }
 
 function undo(draft: Draft, to: number | undefined): RequestAnswer {

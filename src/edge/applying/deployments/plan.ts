@@ -1,9 +1,6 @@
 /** What applying would do to each deployment. */
-import { areSamePrerequisites } from "../../../model/order.ts";
-import { areSameUpdates } from "../../../model/update.ts";
-import { placeText } from "../../../model/place.ts";
 import { ProblemError } from "../../../model/problem.ts";
-import { reachChanges } from "../../../model/reach.ts";
+import { changesBeside } from "../../../model/spec-changes.ts";
 import { hasSecrets } from "../../../model/secret-file.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import { imageWords } from "../../../model/template.ts";
@@ -98,13 +95,7 @@ function changeOf(
   // Not the hash that the deployment has: a restart is in it and in no declaration.
   const isOther = moved.length > 0 || templateHashOf(spec.template) !== templateHashOf(view.spec.template);
   const isRun = !isOther && spec.replicas === view.spec.replicas;
-  const isSameBeside =
-    spec.application === view.spec.application &&
-    reachChanges(view.spec, spec).length === 0 &&
-    areSamePrerequisites(spec.after, view.spec.after) &&
-    areSameUpdates(spec.update, view.spec.update) &&
-    placeText(spec.place) === placeText(view.spec.place) &&
-    spec.guarantee === view.spec.guarantee;
+  const isSameBeside = changesBeside(view.spec, spec).length === 0;
   return {
     ...about,
     action: isRun && isSameBeside ? "none" : "change",

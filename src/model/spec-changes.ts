@@ -1,0 +1,21 @@
+/** What two specs of a deployment say otherwise, beside the template and the number of replicas. */
+import { areSamePrerequisites, prerequisiteWords } from "./order.ts";
+import { placeText, placeWords } from "./place.ts";
+import { reachChanges, type Reach } from "./reach.ts";
+import type { DeploymentSpec } from "./spec.ts";
+import { areSameUpdates, updateWords } from "./update.ts";
+
+type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | "template" | keyof Reach>;
+
+/** For people: `application shop`. Empty when nothing is. The compiler asks for every field: a change without words would be none. */
+export function changesBeside(before: DeploymentSpec, spec: DeploymentSpec): readonly string[] {
+  const { application, after = {}, update = {}, place, guarantee } = spec;
+  const changes: Readonly<Record<Beside, string | false>> = {
+    application: application !== before.application && `application ${application ?? "none"}`,
+    after: !areSamePrerequisites(after, before.after) && `after ${prerequisiteWords(after) || "none"}`,
+    update: !areSameUpdates(update, before.update) && `update ${updateWords(update)}`,
+    place: placeText(place) !== placeText(before.place) && placeWords(place),
+    guarantee: guarantee !== before.guarantee && `guarantee ${guarantee ?? "available"}`,
+  };
+  return [...reachChanges(before, spec), ...Object.values(changes).filter((words) => words !== false)];
+}
