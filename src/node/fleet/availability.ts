@@ -4,27 +4,28 @@
  */
 import * as v from "valibot";
 import type { Availability } from "../../model/member.ts";
-import type { Logger } from "../../ports/logger.ts";
-import type { Store } from "../../ports/store.ts";
-import { decodeAs, encode } from "../../wire/codec.ts";
 import { availabilitySchema } from "../../wire/membership.ts";
+import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 
-const key = "availability";
 const recordSchema = v.object({ availability: availabilitySchema });
 
-export interface OwnAvailabilityPorts {
-  readonly store: Pick<Store, "get" | "commit">;
-  readonly logger: Logger;
+export interface OwnAvailabilityPorts extends RememberedPorts {
   /** It is another one. */
   readonly changed: () => void;
 }
 
 export class OwnAvailability {
   readonly #ports: OwnAvailabilityPorts;
+  readonly #record: Remembered<v.InferOutput<typeof recordSchema>>;
   #current: Availability = "open";
 
   constructor(ports: OwnAvailabilityPorts) {
     this.#ports = ports;
+    this.#record = new Remembered(ports, {
+      key: "availability",
+      schema: recordSchema,
+      subject: "whether it takes replicas",
+    });
   }
 
   get current(): Availability {
@@ -32,19 +33,13 @@ export class OwnAvailability {
   }
 
   async start(): Promise<void> {
-    const { store, logger } = this.#ports;
-    try {
-      const value = await store.get("node", key);
-      if (value !== undefined) this.#become(decodeAs(recordSchema, value).availability);
-    } catch (error) {
-      logger.warn("whether this node takes replicas cannot be read: it does", { error: String(error) });
-    }
+    const stored = await this.#record.read();
+    if (stored !== undefined) this.#become(stored.availability);
   }
 
   /** Resolves once the next agent of this node would know it. */
   async set(availability: Availability): Promise<void> {
-    const value = encode({ availability });
-    await this.#ports.store.commit([{ kind: "put", table: "node", key, value }]);
+    await this.#record.save({ availability });
     this.#become(availability);
   }
 

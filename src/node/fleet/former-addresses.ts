@@ -4,23 +4,16 @@
  */
 import * as v from "valibot";
 import type { MemberRecord } from "../../model/member.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Logger } from "../../ports/logger.ts";
-import type { Store } from "../../ports/store.ts";
 import type { Address, PeerAddress, Transport } from "../../ports/transport.ts";
-import { decodeAs, encode } from "../../wire/codec.ts";
+import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 
-export interface FormerAddressesPorts {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly store: Pick<Store, "get" | "commit">;
+export interface FormerAddressesPorts extends RememberedPorts {
   readonly transport: Pick<Transport, "whoIsAt">;
   /** This node included. */
   readonly members: () => readonly MemberRecord[];
   readonly join: (peer: PeerAddress) => void;
 }
 
-const record = { table: "node", key: "former-addresses" } as const;
 const askMs = 2_000;
 const pauseMs = 8_000;
 /** Of more addresses so many are asked at a time, in turn. */
@@ -28,6 +21,7 @@ const askedMax = 32;
 
 export class FormerAddresses {
   readonly #ports: FormerAddressesPorts;
+  readonly #record: Remembered<readonly Address[]>;
   /** What is asked next comes first. */
   #addresses: readonly Address[] = [];
   #cancel = (): void => {};
@@ -35,30 +29,29 @@ export class FormerAddresses {
 
   constructor(ports: FormerAddressesPorts) {
     this.#ports = ports;
+    this.#record = new Remembered(ports, {
+      key: "former-addresses",
+      schema: v.array(v.string()),
+      subject: "where the machines of the backup were",
+    });
   }
 
   /** Goes on with those that an earlier life of this node has not found. */
   async start(): Promise<void> {
-    const { store, logger } = this.#ports;
-    const stored = await store.get(record.table, record.key);
-    if (stored === undefined) return;
-    try {
-      this.#addresses = decodeAs(v.array(v.string()), stored);
-    } catch (error) {
-      logger.warn("where the machines of the backup were cannot be read", { error: String(error) });
-    }
+    this.#addresses = (await this.#record.read()) ?? [];
     this.#askIn(0);
   }
 
   /** Resolves when they are on disk. */
   async add(addresses: readonly Address[]): Promise<void> {
     this.#addresses = [...new Set([...this.#addresses, ...addresses])];
-    await this.#write();
+    await this.#record.save(this.#toStore());
     this.#askIn(0);
   }
 
   close(): void {
     this.#isClosed = true;
+    this.#record.close();
     this.#cancel();
   }
 
@@ -70,17 +63,14 @@ export class FormerAddresses {
   }
 
   async #ask(): Promise<void> {
-    const { transport, members, join, logger } = this.#ports;
+    const { transport, members, join } = this.#ports;
     // Whoever is there now is remembered as any member is.
     const known = new Set(members().flatMap(({ addresses }) => addresses));
     const open = this.#addresses.filter((address) => !known.has(address));
     const isFewer = open.length < this.#addresses.length;
     const asked = open.slice(0, askedMax);
     this.#addresses = [...open.slice(askedMax), ...asked];
-    if (isFewer)
-      this.#write().catch((error: unknown) => {
-        logger.debug("not noted that a machine of the backup is found", { error: String(error) });
-      });
+    if (isFewer) this.#record.note(() => this.#toStore());
     await Promise.all(
       asked.map(async (address) => {
         const id = await transport.whoIsAt(address, { timeoutMs: askMs });
@@ -90,11 +80,7 @@ export class FormerAddresses {
     this.#askIn(pauseMs);
   }
 
-  #write(): Promise<void> {
-    return this.#ports.store.commit([
-      this.#addresses.length === 0
-        ? { kind: "delete", ...record }
-        : { kind: "put", ...record, value: encode(this.#addresses) },
-    ]);
+  #toStore(): readonly Address[] | undefined {
+    return this.#addresses.length === 0 ? undefined : this.#addresses;
   }
 }

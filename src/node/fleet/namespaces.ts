@@ -13,17 +13,15 @@ import type { NodeId } from "../../model/ids.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Logger } from "../../ports/logger.ts";
-import type { Store } from "../../ports/store.ts";
 import { methods } from "../../wire/calls.ts";
 import { namespaceNumberOf } from "../../wire/digest.ts";
+import { knownNamespacesSchema } from "../../wire/directory.ts";
 import type { Peers } from "../peers/peers.ts";
+import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 import type { Directory } from "./directory.ts";
 import { indexRefOf, namespacesRef } from "./charter-records.ts";
 import type { Membership } from "./membership.ts";
-import { NamespaceMemory } from "./namespace-memory.ts";
-import { digestOfNamespaces, namespacesIn } from "./old-forms/namespaces.ts";
+import { digestOfNamespaces, namespacesIn, type KnownNamespaces } from "./old-forms/namespaces.ts";
 
 export interface NamespacesApi {
   /** Those with a deployment, and those that are open. Rejects with ProblemError. */
@@ -44,10 +42,7 @@ const firstLookMs = 500;
 const askTimeoutMs = 1_000;
 const attemptsMax = 5;
 
-export interface NamespacesPorts {
-  readonly clock: Clock;
-  readonly store: Pick<Store, "get" | "commit">;
-  readonly logger: Logger;
+export interface NamespacesPorts extends RememberedPorts {
   readonly peers: Pick<Peers, "self" | "handle" | "call">;
   readonly directory: Pick<
     Directory,
@@ -63,7 +58,7 @@ type Known = ReadonlyMap<string, NamespaceEntry>;
 
 export class Namespaces implements NamespacesApi {
   readonly #ports: NamespacesPorts;
-  readonly #memory: NamespaceMemory;
+  readonly #record: Remembered<KnownNamespaces>;
   /** Undefined while nobody has said, neither now nor to an earlier agent. */
   #known: Known | undefined;
   #open = "";
@@ -77,7 +72,11 @@ export class Namespaces implements NamespacesApi {
 
   constructor(ports: NamespacesPorts) {
     this.#ports = ports;
-    this.#memory = new NamespaceMemory(ports);
+    this.#record = new Remembered(ports, {
+      key: "known-namespaces",
+      schema: knownNamespacesSchema,
+      subject: "the fleet's namespaces",
+    });
     const { peers, directory } = ports;
     peers.handle(methods.namespaces, (from, { digest }) => {
       const versions = directory.border.namespacesFor(from, directory.heldEntries(namespacesRef));
@@ -87,7 +86,7 @@ export class Namespaces implements NamespacesApi {
 
   async start(): Promise<void> {
     const { directory } = this.#ports;
-    const remembered = await this.#memory.read();
+    const remembered = await this.#record.read();
     if (remembered !== undefined) this.#take(namespacesIn(remembered));
     directory.listen(namespacesRef.key, () => {
       if (this.#known !== undefined) this.#learn(directory.heldEntries(namespacesRef));
@@ -97,6 +96,7 @@ export class Namespaces implements NamespacesApi {
 
   close(): void {
     this.#isClosed = true;
+    this.#record.close();
     this.#cancel();
   }
 
@@ -249,8 +249,9 @@ export class Namespaces implements NamespacesApi {
 
   #remember(): void {
     const { directory, peers } = this.#ports;
-    if (this.#known !== undefined)
-      this.#memory.write(directory.border.namespacesFor(peers.self, [...this.#known.values()]));
+    this.#record.note(
+      () => this.#known && directory.border.namespacesFor(peers.self, [...this.#known.values()]),
+    );
   }
 
   #take(found: readonly NamespaceEntry[]): void {
@@ -289,7 +290,7 @@ export class Namespaces implements NamespacesApi {
       await this.#read();
       return firstLookMs;
     }
-    // A write may have failed, or the last machine may have been upgraded.
+    // The last machine may have been upgraded, which changes the form on disk.
     this.#remember();
     const held = directory.heldEntries(namespacesRef);
     const guardians = directory.guardiansOf(namespacesRef.key);

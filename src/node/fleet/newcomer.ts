@@ -3,27 +3,24 @@
  * be lost before it has told. It is told once most of those that were there before have been at work beside it for a while, or once those
  * have all left.
  */
+import * as v from "valibot";
 import type { Instant } from "../../core/machine.ts";
 import type { MemberRecord } from "../../model/member.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Logger } from "../../ports/logger.ts";
-import type { Store, StoreWrite } from "../../ports/store.ts";
+import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 
-export interface NewcomerPorts {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly store: Pick<Store, "get" | "commit">;
+export interface NewcomerPorts extends RememberedPorts {
   /** Also those that have left. */
   readonly others: () => readonly MemberRecord[];
 }
 
-const recordKey = "newcomer";
 const lookMs = 1_000;
 /** Guardians that lack something are asked every second. */
 const toldMs = 10_000;
 
 export class Newcomer {
   readonly #ports: NewcomerPorts;
+  /** There for as long as the machine is new. */
+  readonly #record: Remembered<1>;
   #isNew = false;
   /** It has been beside them since. */
   #since: Instant | undefined;
@@ -31,6 +28,11 @@ export class Newcomer {
 
   constructor(ports: NewcomerPorts) {
     this.#ports = ports;
+    this.#record = new Remembered(ports, {
+      key: "newcomer",
+      schema: v.literal(1),
+      subject: "that it is new in the fleet",
+    });
   }
 
   get isNew(): boolean {
@@ -39,15 +41,15 @@ export class Newcomer {
 
   /** `isFirst`: this is its first start in the fleet. */
   async start(isFirst: boolean): Promise<void> {
-    const isNoted = (await this.#ports.store.get("node", recordKey)) !== undefined;
+    const isNoted = (await this.#record.read()) !== undefined;
     this.#isNew = isFirst || isNoted;
-    if (isFirst && !isNoted)
-      this.#note({ kind: "put", table: "node", key: recordKey, value: new Uint8Array([1]) });
+    if (isFirst) this.#record.note(() => 1);
     if (this.#isNew) this.#watch();
   }
 
   close(): void {
     this.#cancel();
+    this.#record.close();
   }
 
   #watch(): void {
@@ -63,12 +65,6 @@ export class Newcomer {
     this.#since = isBeside ? (this.#since ?? now) : undefined;
     this.#isNew = this.#since === undefined || now - this.#since < toldMs;
     if (this.#isNew) this.#cancel = clock.at(now + lookMs, () => this.#watch());
-    else this.#note({ kind: "delete", table: "node", key: recordKey });
-  }
-
-  #note(write: StoreWrite): void {
-    this.#ports.store.commit([write]).catch((error: unknown) => {
-      this.#ports.logger.debug("not noted that this machine is new", { error: String(error) });
-    });
+    else this.#record.note(() => undefined);
   }
 }

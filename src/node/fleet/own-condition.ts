@@ -1,23 +1,18 @@
 /** What becomes of this node: what its users want of it and say of it, and what its store makes of it. */
 import type { MemberCondition } from "../../model/member.ts";
 import type { NodeMarks } from "../../model/node-marks.ts";
-import type { Clock } from "../../ports/clock.ts";
 import { OwnAvailability, type OwnAvailabilityPorts } from "./availability.ts";
 import { OwnMarks } from "./own-marks.ts";
 import { Standstill } from "./standstill.ts";
 
-export interface OwnConditionPorts extends OwnAvailabilityPorts {
-  readonly clock: Clock;
-}
-
 export class OwnCondition {
   readonly availability: OwnAvailability;
   readonly marks: OwnMarks;
-  readonly #ports: OwnConditionPorts;
+  readonly #ports: OwnAvailabilityPorts;
   readonly #standstill: Standstill;
   #isLeaving = false;
 
-  constructor(ports: OwnConditionPorts, settings: { readonly labels: NodeMarks["labels"] }) {
+  constructor(ports: OwnAvailabilityPorts, settings: { readonly labels: NodeMarks["labels"] }) {
     this.#ports = ports;
     this.availability = new OwnAvailability(ports);
     this.marks = new OwnMarks(ports, settings);

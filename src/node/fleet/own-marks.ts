@@ -10,23 +10,19 @@ import {
 } from "../../model/node-marks.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import type { Logger } from "../../ports/logger.ts";
-import type { Store } from "../../ports/store.ts";
-import { decodeAs, encode } from "../../wire/codec.ts";
 import { marksChangeSchema } from "../../wire/membership.ts";
+import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 
-const key = "marks";
 const recordSchema = v.object({ change: marksChangeSchema });
 
-export interface OwnMarksPorts {
-  readonly store: Pick<Store, "get" | "commit">;
-  readonly logger: Logger;
+export interface OwnMarksPorts extends RememberedPorts {
   /** They are others. */
   readonly changed: () => void;
 }
 
 export class OwnMarks {
   readonly #ports: OwnMarksPorts;
+  readonly #record: Remembered<{ readonly change: MarksChange }>;
   readonly #settings: NodeMarks["labels"];
   #change = noChange;
   #current: NodeMarks;
@@ -35,6 +31,11 @@ export class OwnMarks {
 
   constructor(ports: OwnMarksPorts, { labels }: { readonly labels: NodeMarks["labels"] }) {
     this.#ports = ports;
+    this.#record = new Remembered(ports, {
+      key: "marks",
+      schema: recordSchema,
+      subject: "changes of its labels and taints",
+    });
     this.#settings = labels;
     this.#current = changedMarks(labels, noChange);
   }
@@ -44,20 +45,17 @@ export class OwnMarks {
   }
 
   async start(): Promise<void> {
-    const { store, logger } = this.#ports;
-    try {
-      const value = await store.get("node", key);
-      if (value !== undefined) this.#change = decodeAs(recordSchema, value).change;
-    } catch (error) {
-      logger.warn("what was changed of this node's labels cannot be read", { error: String(error) });
-    }
+    this.#change = (await this.#record.read())?.change ?? noChange;
     this.#current = changedMarks(this.#settings, this.#change);
     const bytes = bytesOf(this.#current);
     if (bytes > marksBytesMax)
-      logger.warn("this node has more labels than it can tell others: no deployment is placed by them", {
-        bytes,
-        max: marksBytesMax,
-      });
+      this.#ports.logger.warn(
+        "this node has more labels than it can tell others: no deployment is placed by them",
+        {
+          bytes,
+          max: marksBytesMax,
+        },
+      );
   }
 
   /** Resolves once the next agent of this node would know it. */
@@ -77,7 +75,7 @@ export class OwnMarks {
         message: `labels and taints of a node take ${marksBytesMax} bytes at most, and these would take ${bytes}`,
         next: "take some away, or shorten them",
       });
-    await this.#ports.store.commit([{ kind: "put", table: "node", key, value: encode({ change }) }]);
+    await this.#record.save({ change });
     this.#change = change;
     this.#current = marks;
     this.#ports.logger.info("labels of this node have changed", { marks: JSON.stringify(marks) });

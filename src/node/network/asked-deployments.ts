@@ -5,24 +5,17 @@
 import * as v from "valibot";
 import type { Instant } from "../../core/machine.ts";
 import type { DeploymentId } from "../../model/ids.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Logger } from "../../ports/logger.ts";
-import type { Store } from "../../ports/store.ts";
-import { decodeAs, encode } from "../../wire/codec.ts";
 import { idSchema } from "../../wire/scalars.ts";
 import type { Following } from "../following/following.ts";
+import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 
-const key = "asked-deployments";
 /** Past this the one that was asked for the longest ago goes. */
 const askedMax = 4_096;
 /** How long the answer that there is none is kept at hand for who goes on asking. */
 const absentMs = 30_000;
 const sweepMs = 10_000;
 
-export interface AskedDeploymentsPorts {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly store: Pick<Store, "get" | "commit">;
+export interface AskedDeploymentsPorts extends RememberedPorts {
   readonly following: Pick<Following, "follow" | "unfollow" | "current">;
   readonly hasReplicas: () => boolean;
   /** Called now and then, when what is not needed any more has been let go. */
@@ -31,30 +24,28 @@ export interface AskedDeploymentsPorts {
 
 export class AskedDeployments {
   readonly #ports: AskedDeploymentsPorts;
+  readonly #record: Remembered<readonly DeploymentId[]>;
   /** When each was asked for last, the one of the longest ago first. */
   readonly #askedAt = new Map<DeploymentId, Instant>();
-  #written = "";
   #cancel = (): void => {};
 
   constructor(ports: AskedDeploymentsPorts) {
     this.#ports = ports;
+    this.#record = new Remembered(ports, {
+      key: "asked-deployments",
+      schema: v.array(idSchema),
+      subject: "the deployments that its replicas asked for",
+    });
   }
 
   async start(): Promise<void> {
-    const { store, logger } = this.#ports;
-    try {
-      const value = await store.get("node", key);
-      const ids = value === undefined ? [] : decodeAs(v.array(idSchema), value);
-      this.#written = ids.join();
-      for (const id of ids) this.ask(id);
-    } catch (error) {
-      logger.warn("the deployments that replicas asked for cannot be read", { error: String(error) });
-    }
+    for (const id of (await this.#record.read()) ?? []) this.ask(id);
     this.#sweepLater();
   }
 
   close(): void {
     this.#cancel();
+    this.#record.close();
   }
 
   /** The node follows it from here on. */
@@ -89,19 +80,6 @@ export class AskedDeployments {
       const isAbsent = followed?.endpoints === undefined && followed?.isFresh === true;
       if ((isIdle || isAbsent) && clock.now() >= askedAt + absentMs) this.#forget(deployment);
     }
-    this.#write();
-  }
-
-  #write(): void {
-    const { store, logger } = this.#ports;
-    const ids = [...this.#askedAt.keys()].toSorted();
-    const text = ids.join();
-    if (text === this.#written) return;
-    const before = this.#written;
-    this.#written = text;
-    store.commit([{ kind: "put", table: "node", key, value: encode(ids) }]).catch((error: unknown) => {
-      this.#written = before;
-      logger.warn("the deployments that replicas asked for were not written down", { error: String(error) });
-    });
+    this.#record.note(() => (this.#askedAt.size === 0 ? undefined : [...this.#askedAt.keys()].toSorted()));
   }
 }

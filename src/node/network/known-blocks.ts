@@ -4,14 +4,10 @@
  */
 import * as v from "valibot";
 import type { NodeId } from "../../model/ids.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Logger } from "../../ports/logger.ts";
-import type { Store } from "../../ports/store.ts";
-import { decodeAs, encode } from "../../wire/codec.ts";
 import { blockSchema, wireguardSchema } from "../../wire/membership.ts";
 import { idSchema } from "../../wire/scalars.ts";
+import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 
-const key = "known-blocks";
 const recordSchema = v.array(
   v.union([v.tuple([idSchema, blockSchema, wireguardSchema]), v.tuple([idSchema, blockSchema])]),
 );
@@ -27,49 +23,32 @@ export interface ToldPlace {
 
 export type Blocks = ReadonlyMap<NodeId, ToldPlace>;
 
-export interface KnownBlocksPorts {
-  readonly store: Pick<Store, "get" | "commit">;
-  readonly clock: Clock;
-  readonly logger: Logger;
-}
-
 export class KnownBlocks {
-  readonly #ports: KnownBlocksPorts;
-  #cancel: (() => void) | undefined;
+  readonly #record: Remembered<v.InferOutput<typeof recordSchema>>;
 
-  constructor(ports: KnownBlocksPorts) {
-    this.#ports = ports;
+  constructor(ports: RememberedPorts) {
+    this.#record = new Remembered(ports, {
+      key: "known-blocks",
+      schema: recordSchema,
+      subject: "the blocks of other nodes",
+      pauseMs: writePauseMs,
+    });
   }
 
   async read(): Promise<Blocks> {
-    const { store, logger } = this.#ports;
-    try {
-      const value = await store.get("node", key);
-      const known = value === undefined ? [] : decodeAs(recordSchema, value);
-      return new Map(
-        known.map(([id, block, key]) => [id, key === undefined ? { block } : { block, key }] as const),
-      );
-    } catch (error) {
-      logger.warn("the blocks of other nodes cannot be read", { error: String(error) });
-      return new Map();
-    }
+    const known = (await this.#record.read()) ?? [];
+    return new Map(
+      known.map(([id, block, key]) => [id, key === undefined ? { block } : { block, key }] as const),
+    );
   }
 
   /** `blocks` is read when it is written, a while later. */
   write(blocks: Blocks): void {
-    const { store, clock, logger } = this.#ports;
-    this.#cancel ??= clock.at(clock.now() + writePauseMs, () => {
-      this.#cancel = undefined;
-      store
-        .commit([{ kind: "put", table: "node", key, value: encode(recordOf(blocks)) }])
-        .catch((error: unknown) => {
-          logger.warn("the blocks of other nodes were not written down", { error: String(error) });
-        });
-    });
+    this.#record.note(() => recordOf(blocks));
   }
 
   close(): void {
-    this.#cancel?.();
+    this.#record.close();
   }
 }
 

@@ -6,15 +6,11 @@ import * as v from "valibot";
 import type { DeploymentEndpoints } from "../../model/endpoints.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import { deploymentName } from "../../model/spec.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Logger } from "../../ports/logger.ts";
 import type { Overlay } from "../../ports/overlay.ts";
-import type { Store } from "../../ports/store.ts";
-import { decodeAs, encode } from "../../wire/codec.ts";
 import { idSchema, nameSchema, reachEntries } from "../../wire/scalars.ts";
 import type { Followed, Following } from "../following/following.ts";
+import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 
-const key = "known-reach";
 const recordSchema = v.array(
   v.object({ deployment: idSchema, namespace: nameSchema, name: nameSchema, ...reachEntries }),
 );
@@ -25,16 +21,14 @@ const writePauseMs = 500;
 
 type Known = Pick<DeploymentEndpoints, "deployment" | "namespace" | "name" | "aliases" | "private">;
 
-export interface KnownReachPorts {
-  readonly store: Pick<Store, "get" | "commit">;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export interface KnownReachPorts extends RememberedPorts {
   readonly following: Pick<Following, "follow" | "unfollow">;
   readonly overlay: Pick<Overlay, "setPrivateDeployments">;
 }
 
 export class KnownReach {
   readonly #ports: KnownReachPorts;
+  readonly #record: Remembered<readonly Known[]>;
   readonly #known = new Map<DeploymentId, Known>();
   /** Names of deployments, by namespace and other name; made when it is asked for. */
   #named: ReadonlyMap<string, readonly string[]> | undefined;
@@ -45,28 +39,28 @@ export class KnownReach {
   #cancelAsking = (): void => {};
   /** Private ones, as the overlay was told last. */
   #told: string | undefined;
-  #cancel: (() => void) | undefined;
 
   constructor(ports: KnownReachPorts) {
     this.#ports = ports;
+    this.#record = new Remembered(ports, {
+      key: "known-reach",
+      schema: recordSchema,
+      subject: "how deployments are reached",
+      pauseMs: writePauseMs,
+    });
   }
 
   async start(): Promise<void> {
-    const { store, logger, clock } = this.#ports;
-    try {
-      const value = await store.get("node", key);
-      for (const one of value === undefined ? [] : decodeAs(recordSchema, value)) {
-        this.#known.set(one.deployment, one);
-        this.#unheard.add(one.deployment);
-      }
-      this.#cancelAsking = clock.at(clock.now() + tellingMs, () => this.#ask());
-    } catch (error) {
-      logger.warn("how deployments are reached cannot be read", { error: String(error) });
+    const { clock } = this.#ports;
+    for (const one of (await this.#record.read()) ?? []) {
+      this.#known.set(one.deployment, one);
+      this.#unheard.add(one.deployment);
     }
+    this.#cancelAsking = clock.at(clock.now() + tellingMs, () => this.#ask());
   }
 
   close(): void {
-    this.#cancel?.();
+    this.#record.close();
     this.#cancelAsking();
   }
 
@@ -95,7 +89,7 @@ export class KnownReach {
     if (known === undefined) this.#known.delete(deployment);
     else this.#known.set(deployment, known);
     this.#named = undefined;
-    this.#writeLater();
+    this.#record.note(() => [...this.#known.values()]);
   }
 
   /** Tells the overlay which deployments are private, when it is another list. */
@@ -115,18 +109,6 @@ export class KnownReach {
       this.#ports.following.follow(deployment);
     }
     this.#unheard.clear();
-  }
-
-  #writeLater(): void {
-    const { store, clock, logger } = this.#ports;
-    this.#cancel ??= clock.at(clock.now() + writePauseMs, () => {
-      this.#cancel = undefined;
-      store
-        .commit([{ kind: "put", table: "node", key, value: encode([...this.#known.values()]) }])
-        .catch((error: unknown) => {
-          logger.warn("how deployments are reached was not written down", { error: String(error) });
-        });
-    });
   }
 }
 

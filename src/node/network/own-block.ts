@@ -5,51 +5,41 @@
 import * as v from "valibot";
 import type { Instant } from "../../core/machine.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Logger } from "../../ports/logger.ts";
-import type { Store } from "../../ports/store.ts";
-import { decodeAs, encode } from "../../wire/codec.ts";
 import { blockSchema, wireguardSchema } from "../../wire/membership.ts";
+import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 import { BlockClaim, type ClaimSurroundings } from "./block-claim.ts";
 import { blockText, fits } from "./blocks.ts";
 
-const recordKey = "block";
 const recordSchema = v.object({ block: blockSchema, key: v.exactOptional(wireguardSchema) });
 
-export interface OwnBlockPorts {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly store: Pick<Store, "get" | "commit">;
-}
-
 export class OwnBlock {
-  readonly #ports: OwnBlockPorts;
+  readonly #ports: RememberedPorts;
+  readonly #record: Remembered<v.InferOutput<typeof recordSchema>>;
   readonly #self: NodeId;
   #claim: BlockClaim;
   #key: string | undefined;
-  #written: Uint8Array | undefined;
 
-  constructor(ports: OwnBlockPorts, self: NodeId) {
+  constructor(ports: RememberedPorts, self: NodeId) {
     this.#ports = ports;
+    this.#record = new Remembered(ports, {
+      key: "block",
+      schema: recordSchema,
+      subject: "its block of addresses",
+    });
     this.#self = self;
     this.#claim = new BlockClaim(self, undefined, ports.clock.now());
   }
 
   /** Takes up what an earlier agent had. */
   async start(): Promise<void> {
-    const { store, clock, logger } = this.#ports;
-    try {
-      const value = await store.get("node", recordKey);
-      if (value === undefined) return;
-      const { block, key } = decodeAs(recordSchema, value);
-      this.#written = value;
-      this.#key = key;
-      this.#claim = new BlockClaim(this.#self, block, clock.now());
-    } catch (error) {
-      logger.warn("the stored block of addresses cannot be read; another one is claimed", {
-        error: String(error),
-      });
-    }
+    const stored = await this.#record.read();
+    if (stored === undefined) return;
+    this.#key = stored.key;
+    this.#claim = new BlockClaim(this.#self, stored.block, this.#ports.clock.now());
+  }
+
+  close(): void {
+    this.#record.close();
   }
 
   /** Undefined until there is one. */
@@ -93,13 +83,6 @@ export class OwnBlock {
   #write(): void {
     const { block } = this;
     if (block === undefined) return;
-    const value = encode(this.#key === undefined ? { block } : { block, key: this.#key });
-    if (this.#written !== undefined && Bun.deepEquals(value, this.#written)) return;
-    this.#written = value;
-    const { store, logger } = this.#ports;
-    store.commit([{ kind: "put", table: "node", key: recordKey, value }]).catch((error: unknown) => {
-      this.#written = undefined;
-      logger.warn("the block of addresses was not written down", { error: String(error) });
-    });
+    this.#record.note(() => (this.#key === undefined ? { block } : { block, key: this.#key }));
   }
 }

@@ -5,9 +5,10 @@ import type { MetaGossip } from "../fleet/meta-gossip.ts";
 import type { Book } from "../promises/book.ts";
 import type { ClaimSurroundings } from "./block-claim.ts";
 import { blockText } from "./blocks.ts";
-import { OwnBlock, type OwnBlockPorts } from "./own-block.ts";
+import type { RememberedPorts } from "../turn/remembered.ts";
+import { OwnBlock } from "./own-block.ts";
 
-export interface OwnPartPorts extends OwnBlockPorts {
+export interface OwnPartPorts extends RememberedPorts {
   readonly overlay: Pick<Overlay, "join" | "view">;
   /** Tells the overlay who reaches whom. */
   readonly tellRules: () => Promise<void>;
@@ -73,6 +74,7 @@ export class OwnPart {
   }
 
   close(): void {
+    this.#own.close();
     this.#cancelTelling();
   }
 

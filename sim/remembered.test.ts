@@ -1,0 +1,133 @@
+import { expect, test } from "bun:test";
+import * as v from "valibot";
+import { MemoryDisk, MemoryStore } from "../src/adapters/stores/memory-store.ts";
+import { KnownBlocks } from "../src/node/network/known-blocks.ts";
+import { KnownReach } from "../src/node/network/known-reach.ts";
+import { Remembered } from "../src/node/turn/remembered.ts";
+import type { Logger } from "../src/ports/logger.ts";
+import type { StoreWrite } from "../src/ports/store.ts";
+import { VirtualClock } from "./world/virtual-clock.ts";
+
+const id = "a".repeat(32);
+
+function machine() {
+  const [disk, clock] = [new MemoryDisk(), new VirtualClock()];
+  const memory = new MemoryStore({ disk });
+  const seen = { commits: 0, warnings: 0 };
+  const quiet = (): void => {};
+  const logger: Logger = {
+    error: quiet,
+    warn: () => void seen.warnings++,
+    info: quiet,
+    debug: quiet,
+    child: () => logger,
+  };
+  const store = {
+    get: memory.get.bind(memory),
+    commit(writes: readonly StoreWrite[]): Promise<void> {
+      seen.commits += 1;
+      return memory.commit(writes);
+    },
+  };
+  async function run(ms: number): Promise<void> {
+    const end = clock.now() + ms;
+    do await new Promise(setImmediate);
+    while (clock.advance(end));
+  }
+  return { disk, seen, run, ports: { store, clock, logger } };
+}
+
+test("the blocks of other nodes reach a disk that was full when they were learned", async () => {
+  const { disk, run, ports } = machine();
+  const blocks = new Map([[id, { block: 7 }]]);
+  disk.isFull = true;
+  new KnownBlocks(ports).write(blocks);
+  await run(10_000);
+  disk.isFull = false;
+  await run(10_000);
+  expect(await new KnownBlocks(ports).read()).toEqual(blocks);
+});
+
+test("that a deployment is private reaches a disk that was full when it was heard", async () => {
+  const { disk, run, ports } = machine();
+  let told: readonly string[] = [];
+  const started = async (): Promise<KnownReach> => {
+    const reach = new KnownReach({
+      ...ports,
+      following: { follow: () => {}, unfollow: () => {} },
+      overlay: { setPrivateDeployments: async (names) => void (told = names) },
+    });
+    await reach.start();
+    return reach;
+  };
+  const names = { deployment: id, namespace: "shop", name: "db", group: `${id}.1.00000000` };
+  const endpoints = {
+    ...names,
+    epoch: 1,
+    index: 1,
+    declaredMs: 0,
+    ports: [],
+    replicas: [],
+    private: true,
+  } as const;
+  disk.isFull = true;
+  (await started()).heard({ deployment: id, endpoints, isFresh: true });
+  await run(10_000);
+  disk.isFull = false;
+  await run(10_000);
+  await (await started()).tell();
+  expect(told).toEqual(["shop/db"]);
+});
+
+const count = { key: "count", schema: v.number(), subject: "a count" };
+
+test("notes are gathered, what the disk has is not written again, and undefined deletes", async () => {
+  const { disk, seen, run, ports } = machine();
+  const record = new Remembered(ports, { ...count, pauseMs: 500 });
+  for (const value of [0, 1]) record.note(() => value);
+  await run(1_000);
+  // The very byte by which every release notes a newcomer.
+  expect(disk.records.get("node")?.get("count")).toEqual(new Uint8Array([1]));
+  const next = new Remembered(ports, count);
+  expect(await next.read()).toBe(1);
+  next.note(() => 1);
+  expect(seen.commits).toBe(1);
+  next.note(() => undefined);
+  await run(1_000);
+  expect(await next.read()).toBeUndefined();
+});
+
+test("after failures the latest note is written, with one warning; a closed record tries no more", async () => {
+  const { disk, seen, run, ports } = machine();
+  const [record, closed] = [new Remembered(ports, count), new Remembered(ports, { ...count, key: "closed" })];
+  disk.isFull = true;
+  for (const value of [1, 2]) {
+    record.note(() => value);
+    await run(5_000);
+  }
+  expect(seen.warnings).toBe(1);
+  closed.note(() => 1);
+  closed.close();
+  await run(5_000);
+  disk.isFull = false;
+  await run(5_000);
+  expect([await record.read(), await closed.read()]).toEqual([2, undefined]);
+});
+
+test("a save that was refused does not reach the disk later", async () => {
+  const { disk, run, ports } = machine();
+  const record = new Remembered(ports, count);
+  await record.save(1);
+  disk.isFull = true;
+  expect(await record.save(2).catch(() => "refused")).toBe("refused");
+  disk.isFull = false;
+  await run(5_000);
+  expect(await record.read()).toBe(1);
+});
+
+test("a record that cannot be read is none, and the log says so", async () => {
+  const { seen, ports } = machine();
+  await new Remembered(ports, { ...count, schema: v.string() }).save("one");
+  expect(await new Remembered(ports, count).read()).toBeUndefined();
+  expect(seen.warnings).toBe(1);
+});
