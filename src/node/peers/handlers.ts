@@ -56,7 +56,7 @@ function installBookHandlers(ports: HandlerPorts): void {
   peers.handle(methods.prepare, (_from, request) => offers.prepare(request));
   peers.handle(methods.award, async (from, { cohort, promises, makesRoom }) => {
     reporter.learnSteward(cohort.group, from);
-    return book.award(promises, cohort, makesRoom);
+    return book.awards.take(promises, cohort, makesRoom);
   });
   peers.handle(methods.release, async (from, { cohort: told, promises, reason }) => {
     const cohort = await heirOf(ports, told);

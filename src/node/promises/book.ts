@@ -18,10 +18,8 @@ import type { AddressFamily } from "../../model/endpoints.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { NodeMarks } from "../../model/node-marks.ts";
 import type { NodePolicy } from "../../model/node-policy.ts";
-import type { Refusal } from "../../model/placement.ts";
-import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/promise.ts";
-import type { PortSpec, Resources } from "../../model/spec.ts";
-import type { Fabric } from "../../ports/fabric.ts";
+import type { CohortRef, InstanceReport } from "../../model/promise.ts";
+import type { Resources } from "../../model/spec.ts";
 import type { ImageStore } from "../../ports/image-store.ts";
 import type { Prober } from "../../ports/prober.ts";
 import type { StoreWrite } from "../../ports/store.ts";
@@ -35,26 +33,19 @@ import { logKeeper } from "./keeper-log.ts";
 import { InstanceLeases, type InstanceLeasePorts } from "./instance-leases.ts";
 import { InstanceProbes } from "./instance-probes.ts";
 import { failureOf, InstanceSteps } from "./instance-steps.ts";
-import { admissible } from "./admission.ts";
+import { Awards, type AwardPorts } from "./awards.ts";
 import { KeptRooms } from "./kept-rooms.ts";
-import { takenPorts } from "./offers.ts";
-import type { VolumeHomes } from "../fleet/volume-homes.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
 import type { Turn, Work } from "../turn/turn.ts";
-import { portNeedsOf, sharedVolumesOf } from "../../model/template.ts";
 import { withPins } from "./pinned-images.ts";
 
-export interface BookPorts extends InstanceLeasePorts, LastWordsPorts {
+export interface BookPorts extends AwardPorts, InstanceLeasePorts, LastWordsPorts {
   readonly turn: Turn;
   readonly images: ImageStore;
-  readonly fabric: Fabric;
   readonly volumes: VolumeStore;
-  readonly volumeHomes: Pick<VolumeHomes, "take">;
   readonly prober: Prober;
   /** Where replicas ask for names, once that is decided; undefined: not this node. */
   readonly namesAt: () => Promise<string | undefined>;
-  /** Published ports that other deployments have on this node by the network between machines. */
-  readonly portsOfOthers: (deployment: DeploymentId, ports: readonly PortSpec[]) => readonly TakenPort[];
   /** Whether a published port leads to all replicas of its deployment. */
   readonly sharesPorts: () => boolean;
   /** Its users want it to take nothing new. */
@@ -79,16 +70,11 @@ export interface BookOptions {
   readonly keeper: KeeperOptions;
 }
 
-/** One result of an award, in the order of its promises. */
-export interface Admission {
-  readonly promise: PromiseId;
-  readonly refusal?: Refusal;
-}
-
 /** So long others are left to try what this machine could not run. */
 const unableMs = 60_000;
 
 export class Book {
+  readonly awards: Awards;
   readonly lastWords: LastWords;
   readonly #ports: BookPorts;
   readonly #options: BookOptions;
@@ -99,8 +85,6 @@ export class Book {
   readonly #limits: LimitWatch;
   readonly #probes: InstanceProbes;
   readonly #leases: InstanceLeases;
-  /** Awards whose `admission` has not come yet, oldest first. */
-  readonly #admissions: ((admitted: ReadonlySet<PromiseId>) => void)[] = [];
   #unwatch: (() => void) | undefined;
   /** Deployments that this machine could not run lately. */
   readonly #unable = new Map<DeploymentId, { readonly until: number; readonly reason: string }>();
@@ -132,6 +116,13 @@ export class Book {
       withdraw: (promises, reason) => this.#lane.feed({ kind: "withdraw", promises, reason }),
       giveBack: (promises, reason) => this.#lane.feed({ kind: "give-back", promises, reason }),
       changed: ports.changed,
+    });
+    this.awards = new Awards(ports, {
+      node: options.node,
+      rooms: this.#rooms,
+      has: (promise) => this.get(promise) !== undefined,
+      summary: (taken) => this.summary(taken),
+      feedWith: (make) => this.#lane.feedWith(make),
     });
   }
 
@@ -207,35 +198,6 @@ export class Book {
     await new Promise<void>((resolve) => {
       this.#changeWaiters.push(resolve);
       signal.addEventListener("abort", () => resolve(), { once: true });
-    });
-  }
-
-  /**
-   * The one atomic step: each promise is in the book and durable, or refused with a reason. `makesRoom`: what is less important is to go
-   * where there is no room.
-   */
-  async award(
-    promises: readonly PromiseTerms[],
-    cohort: CohortRef,
-    makesRoom = false,
-  ): Promise<readonly Admission[]> {
-    const ports = promises.flatMap(({ template }) => portNeedsOf(template).ports);
-    const programs = await takenPorts(this.#ports.fabric, this.summary(), ports);
-    const deployment = promises[0]?.deployment;
-    const taken =
-      deployment === undefined ? programs : [...programs, ...this.#ports.portsOfOthers(deployment, ports)];
-    const refusals = await this.#takeVolumes(promises);
-    const admitted = await new Promise<ReadonlySet<PromiseId>>((resolve) => {
-      this.#lane.feedWith(() => {
-        const summary = (): BookSummary => this.summary(taken);
-        const terms = admissible(promises, cohort, { summary, rooms: this.#rooms, refusals, makesRoom });
-        this.#admissions.push(resolve);
-        return { kind: "admit", terms, cohort, wallMs: this.#ports.clock.wallMs() };
-      });
-    });
-    return promises.map(({ id }): Admission => {
-      if (admitted.has(id)) return { promise: id };
-      return { promise: id, refusal: refusals.get(id) ?? this.#lateRefusal(id) };
     });
   }
 
@@ -347,25 +309,6 @@ export class Book {
     return this.#lane.seen(() => this.#machine.isHalted());
   }
 
-  /** Becomes the home of what these share, or says who is; one that was admitted before is not judged again. */
-  async #takeVolumes(promises: readonly PromiseTerms[]): Promise<Map<PromiseId, Refusal>> {
-    const refusals = new Map<PromiseId, Refusal>();
-    for (const terms of promises) {
-      const volumes = this.get(terms.id) === undefined ? sharedVolumesOf(terms) : [];
-      const refusal = await this.#ports.volumeHomes.take(volumes);
-      if (refusal !== undefined) refusals.set(terms.id, refusal);
-    }
-    return refusals;
-  }
-
-  #lateRefusal(id: PromiseId): Refusal {
-    return {
-      node: this.#options.node,
-      reason: "stopping",
-      detail: `promise ${id} was released here or is another one, or the node leaves`,
-    };
-  }
-
   #work(effect: KeeperEffect): Work {
     if (effect.kind === "persist") {
       const writes: StoreWrite[] = [
@@ -385,7 +328,7 @@ export class Book {
   #carryOut(effect: Exclude<KeeperEffect, { kind: "persist" }>): void {
     switch (effect.kind) {
       case "admission":
-        this.#admissions.shift()?.(new Set(effect.admitted));
+        this.awards.admitted(effect.admitted);
         return;
       case "step":
         void this.#step(effect);
