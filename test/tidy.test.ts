@@ -181,6 +181,21 @@ test("applying knows no command line, and nothing of the agent", () => {
   expect([...imports, ...linesWith(room, ofCommandLine)]).toEqual([]);
 });
 
+test("a room of src/node imports only the rooms that ARCHITECTURE.md lists before it", () => {
+  const [, listed = ""] = /^ {2}node\/.*\n((?: {4}.*\n)+)/m.exec(textOf("ARCHITECTURE.md")) ?? [];
+  const rooms = [...listed.matchAll(/^ {4}(\w+)\//gm)].map(([, name]) => name);
+  const rankOf = (path: string): number => rooms.indexOf(/^src\/node\/(\w+)\//.exec(path)?.[1]);
+  const breaches = code
+    .filter((path) => rankOf(path) >= 0 && !isTest(path))
+    .flatMap((path) =>
+      importsOf(path)
+        .filter((target) => rankOf(target) > rankOf(path))
+        .map((target) => `${path} imports ${target}`),
+    );
+  expect(rooms).toContain("requests");
+  expect(breaches).toEqual([]);
+});
+
 test("the simulator and benchmarks are imported by nobody in src", () => {
   expect(
     linesWith(

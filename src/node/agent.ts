@@ -20,12 +20,12 @@ import { Detours } from "./peers/detours.ts";
 import { Directory, directoryChannel, type DirectoryPorts } from "./fleet/directory.ts";
 import { runErrand } from "./cohorts/errands.ts";
 import { Membership, pushPullMethod } from "./fleet/membership.ts";
-import { FleetRequests } from "./fleet/fleet-requests.ts";
+import { FleetRequests } from "./requests/fleet-requests.ts";
 import type { Group } from "./cohorts/group.ts";
 import { Groups, type GroupsPorts } from "./cohorts/groups.ts";
-import { goDown, type Descent } from "./cohorts/leaving.ts";
-import { GroupMail } from "./peers/group-mail.ts";
-import { installHandlers, type HandlerPorts } from "./peers/handlers.ts";
+import { goDown, type Descent } from "./requests/leaving.ts";
+import { GroupMail } from "./requests/group-mail.ts";
+import { installHandlers, type HandlerPorts } from "./requests/handlers.ts";
 import { OwnCondition } from "./fleet/own-condition.ts";
 import { Twins, twinMethod } from "./fleet/twins.ts";
 import { fleetSnapshot, gossipedMeta, judged } from "./fleet/fleet-picture.ts";
@@ -38,16 +38,16 @@ import type { DeploymentKey, FleetApi, NodeApi } from "./node-api.ts";
 import type { AgentOptions } from "./options.ts";
 import type { AgentPorts } from "./agent-ports.ts";
 import { Network } from "./network/network.ts";
-import { NetworkRequests } from "./network/network-requests.ts";
+import { NetworkRequests } from "./requests/network-requests.ts";
 import { NodeImages } from "./containers/node-images.ts";
 import { openData, type EnteredVolumes } from "./containers/entered-volumes.ts";
-import { NodeVolumes } from "./containers/node-volumes.ts";
+import { NodeVolumes } from "./requests/node-volumes.ts";
 import { MetaGossip } from "./fleet/meta-gossip.ts";
 import { Namespaces } from "./fleet/namespaces.ts";
 import { Meters } from "./metrics/meters.ts";
 import { Peers } from "./peers/peers.ts";
 import { Reporter } from "./promises/reporter.ts";
-import { Requests } from "./cohorts/requests.ts";
+import { DeploymentRequests } from "./requests/deployment-requests.ts";
 import { readableRecords } from "./turn/stored-records.ts";
 import { Turn } from "./turn/turn.ts";
 import { promiseView, type FleetView } from "./cohorts/views.ts";
@@ -57,7 +57,7 @@ const seedsMax = 16;
 const lastWordMs = 100;
 
 export class Agent implements NodeApi {
-  readonly deployments: Requests;
+  readonly deployments: DeploymentRequests;
   readonly fleet: FleetRequests;
   readonly containers: Containers;
   readonly network: NetworkRequests;
@@ -172,7 +172,10 @@ export class Agent implements NodeApi {
     this.#leftovers = new Leftovers({ ...parts, recovery: () => this.#recovery }, { self: options.id });
     const isSearching = (): boolean => this.#membership.isSearching;
     const founding = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
-    this.deployments = new Requests({ ...founding, recover: (...of) => this.#recovery.byWord(...of) });
+    this.deployments = new DeploymentRequests({
+      ...founding,
+      recover: (...of) => this.#recovery.byWord(...of),
+    });
     this.#recovery = new Recovery(founding, { recoverAfterMs: options.recoverAfterMs });
     this.volumes = new NodeVolumes({ ...parts, givingUp: this.deployments.givingUp });
     this.containers = new Containers(parts, options);

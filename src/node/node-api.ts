@@ -26,8 +26,8 @@ import type { UsageView } from "../model/usage.ts";
 import type { ExecRequest, ExecSession, LogLine, TerminalSize } from "../ports/container-runtime.ts";
 import type { ImagesApi } from "./containers/node-images.ts";
 import type { NamespacesApi } from "./fleet/namespaces.ts";
-import type { NetworkApi } from "./network/network-requests.ts";
-import type { VolumesApi } from "./containers/node-volumes.ts";
+import type { NetworkApi } from "./requests/network-requests.ts";
+import type { VolumesApi } from "./requests/node-volumes.ts";
 
 /** Which deployment, as users name it. */
 export interface DeploymentKey {

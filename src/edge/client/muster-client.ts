@@ -18,7 +18,7 @@ import type {
   RolloutChange,
   WriteAnswer,
 } from "../../node/node-api.ts";
-import type { VolumeKey } from "../../node/containers/node-volumes.ts";
+import type { VolumeKey } from "../../node/requests/node-volumes.ts";
 import type { TraceRequest } from "../../node/network/traces.ts";
 import type { ExecRequest, ExecSession, TerminalSize } from "../../ports/container-runtime.ts";
 import { targetOf, type Answered, type Item, type Route, type Sent } from "./calls.ts";

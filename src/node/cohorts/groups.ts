@@ -18,7 +18,7 @@ import { charterSchema } from "../../wire/nouns.ts";
 import { ByDeployment } from "./by-deployment.ts";
 import { FleetNews } from "./fleet-news.ts";
 import { Group, type GroupPorts } from "./group.ts";
-import { Joining } from "../founding/joining.ts";
+import { Joining } from "./joining.ts";
 import type { LogOptions } from "../log-options.ts";
 
 export interface GroupsPorts extends Omit<GroupPorts, "beginAnew"> {

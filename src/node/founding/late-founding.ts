@@ -5,8 +5,6 @@
  * and another cohort of it may have been founded since.
  * So that steward begins as a sponsor ends: it asks the guardians, and before their answer it acknowledges nothing.
  */
-import { foundingIndex } from "../../core/cohort/founding.ts";
-import type { StoredState } from "../../core/consensus/entry-log.ts";
 import type { Problem } from "../../model/problem.ts";
 import { pause } from "../../ports/clock.ts";
 import { witnessObjection, type WitnessPorts } from "./witnesses.ts";
@@ -57,10 +55,4 @@ async function lastingObjection(ports: LateFoundingPorts, group: Group): Promise
     await pause(ports.clock, witnessPauseMs);
   }
   return undefined;
-}
-
-/** Whether there is more than the founding and the empty entries of elected leaders. */
-export function isBeyondFounding({ snapshot, entries }: Pick<StoredState, "snapshot" | "entries">): boolean {
-  if ((snapshot?.index ?? 0) > foundingIndex) return true;
-  return entries.some((entry) => entry.kind !== "normal" || entry.data.byteLength > 0);
 }

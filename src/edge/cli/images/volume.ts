@@ -1,7 +1,7 @@
 /** `muster volume ...`: what deployments keep on nodes. */
 import { deploymentName } from "../../../model/spec.ts";
 import type { VolumeView } from "../../../model/views.ts";
-import type { VolumeKey } from "../../../node/containers/node-volumes.ts";
+import type { VolumeKey } from "../../../node/requests/node-volumes.ts";
 import { volumeNameOf } from "../../manifest/compose/volumes/mount-lists.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";

@@ -10,12 +10,12 @@ import type { Logger } from "../../ports/logger.ts";
 import { VolumeError, type VolumeStore } from "../../ports/volume-store.ts";
 import { methods } from "../../wire/calls.ts";
 import { deploymentIdOf, volumeIdOf } from "../../wire/digest.ts";
-import type { GivingUp } from "../cohorts/giving-up.ts";
+import type { GivingUp } from "./giving-up.ts";
 import type { Membership } from "../fleet/membership.ts";
 import { askMembers } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { placeOfVolume, sharedOwner } from "../promises/volume-places.ts";
-import { volumesOn } from "./volumes-on.ts";
+import { volumesOn } from "../containers/volumes-on.ts";
 
 /** Rejects with ProblemError throughout. */
 export interface VolumesApi {

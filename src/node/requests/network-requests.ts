@@ -24,9 +24,9 @@ import type { Following } from "../following/following.ts";
 import { askMembers, askTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { resolveName } from "./name-requests.ts";
-import type { Network } from "./network.ts";
-import { answerPackets } from "./packet-answers.ts";
-import { Traces, type TraceRequest, type TracesPorts } from "./traces.ts";
+import type { Network } from "../network/network.ts";
+import { answerPackets } from "../network/packet-answers.ts";
+import { Traces, type TraceRequest, type TracesPorts } from "../network/traces.ts";
 
 export interface NetworkApi {
   /** How this node stands in the network between machines, or every one that answers. */

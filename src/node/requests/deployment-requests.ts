@@ -16,15 +16,15 @@ import { replicasMax, type DeploymentSpec } from "../../model/spec.ts";
 import { isSameVersion } from "../../model/spec-version.ts";
 import type { CohortView, DeploymentView } from "../../model/views.ts";
 import { deploymentIdOf, sha256Hex, templateHashOf } from "../../wire/digest.ts";
-import { askForChange } from "./ask-for-change.ts";
-import { askForView } from "./ask-for-view.ts";
+import { askForChange } from "../cohorts/ask-for-change.ts";
+import { askForView } from "../cohorts/ask-for-view.ts";
 import { membersBehind } from "../fleet/fleet-picture.ts";
 import { found, type FoundingPorts } from "../founding/founding.ts";
-import { leavesContent, nobodysVersion, sealedSpec, versionOf } from "./sealed-spec.ts";
-import { openHistory } from "./history-stream.ts";
+import { leavesContent, nobodysVersion, sealedSpec, versionOf } from "../cohorts/sealed-spec.ts";
+import { openHistory } from "../cohorts/history-stream.ts";
 import { GivingUp } from "./giving-up.ts";
 import { absence, livingCharter, lookUp, notFound } from "./look-up.ts";
-import { bareView, noSteward } from "./no-steward.ts";
+import { bareView, noSteward } from "../cohorts/no-steward.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import type { SavedDeployment } from "../identity/restored.ts";
 import type {
@@ -37,17 +37,17 @@ import type {
   WriteAnswer,
   WriteOptions,
 } from "../node-api.ts";
-import { keepingRestart } from "./restart-label.ts";
+import { keepingRestart } from "../cohorts/restart-label.ts";
 import type { Recovery } from "../founding/recovery.ts";
 import { shareData } from "./shared-data.ts";
-import { askSteward } from "./steward-route.ts";
+import { askSteward } from "../cohorts/steward-route.ts";
 import { pause } from "../../ports/clock.ts";
 import { asDeclared } from "./as-declared.ts";
 import { askTags, firstPins, nextPins, type Held, type TagsPorts } from "./tags.ts";
-import { cohortView, deploymentView, type FleetView } from "./views.ts";
+import { cohortView, deploymentView, type FleetView } from "../cohorts/views.ts";
 import { callForVolunteers } from "../founding/volunteers.ts";
 
-export interface RequestsPorts extends FoundingPorts, TagsPorts {
+export interface DeploymentRequestsPorts extends FoundingPorts, TagsPorts {
   readonly recover: Recovery["byWord"];
   readonly view: FleetView;
   readonly seal: FileSeal;
@@ -61,13 +61,13 @@ const conflictsMax = 15;
 /** Each attempt lost to another declaration; more than so many at a time is somebody's loop. */
 const attemptsMax = 10;
 
-export class Requests implements DeploymentsApi {
+export class DeploymentRequests implements DeploymentsApi {
   readonly givingUp: GivingUp;
-  readonly #ports: RequestsPorts;
+  readonly #ports: DeploymentRequestsPorts;
   /** Foundings under way on this node, so that two requests for one name do not race each other. */
   readonly #foundings = new Map<DeploymentId, Promise<void>>();
 
-  constructor(ports: RequestsPorts) {
+  constructor(ports: DeploymentRequestsPorts) {
     this.#ports = ports;
     this.givingUp = new GivingUp({
       ...ports,

@@ -5,8 +5,8 @@ import type { NodeId } from "../../model/ids.ts";
 import { haltCause } from "../../model/promise.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { takeOutAll, type TakeOutPorts } from "../following/take-out-all.ts";
-import type { Book } from "./book.ts";
+import { takeOutAll, type TakeOutPorts } from "./take-out-all.ts";
+import type { Book } from "../promises/book.ts";
 
 export interface HaltPorts extends TakeOutPorts {
   readonly logger: Logger;

@@ -1,7 +1,7 @@
 /** A deployment as its users have declared it: without what the fleet has added to that. */
 import { isEverywhere } from "../../model/place.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { withoutRestart } from "./restart-label.ts";
+import { withoutRestart } from "../cohorts/restart-label.ts";
 
 export function asDeclared(view: DeploymentView): DeploymentView {
   const spec = withoutRestart(view.spec);

@@ -11,7 +11,7 @@ import { methods } from "../../wire/calls.ts";
 import type { DataPlaces } from "../fleet/data-places.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { FleetView } from "./views.ts";
+import type { FleetView } from "../cohorts/views.ts";
 
 export interface SharedDataPorts {
   readonly peers: Peers;

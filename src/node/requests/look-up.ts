@@ -13,8 +13,8 @@ import { deploymentIdOf } from "../../wire/digest.ts";
 import type { Directory, LookedUp } from "../fleet/directory.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { DeploymentKey } from "../node-api.ts";
-import type { Group } from "./group.ts";
-import type { Groups } from "./groups.ts";
+import type { Group } from "../cohorts/group.ts";
+import type { Groups } from "../cohorts/groups.ts";
 
 export interface LookUpPorts {
   readonly groups: Pick<Groups, "of" | "madeOf">;

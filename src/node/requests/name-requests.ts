@@ -15,8 +15,8 @@ import type { Following } from "../following/following.ts";
 import { FleetNames } from "../names/fleet-names.ts";
 import type { NamedDeployment } from "../names/name-directory.ts";
 import { addressOfReverse, reverseNameOf } from "../names/reverse-names.ts";
-import type { FollowedNames } from "./followed-names.ts";
-import { areTogether } from "./open-namespaces.ts";
+import type { FollowedNames } from "../network/followed-names.ts";
+import { areTogether } from "../network/open-namespaces.ts";
 
 export interface NameRequestsPorts {
   readonly names: FollowedNames;

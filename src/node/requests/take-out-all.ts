@@ -2,7 +2,7 @@
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import type { Book } from "../promises/book.ts";
-import type { Following } from "./following.ts";
+import type { Following } from "../following/following.ts";
 
 export interface TakeOutPorts {
   readonly clock: Clock;

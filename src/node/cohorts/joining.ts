@@ -2,7 +2,7 @@
 import { VoterMachine, type VoterEffect, type VoterInput } from "../../core/founding/voter.ts";
 import type { GroupId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { Group } from "../cohorts/group.ts";
+import type { Group } from "./group.ts";
 
 export interface JoiningPorts {
   readonly clock: Clock;

@@ -3,13 +3,13 @@ import { ProblemError } from "../../model/problem.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { OwnCondition } from "../fleet/own-condition.ts";
 import type { Following } from "../following/following.ts";
-import { takeOutAll } from "../following/take-out-all.ts";
+import { takeOutAll } from "./take-out-all.ts";
 import type { Network } from "../network/network.ts";
 import type { FleetApi } from "../node-api.ts";
 import type { Book } from "../promises/book.ts";
-import { giveAway } from "../promises/give-away.ts";
-import { haltNode } from "../promises/halt-node.ts";
-import { handOver, neededProblem, type HandoverPorts } from "./handover.ts";
+import { giveAway } from "./give-away.ts";
+import { haltNode } from "./halt-node.ts";
+import { handOver, neededProblem, type HandoverPorts } from "../cohorts/handover.ts";
 
 export interface LeavingPorts extends Omit<HandoverPorts, "fleet"> {
   readonly membership: Membership;

@@ -17,14 +17,14 @@ import type { Keyring } from "../identity/keyring.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Book } from "../promises/book.ts";
 import { gatherPromises } from "../promises/promise-gathering.ts";
-import { AllMarks } from "./all-marks.ts";
-import type { OwnAvailability } from "./availability.ts";
-import { FleetInvites } from "./fleet-invites.ts";
-import { ForgottenNodes, type ForgottenNodesPorts } from "./forgotten-nodes.ts";
-import { NodeAvailabilities } from "./node-availabilities.ts";
-import { judged } from "./fleet-picture.ts";
-import type { Membership } from "./membership.ts";
-import type { OwnMarks } from "./own-marks.ts";
+import { AllMarks } from "../fleet/all-marks.ts";
+import type { OwnAvailability } from "../fleet/availability.ts";
+import { FleetInvites } from "../fleet/fleet-invites.ts";
+import { ForgottenNodes, type ForgottenNodesPorts } from "../fleet/forgotten-nodes.ts";
+import { NodeAvailabilities } from "../fleet/node-availabilities.ts";
+import { judged } from "../fleet/fleet-picture.ts";
+import type { Membership } from "../fleet/membership.ts";
+import type { OwnMarks } from "../fleet/own-marks.ts";
 
 export interface FleetRequestsPorts {
   readonly membership: Pick<

@@ -1,8 +1,10 @@
 /** All that one member has of a cohort, most voters of which are lost. */
+import { foundingIndex } from "../../core/cohort/founding.ts";
+import type { StoredState } from "../../core/consensus/entry-log.ts";
 import { applyCommand } from "../../core/cohort/apply.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { Newest } from "../../core/consensus/consensus-machine.ts";
-import { commandOf } from "../cohorts/log-form.ts";
+import { commandOf } from "./log-form.ts";
 
 /** By term and index of the last entry, committed or not, members tell whose is the newest. */
 export interface Remains {
@@ -20,4 +22,10 @@ export function remainsOf(applied: CohortState, { term, index, decided, entries 
     if (command !== undefined) ({ state } = applyCommand(state, command, entry.index));
   }
   return { term, index, decided, state };
+}
+
+/** Whether there is more than the founding and the empty entries of elected leaders. */
+export function isBeyondFounding({ snapshot, entries }: Pick<StoredState, "snapshot" | "entries">): boolean {
+  if ((snapshot?.index ?? 0) > foundingIndex) return true;
+  return entries.some((entry) => entry.kind !== "normal" || entry.data.byteLength > 0);
 }

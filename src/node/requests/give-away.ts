@@ -1,7 +1,7 @@
 /** What a node does first that leaves the fleet: it waits until its replicas serve elsewhere, as far as others take them. */
 import { canOverlap } from "../../model/template.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
-import type { Book } from "./book.ts";
+import type { Book } from "../promises/book.ts";
 
 /** So long it waits for the next one: pulling an image takes a while, and where there is no room nothing comes of it. */
 const patienceMs = 10_000;
