@@ -1,0 +1,55 @@
+/** All that users and other nodes may ask of this node, made of the rooms that carry it out. */
+import type { PromiseView } from "../../model/views.ts";
+import type { BeatsPorts } from "../cohorts/beats.ts";
+import { promiseView } from "../cohorts/views.ts";
+import { Containers, type ContainersPorts } from "../containers/containers.ts";
+import type { AgentOptions } from "../options.ts";
+import { DeploymentRequests, type DeploymentRequestsPorts } from "./deployment-requests.ts";
+import { FleetRequests, type FleetRequestsPorts } from "./fleet-requests.ts";
+import { GroupMail } from "./group-mail.ts";
+import { installHandlers, type HandlerPorts } from "./handlers.ts";
+import { NetworkRequests, type NetworkRequestsPorts } from "./network-requests.ts";
+import { NodeVolumes, type NodeVolumesPorts } from "./node-volumes.ts";
+
+/** What each part needs, but for what the parts give each other. */
+export type RequestsPorts = Omit<
+  DeploymentRequestsPorts &
+    ContainersPorts &
+    NodeVolumesPorts &
+    NetworkRequestsPorts &
+    FleetRequestsPorts &
+    HandlerPorts &
+    Pick<BeatsPorts, "membership">,
+  "deployments" | "givingUp" | "inspect" | "ownPromises"
+>;
+
+export interface Requests {
+  readonly deployments: DeploymentRequests;
+  readonly containers: Containers;
+  readonly volumes: NodeVolumes;
+  readonly network: NetworkRequests;
+  readonly fleet: FleetRequests;
+  readonly mail: GroupMail;
+}
+
+/** From here on the node's peers are answered. */
+export function openRequests(given: RequestsPorts, options: AgentOptions): Requests {
+  const deployments = new DeploymentRequests(given);
+  const ports = {
+    ...given,
+    deployments,
+    givingUp: deployments.givingUp,
+    inspect: deployments.inspect.bind(deployments),
+    ownPromises: (): readonly PromiseView[] =>
+      given.book.entries().map((entry) => promiseView(entry, options)),
+  };
+  installHandlers(ports);
+  return {
+    deployments,
+    volumes: new NodeVolumes(ports),
+    containers: new Containers(ports, options),
+    network: new NetworkRequests(ports, options),
+    fleet: new FleetRequests(ports, options),
+    mail: new GroupMail(ports),
+  };
+}

@@ -1,0 +1,271 @@
+/**
+ * The rooms of one node, and what each of them is given of the others. Nothing here starts anything.
+ * Where an earlier room needs a later one, it gets a function that looks when it is called.
+ */
+import type { Members } from "../core/cohort/messages.ts";
+import { keeperDefaults } from "../core/keeper/options.ts";
+import { membershipDefaults } from "../core/membership/options.ts";
+import { createSpreadPolicy } from "../core/placement/policy.ts";
+import { freeOf } from "../core/placement/book.ts";
+import { createRng } from "../core/rng.ts";
+import type { Charter } from "../model/charter.ts";
+import type { GroupId } from "../model/ids.ts";
+import type { Address } from "../ports/transport.ts";
+import { leaseQuestions } from "./promises/lease-questions.ts";
+import { Book, type BookPorts } from "./promises/book.ts";
+import { Detours } from "./peers/detours.ts";
+import { Directory, type DirectoryPorts } from "./fleet/directory.ts";
+import { runErrand } from "./cohorts/errands.ts";
+import { Membership, pushPullMethod } from "./fleet/membership.ts";
+import type { Group } from "./cohorts/group.ts";
+import { Groups, type GroupsPorts } from "./cohorts/groups.ts";
+import { openRequests, type Requests } from "./requests/requests.ts";
+import { OwnCondition } from "./fleet/own-condition.ts";
+import { Twins, twinMethod } from "./fleet/twins.ts";
+import { fleetSnapshot, gossipedMeta, judged } from "./fleet/fleet-picture.ts";
+import { settleFounding } from "./founding/late-founding.ts";
+import { Recovery } from "./founding/recovery.ts";
+import { Leftovers } from "./founding/leftovers.ts";
+import { Following } from "./following/following.ts";
+import type { FleetApi } from "./node-api.ts";
+import type { AgentOptions } from "./options.ts";
+import type { AgentPorts } from "./agent-ports.ts";
+import { Network } from "./network/network.ts";
+import { NodeImages } from "./containers/node-images.ts";
+import { openData, type EnteredVolumes } from "./containers/entered-volumes.ts";
+import { MetaGossip } from "./fleet/meta-gossip.ts";
+import { Namespaces } from "./fleet/namespaces.ts";
+import { Meters } from "./metrics/meters.ts";
+import { Peers } from "./peers/peers.ts";
+import { Reporter } from "./promises/reporter.ts";
+import { Turn } from "./turn/turn.ts";
+import type { FleetView } from "./cohorts/views.ts";
+
+/** What the rooms tell the agent, or ask of it. */
+export interface RoomEvents {
+  readonly conditionChanged: () => void;
+  readonly bookChanged: () => void;
+  readonly fleetMoved: () => void;
+  /** Another machine has this node's identity, and was there first. */
+  readonly isCopy: (original: Address) => void;
+  readonly down: FleetApi["down"];
+}
+
+export class Rooms {
+  /** With meters around them. */
+  readonly ports: AgentPorts;
+  readonly condition: OwnCondition;
+  readonly turn: Turn;
+  readonly membership: Membership;
+  readonly transport: Detours;
+  readonly peers: Peers;
+  readonly directory: Directory;
+  readonly enteredVolumes: EnteredVolumes;
+  readonly book: Book;
+  readonly metaGossip: MetaGossip;
+  readonly twins: Twins;
+  readonly images: NodeImages;
+  readonly reporter: Reporter;
+  readonly following: Following;
+  readonly namespaces: Namespaces;
+  /** Undefined: this machine has no part in the network between machines. */
+  readonly network: Network | undefined;
+  readonly groups: Groups;
+  readonly leftovers: Leftovers;
+  readonly recovery: Recovery;
+  readonly requests: Requests;
+  readonly #options: AgentOptions;
+  readonly #agent: RoomEvents;
+  readonly #meters: Meters;
+
+  constructor(given: AgentPorts, options: AgentOptions, agent: RoomEvents) {
+    this.#agent = agent;
+    this.#meters = new Meters(given);
+    const ports = (this.ports = { ...given, ...this.#meters.ports });
+    this.#options = options;
+    const { clock, logger, entropy } = ports;
+    this.condition = new OwnCondition({ ...ports, changed: agent.conditionChanged }, options);
+    const { availability, marks } = this.condition;
+    this.turn = new Turn({ ...ports, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
+    const seed = (): number => new DataView(entropy.bytes(4).slice().buffer).getUint32(0);
+    this.membership = new Membership(ports, {
+      ...options,
+      meta: gossipedMeta(options, options.capacity),
+      seed: seed(),
+      membership: membershipDefaults,
+    });
+    const transport = (this.transport = new Detours({
+      ...ports,
+      through: (id) => this.membership.through(id),
+    }));
+    const ways = { transport, clock, fleet: this.membership };
+    const peers = (this.peers = new Peers(ways, { self: options.id }));
+    const view: FleetView = {
+      fleetPrefix: options.fleetPrefix,
+      member: (id) => judged(this.membership.remembered(id), options.id),
+    };
+    const policy = createSpreadPolicy(createRng(seed()));
+    const fleet = (): Members => this.fleetSnapshot();
+    const directory = (this.directory = this.#createDirectory(seed()));
+    const data = openData({ ...ports, directory, peers, membership: this.membership }, options.id);
+    this.enteredVolumes = data.volumes;
+    const portsOfOthers: BookPorts["portsOfOthers"] = (deployment, wanted) =>
+      this.network?.portsOfOthers(deployment, wanted) ?? [];
+    const groups = { get: (id: GroupId) => this.groups.get(id), allMade: () => this.groups.allMade() };
+    const charterOf = async (id: string): Promise<Charter | undefined> => directory.charterOf(id);
+    this.book = this.#createBook({ ...data, portsOfOthers, charterOf });
+    this.metaGossip = this.#createMetaGossip();
+    this.twins = this.#createTwins();
+    this.images = new NodeImages({ ...ports, book: this.book, cohorts: () => this.groups.all() });
+    const meets = (group: GroupId, holding: Charter): boolean => this.recovery.meets(group, holding);
+    this.reporter = new Reporter({
+      peers,
+      logger,
+      charterOf,
+      cohortChanged: (cohort) => this.book.cohortChanged(cohort),
+      releaseGroup: (group, reason) => this.book.releaseGroup(group, reason),
+      meets,
+    });
+    const known = { groups, charterOf, membership: this.membership };
+    this.following = new Following({ ...ports, ...known, peers }, { self: options.id, seed: seed() });
+    this.namespaces = new Namespaces({ ...ports, ...known, peers, directory });
+    this.network = this.#createNetwork();
+    this.groups = this.#createGroups({ policy, fleet });
+    const parts = {
+      ...ports,
+      turn: this.turn,
+      peers,
+      directory,
+      ...data,
+      namespaces: this.namespaces,
+      view,
+      membership: this.membership,
+      book: this.book,
+      groups: this.groups,
+      ...{ availability, marks },
+    };
+    this.leftovers = new Leftovers({ ...parts, recovery: () => this.recovery }, { self: options.id });
+    const isSearching = (): boolean => this.membership.isSearching;
+    const founding = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
+    this.recovery = new Recovery(founding, { recoverAfterMs: options.recoverAfterMs });
+    this.requests = openRequests(
+      {
+        ...founding,
+        ...{ charterOf, portsOfOthers },
+        following: this.following,
+        network: this.network,
+        reporter: this.reporter,
+        recovery: this.recovery,
+        recover: (...of) => this.recovery.byWord(...of),
+        otherMetrics: () => [...this.#meters.families(), ...ports.processMetrics()],
+        down: agent.down,
+      },
+      options,
+    );
+    peers.handleRaw(twinMethod, async (from, payload) => this.twins.answer(from, payload));
+    peers.handleRaw(pushPullMethod, async (_from, payload) => this.membership.receivePushPull(payload));
+  }
+
+  /** The fleet as cohorts are told it. */
+  fleetSnapshot(): Members {
+    const { willed: condition, marks } = this.condition;
+    const { forgotten } = this.ports.keyring;
+    const picture = { self: this.#options.id, condition, marks: marks.current, forgotten };
+    return fleetSnapshot(this.membership.members(), picture);
+  }
+
+  #createBook(given: Pick<BookPorts, "volumes" | "volumeHomes" | "portsOfOthers" | "charterOf">): Book {
+    const { availability, marks } = this.condition;
+    const questions = {
+      peers: this.peers,
+      groups: { get: (id: GroupId) => this.groups.get(id) },
+      mayBeCopy: () => this.twins.mayBeCopy || !this.membership.isSettled,
+    };
+    return new Book(
+      {
+        ...this.ports,
+        ...given,
+        turn: this.turn,
+        sharesPorts: () => this.network?.block !== undefined,
+        namesAt: async () => this.network?.namesAt(),
+        isClosed: () => availability.current !== "open",
+        marks: () => marks.current,
+        report: (report, cohort) => this.reporter.submit(this.#meters.restarts.seen(report), cohort),
+        changed: this.#agent.bookChanged,
+        askLeases: leaseQuestions({ ...this.ports, ...questions }),
+      },
+      { ...this.#options, node: this.#options.id, keeper: keeperDefaults },
+    );
+  }
+
+  #createDirectory(seed: number): Directory {
+    const deposed: DirectoryPorts["deposed"] = ({ group }, winner) =>
+      void this.leftovers.standDown(group, winner);
+    const ports = { ...this.ports, turn: this.turn, peers: this.peers, deposed };
+    return new Directory({ ...ports, membership: this.membership }, { self: this.#options.id, seed });
+  }
+
+  #createGroups(given: Pick<GroupsPorts, "policy" | "fleet">): Groups {
+    const { logger } = this.ports;
+    const peers = this.peers;
+    const directory = this.directory;
+    const ports = { ...this.ports, ...given, turn: this.turn };
+    const settled = async (group: Group, timeoutMs: number) => this.following.settled(group, timeoutMs);
+    return new Groups(
+      {
+        ...ports,
+        send: (group, messages) => this.requests.mail.send(group, messages),
+        errand: (group, errand) => void runErrand({ peers, logger, settled }, group, errand),
+        publishCharter: (charter) => directory.announce(charter),
+        retire: (group) => void this.groups.drop(group.id),
+        overruled: (known) => this.recovery.overruled(known),
+        stepped: (group) => this.following.stepped(group),
+        settle: async (group) =>
+          group.isUntouched
+            ? settleFounding({ ...ports, peers, directory, membership: this.membership }, group)
+            : this.recovery.mayLead(group),
+      },
+      { self: this.#options.id, log: this.#options.log },
+    );
+  }
+
+  #createMetaGossip(): MetaGossip {
+    return new MetaGossip(
+      {
+        ...this.ports,
+        free: () => freeOf(this.book.summary()),
+        promises: () => this.book.summary().lines.length,
+        marks: () => this.condition.marks.current,
+        // Membership tells nothing of this node itself, and its own cohorts go by what it has to do, too.
+        tell: (meta) => this.membership.updateMeta(meta, this.#agent.fleetMoved),
+        membership: this.membership,
+      },
+      this.#options,
+    );
+  }
+
+  #createNetwork(): Network | undefined {
+    const { overlay } = this.ports;
+    if (overlay === undefined) return undefined;
+    const parts = {
+      membership: this.membership,
+      following: this.following,
+      book: this.book,
+      namespaces: this.namespaces,
+      gossip: this.metaGossip,
+    };
+    return new Network({ ...this.ports, ...parts, overlay }, this.#options);
+  }
+
+  #createTwins(): Twins {
+    return new Twins(
+      {
+        ...this.ports,
+        transport: this.transport,
+        isCopy: this.#agent.isCopy,
+        isOriginal: () => this.book.reportAnew(),
+      },
+      this.#options,
+    );
+  }
+}
