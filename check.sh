@@ -1,17 +1,22 @@
 #!/usr/bin/env bash
 # Installs what is missing, then everything a change must pass: types, format, lint, build, tests, simulation, end to end.
 #
-#   ./check.sh [NAME...]     only the named checks, of those listed by ./check.sh --list
-#   FLEETS=1000 ./check.sh   how many seeded fleets are simulated; 200 unless told
-#   CI=true ./check.sh       a test that would be left out because a tool is missing fails instead
+#   ./check.sh [NAME...]      only the named checks, of those listed by ./check.sh --list
+#   ./check.sh long [NAME...] the same with many rounds of each fault, and 1000 simulated fleets in place of 200
+#   FLEETS=5000 ./check.sh    how many seeded fleets are simulated
+#   CI=true ./check.sh        a test that would be left out because a tool is missing fails instead
 #
 # The last line is "N passed, N failed"; the exit code is 0 when nothing failed and something passed.
 set -euo pipefail
 
-checks=(types format lint build cross unit house fleets contract simulation integration e2e)
+checks=(types format lint build cross house unit simulation fleets contract integration e2e)
 if [ "${1:-}" = --list ]; then
   printf '%s\n' "${checks[@]}"
   exit 0
+fi
+if [ "${1:-}" = long ]; then
+  export LONG=${LONG:-1} FLEETS=${FLEETS:-1000}
+  shift
 fi
 for name in "$@"; do
   [[ " ${checks[*]} " == *" $name "* ]] || { printf 'error: no check is called %s; there are: %s\n' "$name" "${checks[*]}" >&2; exit 2; }
@@ -123,28 +128,31 @@ run() {
     build) step build bun run --silent "$([ "$with_tests" = yes ] && echo package || echo build)" ;;
     # The program for the other kind of processor, run by an emulator.
     cross) step cross bun run scripts/build.ts --target "$other" ;;
-    # These share nothing that a machine has once, such as its rules for packets: each processor gets files of its own.
     unit) suite unit --parallel src examples ;;
     house) suite house test/tidy.test.ts test/releases ;;
-    contract) suite contract test/contract ;;
     # With the dot it is a path; without, a pattern that files in src match too.
     simulation) suite simulation --parallel ./sim ;;
     fleets) step_beneath fleets fleets "${FLEETS:-200}" ;;
-    integration) suite integration test/integration ;;
-    # Machines that boot, end and are given up for lost leave processors idle: files run side by side, the longest first.
-    e2e)
-      # What cannot be made here is told again by the tests that need it.
-      bun scripts/e2e-programs.ts || true
-      suite e2e --parallel=2 --timings=test/e2e/timings.json test/e2e
-      ;;
+    contract | integration | e2e) real+=("test/$1") ;;
   esac
 }
 
+# Tests of real processes and kernels mostly wait, each in namespaces and directories of its own.
+# So their files are one queue for more lanes than there are processors, the longest first.
+run_real() {
+  [ "${#real[@]}" != 0 ] || return 0
+  # What cannot be made here is told again by the tests that need it.
+  [[ " ${real[*]} " != *" test/e2e "* ]] || bun scripts/e2e-programs.ts || true
+  suite real --parallel=3 --timings=test/timings.json ${TIMINGS:+--update-timings} "${real[@]}"
+}
+
+real=()
 other=arm64
 [ "$(uname -m)" != aarch64 ] || other=x64
 
 if [ "$#" = 0 ]; then set -- "${checks[@]}"; fi
 for name in "$@"; do run "$name"; done
+run_real
 end_beneath
 
 printf '\n'

@@ -3,6 +3,7 @@ import { describe, expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { leaseMs, leaseWaitMs } from "../src/model/lease.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { seeds } from "../test/rounds.ts";
 import { ExclusiveChecker } from "./checkers/exclusive.ts";
 import { isolate, troubled } from "./workloads/exclusive.ts";
 import { templateOf } from "./workloads/profile.ts";
@@ -163,10 +164,8 @@ test("W9: the checker sees two instances, as where the guard was killed with its
   expect(violations).toEqual([expect.stringMatching(/^W9: default\/web\/0 runs by tokens/)]);
 }, 60_000);
 
-const seeds = Number(process.env["EXCLUSIVE_SEEDS"] ?? 10);
-
 test("no slot has two instances, whatever fails, and in the end all run", async () => {
-  for (let seed = 1; seed <= seeds; seed++)
+  for (const seed of seeds(4, 20))
     expect({ seed, problems: (await troubled(seed)).problems }).toEqual({ seed, problems: [] });
 }, 600_000);
 

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { rounds } from "../test/rounds.ts";
 import { regressions } from "./seeds/regressions.ts";
 import { storm, type StormResult } from "./workloads/storm.ts";
 
@@ -17,7 +18,7 @@ describe("seeds that once found something", () => {
   );
 });
 
-test.each([2, 3, 5, 8])(
+test.each([2, 3, 5, 8].slice(0, rounds(2, 4)))(
   "seed %d gives the same trace twice",
   async (seed) => {
     const first = await storm({ seed });

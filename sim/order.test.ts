@@ -4,6 +4,7 @@ import { assert, defined } from "../src/model/assert.ts";
 import type { Prerequisites } from "../src/model/order.ts";
 import type { DeploymentView } from "../src/model/views.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { seeds } from "../test/rounds.ts";
 import { storm } from "./workloads/storm.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
@@ -92,7 +93,8 @@ test.each([1, 2, 3])(
   30_000,
 );
 
-test.each([1, 2, 3, 5, 43])(
+// Seed 43 once found a follower that its steward never heard of.
+test.each([...seeds(1, 5), 43])(
   "seed %d: a storm leaves nobody waiting for what is there",
   async (seed) => {
     const after = {

@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import type { Place } from "../src/model/place.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { seeds } from "../test/rounds.ts";
 import { SafetyChecker } from "./checkers/safety.ts";
 import { storm } from "./workloads/storm.ts";
 import { templateOf } from "./workloads/profile.ts";
@@ -136,10 +137,7 @@ test.each([1, 2, 3, 4, 5, 6])(
   60_000,
 );
 
-/** `PLACE_SIMS=n` runs that many seeds. */
-const storms = Number(process.env["PLACE_SIMS"] ?? 4);
-
-test.each(Array.from({ length: storms }, (_, index) => index + 1))(
+test.each(seeds(2, 8))(
   "seed %d: in a storm too, everything comes to where it may be, and nothing else",
   async (seed) => {
     const place = {

@@ -4,6 +4,7 @@ import { defined } from "../src/model/assert.ts";
 import type { Priority } from "../src/model/place.ts";
 import type { DeploymentSpec } from "../src/model/spec.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { seeds } from "../test/rounds.ts";
 import { SafetyChecker } from "./checkers/safety.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { storm } from "./workloads/storm.ts";
@@ -162,10 +163,7 @@ test.each([1, 2, 3])(
   60_000,
 );
 
-/** `PRIORITY_SIMS=n` runs that many seeds. */
-const storms = Number(process.env["PRIORITY_SIMS"] ?? 4);
-
-test.each(Array.from({ length: storms }, (_, index) => index + 1))(
+test.each(seeds(2, 8))(
   "seed %d: in a storm too, nobody waits for room that somebody less important has, and all come to rest",
   async (seed) => {
     const place = { bank: { priority: "high" }, shop: { priority: "low" } } as const;

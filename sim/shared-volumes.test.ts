@@ -3,6 +3,7 @@ import { assert, defined } from "../src/model/assert.ts";
 import type { DeploymentSpec } from "../src/model/spec.ts";
 import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { seeds } from "../test/rounds.ts";
 import { copiesOfSharedVolumes } from "./checkers/shared-volumes.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 
@@ -143,10 +144,8 @@ test("a machine that was succeeded before it began makes no copy when it comes b
   }
 });
 
-const seeds = Number(process.env["SHARED_VOLUME_SIMS"] ?? 12);
-
 test("machines that crash as a volume begins never leave two copies of it", async () => {
-  for (let seed = 1; seed <= seeds; seed++) {
+  for (const seed of seeds(5, 24)) {
     const world = worldOf(seed);
     try {
       await world.boot();

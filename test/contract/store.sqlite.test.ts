@@ -16,6 +16,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { SqliteStore, storeFileName } from "../../src/adapters/stores/sqlite-store.ts";
 import { StoreError } from "../../src/ports/store.ts";
+import { rounds } from "../rounds.ts";
 import { eventually } from "./eventually.ts";
 import { runStoreSuite } from "./store-suite.ts";
 
@@ -220,10 +221,10 @@ describe("sqlite store", () => {
     expect(codes).toEqual(["corrupt"]);
   });
 
-  test("what was acknowledged before kill -9 is there, 100 times", async () => {
+  test("what was acknowledged before kill -9 is there", async () => {
     const directory = join(root, "killed");
     let acknowledged = 0;
-    for (let round = 0; round < 100; round++) {
+    for (let round = 0; round < rounds(30, 100); round++) {
       const writer = Bun.spawn([process.execPath, writerPath, directory], {
         stdin: "pipe",
         stdout: "pipe",

@@ -19,6 +19,7 @@ import { createKeyPem, nodeIdOfKey, publicKeyOf } from "../../src/node/identity/
 import { openKeyring } from "../../src/node/identity/own-keyring.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import { TransportError, type PeerAddress } from "../../src/ports/transport.ts";
+import { AwakeClock } from "../awake-clock.ts";
 import { eventually } from "./eventually.ts";
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
@@ -185,10 +186,10 @@ test("closing leaves no socket behind, also none from before the change", async 
   });
   // Making the keys takes long enough for n1 to take the connection.
   await n1.keyring.adopt(await without(n1, n3, [n1, n2]));
-  const closedAtMs = performance.now();
+  using clock = new AwakeClock();
   await n1.transport.close();
   await ended.promise;
-  expect(performance.now() - closedAtMs).toBeLessThan(2_000);
+  expect(clock.now()).toBeLessThan(2_000);
 });
 
 test("machines join by invites from after the change, and know the members from before it", async () => {

@@ -10,6 +10,7 @@ import type { Logger } from "../../src/ports/logger.ts";
 import { TransportError, type TransportHandlers } from "../../src/ports/transport.ts";
 import type { TlsIdentity } from "../../src/adapters/transports/tls/peer-check.ts";
 import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts";
+import { AwakeClock } from "../awake-clock.ts";
 
 const isInside = process.env["MUSTER_TEST_NAMESPACE"] === "1";
 const canEnter =
@@ -53,14 +54,14 @@ async function powerOff(): Promise<void> {
 
 const powerOn = (): Promise<void> => run("nft", "delete table inet cut");
 
+/** The answer is how long it took. */
 async function until(holds: () => boolean, limitMs: number): Promise<number> {
-  const began = performance.now();
+  using clock = new AwakeClock();
   while (!holds()) {
-    if (performance.now() - began > limitMs)
-      throw new Error(`not so within ${limitMs} ms: ${holds.toString()}`);
+    if (clock.now() > limitMs) throw new Error(`not so within ${limitMs} ms: ${holds.toString()}`);
     await new Promise((resolve) => setTimeout(resolve, 1));
   }
-  return performance.now() - began;
+  return clock.now();
 }
 
 const codeOf = (promise: Promise<unknown>): Promise<string> =>
@@ -134,13 +135,13 @@ describe.skipIf(!isInside)("inside", () => {
     const { a, b } = await pair();
     const stream = await a.transport.open(b.peer, "logs", new Uint8Array(), { timeoutMs: 3_000 });
     await powerOff();
-    const began = performance.now();
+    using clock = new AwakeClock();
     const code = await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), { timeoutMs: 400 }));
     expect(code).toBe("timeout");
-    expect(performance.now() - began).toBeLessThan(2_000);
+    expect(clock.now()).toBeLessThan(2_000);
     expect(await a.transport.probe(b.peer, { timeoutMs: 200 })).toBe("timeout");
     expect(await codeOf(stream.incoming[Symbol.asyncIterator]().next())).toBe("unreachable");
-    expect(performance.now() - began).toBeLessThan(8_000);
+    expect(clock.now()).toBeLessThan(8_000);
   }, 20_000);
 
   test("back at the same address after a restart, posts and calls get through within a second", async () => {

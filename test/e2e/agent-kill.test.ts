@@ -1,11 +1,12 @@
 /**
- * One machine whose agent is killed at any moment, under load, `E2E_KILLS` times (50; 500 for a long look),
+ * One machine whose agent is killed at any moment, under load,
  * and that loses power: nothing is lost, nothing is doubled, and in the end the machine is as it was before.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { PromiseView } from "../../src/model/views.ts";
+import { rounds } from "../rounds.ts";
 import { missingTools, until } from "./binary.ts";
 import { Fleet, type Container } from "./fleet.ts";
 import { pictureOf, type MachinePicture } from "./machine-picture.ts";
@@ -13,7 +14,7 @@ import { pictureOf, type MachinePicture } from "./machine-picture.ts";
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
-const kills = Number(process.env["E2E_KILLS"] ?? 50);
+const kills = rounds(15, 100);
 const seed = Number(process.env["E2E_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 let state = seed;
 /** Below `limit`. */
@@ -29,7 +30,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
   let fleet: Fleet;
   let before: MachinePicture;
   beforeAll(async () => {
-    console.log(`    E2E_SEED=${seed} E2E_KILLS=${kills}`);
+    console.log(`    E2E_SEED=${seed}`);
     fleet = await Fleet.up("kill", 1);
     // What the first deployment makes for good (a bridge of rules, the image) is not a leftover.
     await fleet.text(machine, "run", fleet.image, "--name", "first", "-p", "18080:80", "--wait");
@@ -148,7 +149,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
   test("it loses power under load: what was promised returns, and nothing else", async () => {
     await fleet.text(machine, "run", fleet.image, "--name", "rock", "-p", "18090:80", "--wait");
     await fleet.text(machine, "run", fleet.image, "--name", "tide", "-r", "2", "--wait");
-    for (let round = 0; round < 8; round++) {
+    for (let round = 0; round < rounds(3, 8); round++) {
       const load = new Load();
       await Bun.sleep(100 + dice(600));
       await fleet.lab("kill", machine);

@@ -1,16 +1,17 @@
 /**
  * A minimal Debian without Bun, in which packages are installed as their users do it. It is made once, of Debian's packages, and kept
- * in .tools with what apt and npm have downloaded; each test writes to a layer of its own.
+ * outside the clone with what apt and npm have downloaded; each test writes to a layer of its own.
  */
 import { existsSync } from "node:fs";
 import { cp, mkdir, mkdtemp, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { mustRun, type Ran, run, until } from "./binary.ts";
+import { cacheDirectory } from "./cache.ts";
 
-const directory = join(import.meta.dir, "../../.tools/debian-root");
 const release = "bookworm";
 const packages = ["ca-certificates", "git", "npm"];
+const directory = join(cacheDirectory, [release, ...packages].join("+"));
 
 /** Programs without which there is no such root. */
 export const rootPrograms: readonly string[] = ["mmdebstrap", "unshare", "nsenter", "mount", "ip"];

@@ -58,7 +58,6 @@ describe.if(runsHere)("balancer", () => {
   test("a service without replicas refuses at once", async () => {
     const a = await rig.addReplica("a", 0);
     const { ipv4 } = await balancer.setService({ ...service, ports: publishedAt(8080) });
-    const started = performance.now();
     const inside = rig.caller(a.namespace);
     const outside = rig.caller(rig.neighbour);
     for (const protocol of protocols) {
@@ -67,8 +66,11 @@ describe.if(runsHere)("balancer", () => {
       for (const host of machineAddresses)
         expect(await outside.ask(`${protocol} ${host} 8080 3`)).toEqual({ ECONNREFUSED: 3 });
     }
-    // Each that is not refused by its first packet takes a second or more.
-    expect(performance.now() - started).toBeLessThan(10_000);
+    // A connection that is not refused by its first packet sends that again, a second later.
+    for (const namespace of [a.namespace, rig.neighbour]) {
+      const counters = await run("nsenter", `--net=${namespace}`, "nstat", "-asz", "TcpExtTCPSynRetrans");
+      expect(counters).toMatch(/TcpExtTCPSynRetrans +0 /);
+    }
   });
 
   test("a published port is there on every address of the machine, and callers keep their addresses", async () => {

@@ -9,6 +9,7 @@ import type { PortSpec } from "../../src/model/spec.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import { FabricError, type Endpoint, type Fabric } from "../../src/ports/fabric.ts";
 import { eventually } from "../contract/eventually.ts";
+import { isLong } from "../rounds.ts";
 import { makeFabricRig, openNetwork, quiet, run, type FabricRig } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
@@ -84,14 +85,15 @@ describe.if(runsHere)("remains of the host fabric", () => {
   });
 
   test.each([
-    { where: "with replicas", part: "fabric", first: 0, every: 1 },
-    // The first steps are the same, and of the many others each run takes some.
-    { where: "in the network between machines", part: "overlay", first: 40 + (Date.now() % 7), every: 7 },
+    { where: "with replicas", part: "fabric", from: 0, every: isLong ? 1 : 3 },
+    // The first steps are the same.
+    { where: "in the network between machines", part: "overlay", from: 40, every: isLong ? 7 : 17 },
   ])("killed before any step $where, an agent leaves what the next one removes", async (how) => {
     const atOnce = 8;
     const victim = join(import.meta.dir, "fabric-victim.ts");
     let survivors = 0;
-    let deadly = how.first;
+    // Each run takes other steps.
+    let deadly = how.from + (Date.now() % how.every);
     while (survivors === 0) {
       const outcomes = await Promise.all(
         Array.from({ length: atOnce }, async (_, index) => {

@@ -23,6 +23,7 @@ import {
   type ExecSession,
 } from "../../src/ports/container-runtime.ts";
 import { eventually } from "../contract/eventually.ts";
+import { rounds } from "../rounds.ts";
 import { canRun, containerPrograms, ociPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
@@ -615,7 +616,7 @@ for (const program of ociPrograms()) {
       });
 
       test("one that ends at once, again and again, leaves nothing behind", async () => {
-        for (let round = 0; round < 10; round += 1) {
+        for (let round = 0; round < rounds(3, 10); round += 1) {
           await start(rig.spec(`short-${round}`, ["/bin/true"]));
           expect(await ended(`short-${round}`)).toMatchObject({ exitCode: 0, oomKilled: false });
           await runtime.remove(`short-${round}`);

@@ -6,6 +6,7 @@ import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import { mainContainer } from "../../model/template.ts";
 import { createRng } from "../rng.ts";
+import { seeds } from "../../../test/rounds.ts";
 import { World } from "./testing/played-fleet.ts";
 import { badVersion, specOf } from "./testing/played-node.ts";
 
@@ -78,11 +79,11 @@ function troubled(seed: number, hasPort = false) {
   return { world, replicas, image: `web:${version}` };
 }
 
-const seeds = Number(process.env["COHORT_SEEDS"] ?? 200);
+const all = seeds(70, 400);
 
 describe("a cohort under faults", () => {
   test("in the end everything wanted runs exactly once, and then nothing happens any more", () => {
-    for (let seed = 1; seed <= seeds; seed++) {
+    for (const seed of all) {
       const { world, replicas, image } = troubled(seed);
       expectWhole(world, replicas, image, seed);
       const { effects } = world;
@@ -95,7 +96,7 @@ describe("a cohort under faults", () => {
   }, 120_000);
 
   test("with fewer places than replicas every place is taken, by the wanted template, and that is said", () => {
-    for (let seed = 1; seed <= seeds; seed++) {
+    for (const seed of all) {
       const { world, replicas, image } = troubled(seed, true);
       const places = world.nodes.filter((node) => node.isUp).length;
       const running = [...world.running().values()];
@@ -153,7 +154,7 @@ function misled(seed: number) {
 }
 
 test("a version that does not run is taken back, whoever is steward and whatever dies meanwhile", () => {
-  for (let seed = 1; seed <= seeds; seed++) {
+  for (const seed of all) {
     const { world, replicas } = misled(seed);
     expectWhole(world, replicas, "web:1", seed);
     const { effects } = world;

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
 import { createRng } from "../rng.ts";
+import { seeds } from "../../../test/rounds.ts";
 import { SimulatedGroup } from "./testing/simulated-group.ts";
 
-const seeds = Number(process.env["MUSTER_SEEDS"] ?? 300);
-const firstSeed = Number(process.env["MUSTER_SEED"] ?? 1);
+const all = seeds(100, 1_000);
 
 function runSeed(seed: number): SimulatedGroup {
   try {
@@ -15,7 +15,7 @@ function runSeed(seed: number): SimulatedGroup {
     return group;
   } catch (cause) {
     const what = cause instanceof Error ? cause.stack : String(cause);
-    throw new Error(`seed ${seed} (MUSTER_SEED=${seed} MUSTER_SEEDS=1 repeats it): ${what}`, { cause });
+    throw new Error(`seed ${seed} (SEED=${seed} repeats it): ${what}`, { cause });
   }
 }
 
@@ -23,7 +23,7 @@ test(
   "groups stay safe under faults and recover from them",
   () => {
     const totals = { committed: 0, terms: 0, crashes: 0, snapshots: 0, confChanges: 0, rests: 0 };
-    for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
+    for (const seed of all) {
       const { counts } = runSeed(seed);
       totals.committed += counts.committed;
       totals.terms += counts.terms;
@@ -32,11 +32,11 @@ test(
       totals.confChanges += counts.confChanges;
       totals.rests += counts.rests;
     }
-    console.log(`${seeds} seeds: ${JSON.stringify(totals)}`);
-    if (seeds < 100) return;
-    for (const count of Object.values(totals)) expect(count).toBeGreaterThan(seeds / 2);
+    console.log(`${all.length} seeds: ${JSON.stringify(totals)}`);
+    if (all.length < 100) return;
+    for (const count of Object.values(totals)) expect(count).toBeGreaterThan(all.length / 2);
   },
-  seeds * 500,
+  60_000 + all.length * 500,
 );
 
 test("a seed gives the same run twice", () => {

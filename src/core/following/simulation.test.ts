@@ -1,11 +1,10 @@
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
+import { seeds } from "../../../test/rounds.ts";
 import { followingDefaults } from "./options.ts";
 import { keyOf, listingOf, SimulatedFleet, type Cohort, type Node } from "./testing/simulated-fleet.ts";
 
-const first = Number(process.env["SEED"] ?? 1);
-const runs = Number(process.env["FOLLOWING_SIMS"] ?? (process.env["SEED"] === undefined ? 20 : 1));
-const seeds = Array.from({ length: runs }, (_, index) => first + index);
+const all = seeds(20, 200);
 
 /** A lease, what a deposed steward takes to find out, and a little for the messages. */
 const boundMs = followingDefaults.leaseMs + 2_000;
@@ -67,7 +66,7 @@ function disturb(fleet: SimulatedFleet): void {
 }
 
 describe("a fleet that follows", () => {
-  test.each(seeds)(
+  test.each(all)(
     "seed %d: ends up with the truth everywhere, and never long calls fresh what is gone",
     (seed) => {
       const fleet = new SimulatedFleet(seed, 3 + (seed % 5), 6);
@@ -89,7 +88,7 @@ describe("a fleet that follows", () => {
     },
   );
 
-  test.each(seeds)("seed %d: once a change is settled, nothing leads to what it took away", (seed) => {
+  test.each(all)("seed %d: once a change is settled, nothing leads to what it took away", (seed) => {
     const fleet = new SimulatedFleet(seed, 3 + (seed % 5), 4);
     for (const node of fleet.nodes) {
       node.wanted.add(fleet.any(fleet.cohorts).deployment);

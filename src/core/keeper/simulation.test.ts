@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { seeds } from "../../../test/rounds.ts";
 import { SimulatedNode } from "./testing/simulated-node.ts";
 
 const faultyMs = 30_000;
@@ -25,21 +26,17 @@ function simulate(seed: number): SimulatedNode {
   return node;
 }
 
-const only = process.env["SEED"];
-const seeds =
-  only === undefined
-    ? Array.from({ length: Number(process.env["KEEPER_SIMS"] ?? 500) }, (_, i) => i + 1)
-    : [Number(only)];
+const all = seeds(150, 1_000);
 
-test(`K1 to K11 hold over ${seeds.length} seeds`, () => {
+test(`K1 to K11 hold over ${all.length} seeds`, () => {
   let restarts = 0;
   let released = 0;
-  for (const seed of seeds) {
+  for (const seed of all) {
     const node = simulate(seed);
     for (const view of node.agent?.entries() ?? []) restarts += view.report.restarts;
     for (const award of node.awards.values()) if (award.isReleased) released++;
   }
-  if (only !== undefined) return;
+  if (all.length === 1) return;
   // The faults did happen.
   expect(restarts).toBeGreaterThan(0);
   expect(released).toBeGreaterThan(0);

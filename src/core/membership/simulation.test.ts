@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
+import { rounds } from "../../../test/rounds.ts";
 import { lan, SimulatedFleet, type NetworkFaults, type SimulatedNode } from "./testing/simulated-fleet.ts";
 
 const lossy: NetworkFaults = { lossShare: 0.1, duplicationShare: 0.05, delayMinMs: 0.2, delayMaxMs: 15 };
@@ -67,7 +68,7 @@ describe("detection", () => {
   });
 
   test("two of three lost together are both found dead", () => {
-    for (let seed = 1; seed <= 20; seed++) {
+    for (let seed = 1; seed <= rounds(6, 20); seed++) {
       const fleet = settled(seed, 3);
       fleet.powerOff(fleet.node(1));
       fleet.powerOff(fleet.node(2));
@@ -121,7 +122,7 @@ describe("no false deaths", () => {
   });
 
   test("when one link of three is cut: the third member vouches", () => {
-    for (let seed = 1; seed <= 20; seed++) {
+    for (let seed = 1; seed <= rounds(6, 20); seed++) {
       const fleet = settled(seed, 3);
       fleet.partition([fleet.node(0)], [fleet.node(1)]);
       fleet.run(20_000);
@@ -170,7 +171,7 @@ describe("members that are far", () => {
   });
 
   test("nor when a way becomes long all at once", () => {
-    for (let seed = 1; seed <= 20; seed++) {
+    for (let seed = 1; seed <= rounds(6, 20); seed++) {
       const fleet = settled(seed, 2 + (seed % 4));
       fleet.node(1).distanceMs = 200;
       fleet.run(20_000);
@@ -208,7 +209,7 @@ describe("members that are far", () => {
 
 describe("a refused probe", () => {
   test("is a death only after the grace", () => {
-    for (let seed = 1; seed <= 30; seed++) {
+    for (let seed = 1; seed <= rounds(10, 30); seed++) {
       const fleet = settled(seed, 3 + (seed % 4));
       const victim = fleet.node(1);
       fleet.stopAgent(victim);
@@ -219,7 +220,7 @@ describe("a refused probe", () => {
   });
 
   test("is forgiven at once when the agent comes back", () => {
-    for (let seed = 1; seed <= 30; seed++) {
+    for (let seed = 1; seed <= rounds(10, 30); seed++) {
       const fleet = settled(seed, 3 + (seed % 4));
       const victim = fleet.node(1);
       fleet.stopAgent(victim);
@@ -231,7 +232,7 @@ describe("a refused probe", () => {
   });
 
   test("keeps its grace against a member that cannot reach the machine", () => {
-    for (let seed = 1; seed <= 20; seed++) {
+    for (let seed = 1; seed <= rounds(6, 20); seed++) {
       const fleet = settled(seed, 3);
       const victim = fleet.node(1);
       fleet.partition([fleet.node(2)], [victim]);
@@ -242,7 +243,7 @@ describe("a refused probe", () => {
   });
 
   test("loses its grace when the machine stops answering too", () => {
-    for (let seed = 1; seed <= 30; seed++) {
+    for (let seed = 1; seed <= rounds(10, 30); seed++) {
       const fleet = settled(seed, 3);
       const victim = fleet.node(1);
       fleet.stopAgent(victim);
@@ -279,7 +280,7 @@ describe("coming together", () => {
   });
 
   test("healed, the sides take over no deaths: who never lost each other goes on as before", () => {
-    for (let seed = 1; seed <= 60; seed++) {
+    for (let seed = 1; seed <= rounds(20, 60); seed++) {
       const count = 3 + (seed % 5);
       const fleet = settled(seed, count);
       const cut = 1 + fleet.rng.int(count - 1);
@@ -298,7 +299,7 @@ describe("coming together", () => {
   });
 
   test("a node that lost power comes back under its id with nothing remembered", () => {
-    for (let seed = 1; seed <= 30; seed++) {
+    for (let seed = 1; seed <= rounds(10, 30); seed++) {
       const fleet = settled(seed, 4);
       const victim = fleet.node(2);
       fleet.powerOff(victim);
@@ -327,7 +328,7 @@ describe("coming together", () => {
   });
 
   test("any mix of faults ends in one fleet once they stop", () => {
-    for (let seed = 1; seed <= 40; seed++) {
+    for (let seed = 1; seed <= rounds(13, 40); seed++) {
       const count = 3 + (seed % 8);
       const fleet = settled(seed, count, lossy);
       for (let round = 0; round < 12; round++) {

@@ -5,6 +5,7 @@ import * as v from "valibot";
 import { capabilityNames } from "../../model/capability.ts";
 import { milestones } from "../../model/order.ts";
 import type { Place } from "../../model/place.ts";
+import { rounds } from "../../../test/rounds.ts";
 import type { Probe, ProbeAction } from "../../model/probe.ts";
 import { sealedPrefix, toldContent, withFiles } from "../../model/secret-file.ts";
 import { signalNames } from "../../model/signal.ts";
@@ -350,7 +351,7 @@ function parsedOne(manifest: string): DeploymentSpec {
   return only;
 }
 
-const runs = { numRuns: Number(process.env["SPEC_RUNS"] ?? 100) };
+const runs = { numRuns: rounds(100, 1_000) };
 
 describe("every spec", () => {
   test("comes back from a manifest, a request's body, the wire and its bytes as it was", () => {

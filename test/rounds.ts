@@ -1,0 +1,20 @@
+/**
+ * How often a test repeats what it does by dice. Each change looks for each kind of fault in a few rounds.
+ * `LONG=1`, which `./check.sh long` sets, makes the many; `LONG=10` ten times as many.
+ */
+const factor = Number(process.env["LONG"] ?? 0);
+if (!Number.isInteger(factor) || factor < 0)
+  throw new Error(`LONG is a whole number, not ${JSON.stringify(process.env["LONG"])}`);
+
+export const isLong = factor > 0;
+
+export function rounds(few: number, many: number): number {
+  return isLong ? many * factor : few;
+}
+
+/** The seeds from 1 on, one for each round; `SEED=n` repeats one alone. */
+export function seeds(few: number, many: number): number[] {
+  const only = process.env["SEED"];
+  if (only !== undefined) return [Number(only)];
+  return Array.from({ length: rounds(few, many) }, (_, index) => index + 1);
+}
