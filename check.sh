@@ -143,7 +143,10 @@ run_real() {
   [ "${#real[@]}" != 0 ] || return 0
   # What cannot be made here is told again by the tests that need it.
   [[ " ${real[*]} " != *" test/e2e "* ]] || bun scripts/e2e-programs.ts || true
-  suite real --parallel=3 --timings=test/timings.json ${TIMINGS:+--update-timings} "${real[@]}"
+  # This one mounts all that the machine has, the namespaces of other tests too, which could not be removed then.
+  local alone=test/integration/oci-mounts.test.ts
+  suite real --parallel=3 --timings=test/timings.json ${TIMINGS:+--update-timings} --path-ignore-patterns="$alone" "${real[@]}"
+  [[ " ${real[*]} " != *" test/integration "* ]] || suite real-alone "$alone"
 }
 
 real=()

@@ -148,6 +148,8 @@ async function make(): Promise<void> {
         "mmdebstrap",
         "--quiet",
         "--variant=minbase",
+        // Nothing here has to outlive a power cut.
+        "--dpkgopt=force-unsafe-io",
         `--include=${packages}`,
         release,
         aside,

@@ -1,16 +1,17 @@
 /**
  * The program of the last release, built from its commit in this repository.
- * It is kept in dist, by the commit's name, so that only the first run builds it.
+ * It is kept outside the clone, by the commit's name, so that only the first run builds it.
  */
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { lastRelease } from "../releases/releases.ts";
 import { mustRun, run } from "./binary.ts";
+import { cacheDirectory } from "./cache.ts";
 
 const { commit } = lastRelease;
 const root = join(import.meta.dir, "../..");
-const directory = join(root, "dist/releases");
+const directory = join(cacheDirectory, "releases");
 const program = join(directory, `muster-${commit.slice(0, 12)}`);
 
 /** Why the last release cannot be had here; undefined when it can. */
