@@ -11,6 +11,7 @@ import {
   type ContainerStatus,
   type ExecSession,
 } from "../../src/ports/container-runtime.ts";
+import { rejection } from "./runtime-rejection.ts";
 import { eventually } from "./eventually.ts";
 
 /** What a container of the suite, or a process in it, is to do. Each harness turns it into arguments. */
@@ -431,14 +432,4 @@ export function runContainerRuntimeSuite(name: string, setup: () => Promise<Runt
       });
     });
   });
-}
-
-async function rejection(attempt: Promise<unknown>): Promise<RuntimeError> {
-  try {
-    await attempt;
-  } catch (error) {
-    if (error instanceof RuntimeError) return error;
-    throw error;
-  }
-  throw new Error("expected a RuntimeError, and it succeeded");
 }

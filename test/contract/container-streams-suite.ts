@@ -2,11 +2,11 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import {
-  RuntimeError,
   type ContainerRuntime,
   type ContainerSpec,
   type ExecSession,
 } from "../../src/ports/container-runtime.ts";
+import { rejection } from "./runtime-rejection.ts";
 import type { RuntimeHarness, SuiteProgram } from "./container-runtime-suite.ts";
 import { eventually } from "./eventually.ts";
 
@@ -189,13 +189,3 @@ export async function* pieces(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
 }
 
 async function* nothing(): AsyncGenerator<Uint8Array> {}
-
-async function rejection(attempt: Promise<unknown>): Promise<RuntimeError> {
-  try {
-    await attempt;
-  } catch (error) {
-    if (error instanceof RuntimeError) return error;
-    throw error;
-  }
-  throw new Error("expected a RuntimeError, and it succeeded");
-}

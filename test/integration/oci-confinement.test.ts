@@ -24,6 +24,7 @@ import {
 } from "../../src/ports/container-runtime.ts";
 import { eventually } from "../contract/eventually.ts";
 import { rounds } from "../rounds.ts";
+import { rejection } from "../contract/runtime-rejection.ts";
 import { canRun, containerPrograms, ociPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
@@ -626,16 +627,6 @@ for (const program of ociPrograms()) {
       });
     });
   });
-}
-
-async function rejection(attempt: Promise<unknown>): Promise<RuntimeError> {
-  try {
-    await attempt;
-  } catch (error) {
-    if (error instanceof RuntimeError) return error;
-    throw error;
-  }
-  throw new Error("expected a RuntimeError, and it succeeded");
 }
 
 /** Whether this process may make itself a lesser prey of the out-of-memory killer. */

@@ -7,12 +7,12 @@ import { defined } from "../../src/model/assert.ts";
 import { hasThreads } from "../../src/adapters/runtimes/monitored/processes.ts";
 import {
   type ContainerRuntime,
-  RuntimeError,
   type ContainerSpec,
   type ContainerStatus,
   type ExecSession,
 } from "../../src/ports/container-runtime.ts";
 import { eventually } from "../contract/eventually.ts";
+import { rejection } from "../contract/runtime-rejection.ts";
 import { canRun, containerPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
@@ -365,16 +365,6 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     await lame.close();
   });
 });
-
-async function rejection(attempt: Promise<unknown>): Promise<RuntimeError> {
-  try {
-    await attempt;
-  } catch (error) {
-    if (error instanceof RuntimeError) return error;
-    throw error;
-  }
-  throw new Error("expected a RuntimeError, and it succeeded");
-}
 
 async function drain(session: ExecSession): Promise<{ stdout: string; stderr: string }> {
   const text = { stdout: "", stderr: "" };
