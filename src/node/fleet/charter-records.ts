@@ -1,4 +1,5 @@
 /** What the directory has of a charter: the charter itself, its name in the namespace, and the namespace's name. */
+import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
 import { firstEntryOf } from "../../core/directory/kinds/namespaces.ts";
 import type { DirectoryRecord, RecordRef } from "../../core/directory/record.ts";
 import { firstOf, lineageOf, type Charter } from "../../model/charter.ts";
@@ -15,19 +16,23 @@ export function charterRecordOf(charter: Charter): DirectoryRecord<"charter"> {
   return { kind: "charter", key: charter.deployment, entries: [charter] };
 }
 
-export function recordsOf(charter: Charter): readonly DirectoryRecord[] {
-  const { namespace, name, deployment: id, version } = charter;
+export function indexEntryOf(charter: Charter): IndexEntry {
+  const { name, deployment: id, version } = charter;
   // What was founded anew has its name already.
   const first = firstOf(charter);
   const { epoch } = first;
   const lineage = lineageOf(first);
   // An entry changes when its deployment is founded or deleted, and not with each change of voters.
-  const entry = charter.deleted
+  return charter.deleted
     ? { name, id, epoch, version, lineage, isPresent: false }
     : { name, id, epoch, version: 0, lineage, isPresent: true };
+}
+
+export function recordsOf(charter: Charter): readonly DirectoryRecord[] {
+  const { namespace } = charter;
   return [
     charterRecordOf(charter),
-    { ...indexRefOf(namespace), entries: [entry] },
+    { ...indexRefOf(namespace), entries: [indexEntryOf(charter)] },
     { ...namespacesRef, entries: [firstEntryOf(namespace)] },
   ];
 }

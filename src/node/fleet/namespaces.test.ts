@@ -2,11 +2,13 @@ import { expect, test } from "bun:test";
 import type { NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
 import type { RecordKind } from "../../core/directory/kinds/table.ts";
 import { entriesIn, recordOf, type RecordRef } from "../../core/directory/record.ts";
+import type { Charter } from "../../model/charter.ts";
+import { groupIdOf } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
 import { namespaceKeyOf, namespaceNumberOf } from "../../wire/digest.ts";
-import { namespacesRef } from "./charter-records.ts";
+import { indexEntryOf, namespacesRef } from "./charter-records.ts";
 import { heardWithinMs, Namespaces } from "./namespaces.ts";
 import { namespaceOf, versionOf } from "./old-forms/namespaces.ts";
 
@@ -26,15 +28,15 @@ function diskOf(records: Map<string, Uint8Array>): Pick<Store, "get" | "commit">
 
 /** A node that alone keeps what `index` holds (0 is open, 1 closed); undefined: nobody answers. */
 function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())) {
-  const state = { index };
+  const web = { name: "web", id: self, epoch: 1, version: 0, lineage: "a", isPresent: true };
+  const state = { index, shop: [web], cohorts: new Array<Charter>() };
   const known = (): readonly NamespaceEntry[] =>
     Array.from(state.index ?? [], ([name, version]) => namespaceOf(name, version));
-  const web = { name: "web", id: self, epoch: 1, version: 0, lineage: "a", isPresent: true };
   const entries = <K extends RecordKind>({ kind, key }: RecordRef<K>) =>
     entriesIn(
       kind,
       key === namespaceKeyOf("shop")
-        ? { kind: "index", key, entries: [web] }
+        ? { kind: "index", key, entries: state.shop }
         : recordOf(namespacesRef, known()),
     );
   const listeners: (() => void)[] = [];
@@ -42,14 +44,13 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
     ...{ clock, store, logger },
     peers: { self, handle: quiet, call: async () => Promise.reject(new Error("nobody is there")) },
     membership: { isSettled: true },
-    groups: { allMade: async () => [] },
+    groups: { allMade: async () => state.cohorts.map((charter) => ({ charter })) },
     directory: {
       border: { namespacesFor: (_node, all) => [...all] },
       get: async (ref) => ({ entries: entries(ref), isWhole: state.index !== undefined, heard: [] }),
       heldEntries: entries,
       listen: (_key, listener) => void listeners.push(listener),
       guardiansOf: () => [self],
-      deploymentsOf: async () => [],
       put: async (ref, entry) => {
         for (const one of entriesIn("namespaces", recordOf<RecordKind>(ref, [entry])))
           state.index?.set(one.name, Math.max(versionOf(one), state.index.get(one.name) ?? 0));
@@ -132,4 +133,20 @@ test("a namespace is in use while the directory has names of it", async () => {
   const { namespaces } = fleet(new Map(Object.entries({ shop: 1, dev: 1 })));
   const uses = await Promise.all(["shop", "dev", "com"].map((name) => namespaces.isInUse(name)));
   expect(uses).toEqual([true, false, false]);
+});
+
+test("a cohort here counts before the directory has its name, and not after the directory has its tombstone", async () => {
+  const { namespaces, state } = fleet(new Map([["shop", 0]]));
+  const founded = (epoch: number): Charter => ({
+    ...{ deployment: self, namespace: "shop", name: "web", group: groupIdOf(self, epoch, "0aaaaaaa") },
+    ...{ epoch, version: 1, founder: self, voters: [self], deleted: false },
+  });
+  const count = async () => (await namespaces.list())[0]?.deployments;
+  state.shop = [];
+  state.cohorts = [founded(1)];
+  expect(await count()).toBe(1);
+  state.shop = [indexEntryOf({ ...founded(1), version: 2, deleted: true })];
+  expect(await count()).toBe(0);
+  state.cohorts = [founded(1), founded(2)];
+  expect(await count()).toBe(1);
 });

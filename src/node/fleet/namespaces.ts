@@ -5,6 +5,7 @@
  * new ones only.
  * A node remembers what it has heard, on disk too, and takes nothing back: who knows of no namespace may be cut off from all that do.
  */
+import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
 import { firstEntryOf, turned, type NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
 import { kinds } from "../../core/directory/kinds/table.ts";
 import { advise } from "../../model/advice-words.ts";
@@ -19,7 +20,7 @@ import { knownNamespacesSchema } from "../../wire/directory.ts";
 import type { Peers } from "../peers/peers.ts";
 import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 import type { Directory } from "./directory.ts";
-import { indexRefOf, namespacesRef } from "./charter-records.ts";
+import { indexEntryOf, indexRefOf, namespacesRef } from "./charter-records.ts";
 import type { Membership } from "./membership.ts";
 import { digestOfNamespaces, namespacesIn, type KnownNamespaces } from "./old-forms/namespaces.ts";
 
@@ -44,10 +45,9 @@ const attemptsMax = 5;
 
 export interface NamespacesPorts extends RememberedPorts {
   readonly peers: Pick<Peers, "self" | "handle" | "call">;
-  readonly directory: Pick<
-    Directory,
-    "get" | "put" | "heldEntries" | "listen" | "guardiansOf" | "deploymentsOf"
-  > & { readonly border: Pick<Directory["border"], "namespacesFor"> };
+  readonly directory: Pick<Directory, "get" | "put" | "heldEntries" | "listen" | "guardiansOf"> & {
+    readonly border: Pick<Directory["border"], "namespacesFor">;
+  };
   /** Cohorts that this node is in. */
   readonly groups: { allMade(): Promise<readonly { readonly charter: Charter }[]> };
   readonly membership: Pick<Membership, "isSettled">;
@@ -168,14 +168,13 @@ export class Namespaces implements NamespacesApi {
   async list(): Promise<readonly NamespaceView[]> {
     await this.#read();
     const { directory, groups } = this.#ports;
-    // One that was founded a moment ago is on its way into the directory.
-    const own = (await groups.allMade()).flatMap(({ charter }) => (charter.deleted ? [] : [charter]));
+    const own = (await groups.allMade()).map(({ charter }) => charter);
     const views = await Promise.all(
       Array.from(this.#known ?? [], async ([name, { isOpen }]) => {
-        const entered = await directory.deploymentsOf(name);
-        const here = own.filter(({ namespace }) => namespace === name);
-        const ids = new Set([...entered, ...here.map(({ deployment }) => deployment)]);
-        return { name, isOpen, deployments: ids.size };
+        const { entries } = await directory.get(indexRefOf(name));
+        // Either may be behind: a founding is on its way into the directory, and a member keeps its charter for a while after a deletion.
+        const here = own.filter(({ namespace }) => namespace === name).map(indexEntryOf);
+        return { name, isOpen, deployments: presentIn([...entries, ...here]) };
       }),
     );
     // A closed one without deployments is as if it had never been.
@@ -331,6 +330,12 @@ export class Namespaces implements NamespacesApi {
       () => undefined,
     );
   }
+}
+
+/** How many deployments there are, by the entry that wins for each name. */
+function presentIn(entries: readonly IndexEntry[]): number {
+  const byName = Map.groupBy(entries, ({ name }) => name);
+  return [...byName.values()].filter((same) => same.reduce(kinds.index.merge).isPresent).length;
 }
 
 function openOf(known: Known): readonly string[] {
