@@ -1,0 +1,67 @@
+/** How a running container is probed, typed into and stopped. */
+import * as v from "valibot";
+import type { ContainerTemplate } from "../../../../model/spec.ts";
+import { parseStopSignal } from "../../container-values.ts";
+import { probesSchema, stopHookSchema, writtenAction, writtenProbes } from "../../probe-schema.ts";
+import { parsedText } from "../../text-schemas.ts";
+import type { Table } from "../field.ts";
+import { mark, optional } from "../forms.ts";
+
+export const lifecycleFields = {
+  probes: {
+    form: { schema: v.optional(probesSchema, {}), write: writtenProbes },
+    notOfInit: true,
+    type: "map",
+    meaning: "How the container is asked whether it is well.",
+    example: "{readiness: {http: 8080/ready}}",
+    flags: [],
+    compose: undefined,
+    otherNames: ["healthcheck"],
+  },
+  preStop: {
+    form: { schema: v.optional(stopHookSchema), write: writtenAction },
+    notOfInit: true,
+    type: "map",
+    meaning: "Done before the stop signal; its time counts towards the stop timeout.",
+    example: "{exec: [nginx, -s, quit]}",
+    absent: "nothing",
+    flags: [],
+    compose: undefined,
+    otherNames: ["lifecycle"],
+  },
+  stdin: {
+    form: mark,
+    notOfInit: true,
+    type: "true or false",
+    meaning: "Its standard input stays open for `muster attach`; otherwise it has none.",
+    example: "true",
+    flags: [{ usage: "-i, --interactive", help: "keep its standard input open for muster attach" }],
+    compose: { key: "stdin_open", as: "flag" },
+  },
+  terminal: {
+    name: "tty",
+    form: mark,
+    notOfInit: true,
+    type: "true or false",
+    meaning: "It has a terminal of its own; all it writes is then standard output.",
+    example: "true",
+    flags: [{ usage: "-t, --tty", help: "give it a terminal" }],
+    compose: { key: "tty", as: "flag" },
+  },
+  stopSignal: {
+    form: optional(parsedText("a signal", parseStopSignal)),
+    notOfInit: true,
+    type: "signal",
+    meaning: "What asks the program to end: a name with or without `SIG`, or a number.",
+    example: "SIGQUIT",
+    absent: "the image's, or SIGTERM",
+    flags: [
+      {
+        usage: "--stop-signal <signal>",
+        help: "what asks it to end (default: the image's)",
+        check: parseStopSignal,
+      },
+    ],
+    compose: { key: "stop_signal", as: "text" },
+  },
+} satisfies Partial<Table<ContainerTemplate>>;
