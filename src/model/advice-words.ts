@@ -34,7 +34,6 @@ export const adviceCommands: Readonly<Record<Advice["kind"], string>> = {
   exec: "exec",
   apply: "apply",
   restart: "restart",
-  "pull-and-restart": "restart --pull always",
   resume: "rollout resume",
   stop: "stop",
   delete: "delete",
@@ -102,7 +101,6 @@ function argumentsOf(advice: Advice): readonly string[] {
     case "show-cohort":
     case "exec":
     case "restart":
-    case "pull-and-restart":
     case "resume":
     case "recover":
       return advice.deployment === undefined ? [] : [advice.deployment];

@@ -36,7 +36,6 @@ export const deploymentAdviceKinds = [
   "exec",
   "apply",
   "restart",
-  "pull-and-restart",
   "resume",
   "stop",
   "delete",

@@ -96,7 +96,7 @@ async function pinOf(images: ImageStore, { image, pull }: Wanted, digest: string
 /** No fault of the declaration: another machine may have it still. */
 function dropped(pin: Pin, cause: ImageError): ImageError {
   return new ImageError(
-    `the registry no longer has the ${pin.image} of this version (${shortDigest(pin.digest)}); ${commandName("pull-and-restart")} takes what the tag means now`,
+    `the registry no longer has the ${pin.image} of this version (${shortDigest(pin.digest)}); ${commandName("restart")} --pull always takes what the tag means now`,
     { code: "not-here", reference: pinnedReference(pin) },
     { cause },
   );
