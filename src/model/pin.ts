@@ -35,6 +35,9 @@ export function taggedOf(template: ReplicaTemplate): readonly ContainerTemplate[
   return [...template.initContainers, ...template.containers].filter(({ image }) => isTag(image));
 }
 
+/** In one request to a node. */
+export const tagsAskedMax = 1_024;
+
 /** Tags whose registry may be asked; `isAlways`: only those of which the template wants that. */
 export function tagsToAsk(template: ReplicaTemplate, isAlways: boolean): readonly string[] {
   const asked = taggedOf(template).filter(({ pull }) => (isAlways ? pull === "always" : pull !== "never"));

@@ -3,6 +3,7 @@ import * as v from "valibot";
 import { availabilities } from "../../model/member.ts";
 import { milestones, prerequisitesMax, type Prerequisites } from "../../model/order.ts";
 import { canonicalGuarantee, guarantees } from "../../model/lease.ts";
+import { tagsAskedMax } from "../../model/pin.ts";
 import { constraintsMax, priorities } from "../../model/place.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { aliasesMax, callersMax } from "../../model/reach.ts";
@@ -249,7 +250,10 @@ export const saveSchema = closedObject({
   references: v.pipe(texts, v.minLength(1, "expected an image")),
 });
 export const tagsSchema = closedObject({
-  references: v.pipe(texts, v.maxLength(1_024, "expected 1024 images at most")),
+  references: v.pipe(
+    v.array(text, expected("a list of texts")),
+    v.maxLength(tagsAskedMax, `expected ${tagsAskedMax} images at most`),
+  ),
 });
 export const pushSchema = closedObject({ reference: text, destination: v.exactOptional(text) });
 export const pruneSchema = closedObject({ all: v.optional(flag, false) });

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { tagsAskedMax } from "../../model/pin.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { apply } from "./apply.ts";
@@ -97,6 +98,21 @@ test("a refusal keeps no other declaration back, and nothing is pruned after it"
     refusals: [{ problem: { code: "unplaceable" } }],
     left: [{ name: "old" }],
   });
+});
+
+test("more tags than one request takes are all asked for", async () => {
+  const containersOf = (deployment: number): readonly { name: string; image: string; pull: string }[] =>
+    Array.from({ length: 8 }, (_, at) => ({
+      name: `c${at}`,
+      image: `lacking:${deployment}-${at}`,
+      pull: "always",
+    }));
+  const documents = Array.from({ length: tagsAskedMax / 8 + 1 }, (_, at) =>
+    JSON.stringify({ name: `d${at}`, containers: containersOf(at) }),
+  );
+  const { changes } = await plan(client, await read(...documents));
+  const unknown = changes.flatMap(({ notes }) => notes).filter(({ kind }) => kind === "tag-not-known");
+  expect(unknown).toHaveLength(tagsAskedMax + 8);
 });
 
 test("a checkout is read where it lies, with the variables that are given, and notes are data", async () => {

@@ -1,5 +1,12 @@
 /** Tags that mean another image than the one that runs: what is said of them, and which of them a change brings. */
-import { pinFor, shortDigest, tagsToAsk, type Pin, type TagAnswer } from "../../../model/pin.ts";
+import {
+  pinFor,
+  shortDigest,
+  tagsAskedMax,
+  tagsToAsk,
+  type Pin,
+  type TagAnswer,
+} from "../../../model/pin.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import type { DeploymentView } from "../../../model/views.ts";
@@ -90,9 +97,14 @@ async function ask(
   tags: readonly string[],
   { pull }: PullOptions,
 ): Promise<readonly TagAnswer[]> {
-  if (tags.length === 0) return [];
-  const asking = client.tags([...new Set(tags)]);
-  return (await (pull === undefined ? asking.catch(unlessRefused) : asking)) ?? [];
+  const distinct = [...new Set(tags)];
+  const answers: TagAnswer[] = [];
+  // One batch after the other: the node asks the registries for a whole batch at once.
+  for (let from = 0; from < distinct.length; from += tagsAskedMax) {
+    const asking = client.tags(distinct.slice(from, from + tagsAskedMax));
+    answers.push(...((await (pull === undefined ? asking.catch(unlessRefused) : asking)) ?? []));
+  }
+  return answers;
 }
 
 function judged(answers: readonly TagAnswer[], wanted: readonly string[], held: readonly Pin[]): MovedTags {
