@@ -86,7 +86,7 @@ export class Agent implements NodeApi {
     await rooms.membership.resume([...cached.values()], this.#options.seeds, this.#options.joinAt);
     rooms.network?.open();
     this.#fleetChanged();
-    rooms.leftovers.start();
+    rooms.recovery.start();
     rooms.enteredVolumes.start();
   }
 
@@ -99,7 +99,7 @@ export class Agent implements NodeApi {
     this.fleet.close();
     const networkClosed = rooms.network?.close();
     rooms.condition.close();
-    for (const part of [rooms.leftovers, rooms.recovery, rooms.enteredVolumes, rooms.following]) part.close();
+    for (const part of [rooms.recovery, rooms.enteredVolumes, rooms.following]) part.close();
     rooms.groups.close();
     rooms.requests.mail.close();
     this.namespaces.close();

@@ -23,9 +23,7 @@ import { openRequests, type Requests } from "./requests/requests.ts";
 import { OwnCondition } from "./fleet/own-condition.ts";
 import { Twins, twinMethod } from "./fleet/twins.ts";
 import { fleetSnapshot, gossipedMeta, judged } from "./fleet/fleet-picture.ts";
-import { settleFounding } from "./founding/late-founding.ts";
 import { Recovery } from "./founding/recovery.ts";
-import { Leftovers } from "./founding/leftovers.ts";
 import { Following } from "./following/following.ts";
 import type { FleetApi } from "./node-api.ts";
 import type { AgentOptions } from "./options.ts";
@@ -71,7 +69,6 @@ export class Rooms {
   /** Undefined: this machine has no part in the network between machines. */
   readonly network: Network | undefined;
   readonly groups: Groups;
-  readonly leftovers: Leftovers;
   readonly recovery: Recovery;
   readonly requests: Requests;
   readonly #options: AgentOptions;
@@ -117,14 +114,13 @@ export class Rooms {
     this.metaGossip = this.#createMetaGossip();
     this.twins = this.#createTwins();
     this.images = new NodeImages({ ...ports, book: this.book, cohorts: () => this.groups.all() });
-    const meets = (group: GroupId, holding: Charter): boolean => this.recovery.meets(group, holding);
     this.reporter = new Reporter({
       peers,
       logger,
       charterOf,
       cohortChanged: (cohort) => this.book.cohortChanged(cohort),
       releaseGroup: (group, reason) => this.book.releaseGroup(group, reason),
-      meets,
+      deposed: (group, holding) => this.recovery.deposed(group, holding),
     });
     const known = { groups, charterOf, membership: this.membership };
     this.following = new Following({ ...ports, ...known, peers }, { self: options.id, seed: seed() });
@@ -144,7 +140,6 @@ export class Rooms {
       groups: this.groups,
       ...{ availability, marks },
     };
-    this.leftovers = new Leftovers({ ...parts, recovery: () => this.recovery }, { self: options.id });
     const isSearching = (): boolean => this.membership.isSearching;
     const founding = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
     this.recovery = new Recovery(founding, { recoverAfterMs: options.recoverAfterMs });
@@ -199,8 +194,7 @@ export class Rooms {
   }
 
   #createDirectory(seed: number): Directory {
-    const deposed: DirectoryPorts["deposed"] = ({ group }, winner) =>
-      void this.leftovers.standDown(group, winner);
+    const deposed: DirectoryPorts["deposed"] = ({ group }, winner) => this.recovery.deposed(group, winner);
     const ports = { ...this.ports, turn: this.turn, peers: this.peers, deposed };
     return new Directory({ ...ports, membership: this.membership }, { self: this.#options.id, seed });
   }
@@ -220,10 +214,7 @@ export class Rooms {
         retire: (group) => void this.groups.drop(group.id),
         overruled: (known) => this.recovery.overruled(known),
         stepped: (group) => this.following.stepped(group),
-        settle: async (group) =>
-          group.isUntouched
-            ? settleFounding({ ...ports, peers, directory, membership: this.membership }, group)
-            : this.recovery.mayLead(group),
+        confirm: async (group) => this.recovery.confirm(group),
       },
       { self: this.#options.id, log: this.#options.log },
     );

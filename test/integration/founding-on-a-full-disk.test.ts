@@ -47,7 +47,7 @@ test("a founding that was refused leaves nothing when the disk has room again", 
       retire: () => {},
       overruled: () => undefined,
       stepped: () => {},
-      settle: async () => true,
+      confirm: async () => true,
     },
     { self, log: logDefaults },
   );

@@ -13,8 +13,8 @@ import type { InstanceReport } from "../../model/promise.ts";
 import { knownSince, oldestProtocol, protocolOfSpec } from "../../model/protocol.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import type { SpecVersion } from "../../model/spec-version.ts";
-import type { Branch } from "./lineages/ancestry.ts";
-import type { HeldInstance, OtherDeclaration } from "./lineages/apply-lineages.ts";
+import type { Branch, HeldInstance } from "../../model/ancestry.ts";
+import type { OtherDeclaration } from "./lineages/apply-lineages.ts";
 
 /** On every command. */
 export interface CommandStamp {

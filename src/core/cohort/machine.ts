@@ -17,7 +17,7 @@ import { fleetOf, namesBehind, nodeName, type KnownFleet } from "./fleet.ts";
 import type { CohortEffect, CohortInput, VoterChange } from "./messages.ts";
 import type { CohortOptions } from "./options.ts";
 import type { PlacementPolicy } from "./places/placement-policy.ts";
-import { groupsBefore } from "./lineages/ancestry.ts";
+import { groupsBefore } from "../../model/ancestry.ts";
 import { Proposals } from "./proposals.ts";
 import { pauseNote } from "./versions/apply-rollout.ts";
 import { knowsPins, reportAsLogged } from "./report-desk.ts";

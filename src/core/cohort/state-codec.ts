@@ -4,7 +4,7 @@ import type { Prerequisites } from "../../model/order.ts";
 import type { Pin } from "../../model/pin.ts";
 import type { ReplicaTemplate } from "../../model/spec.ts";
 import { homesOf } from "./places/homes.ts";
-import type { Relations } from "./lineages/ancestry.ts";
+import type { Relations } from "../../model/ancestry.ts";
 import type { Rollout } from "./versions/versions.ts";
 import type { CohortState, PromiseRecord, RequestAnswer } from "./state.ts";
 

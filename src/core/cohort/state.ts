@@ -14,7 +14,7 @@ import type { Problem } from "../../model/problem.ts";
 import type { ContainerReport, InstancePhase } from "../../model/promise.ts";
 import { knownSince, oldestProtocol, protocolOfSpec } from "../../model/protocol.ts";
 import type { DeploymentSpec, PortSpec, ReplicaTemplate } from "../../model/spec.ts";
-import type { Relations } from "./lineages/ancestry.ts";
+import type { Relations } from "../../model/ancestry.ts";
 import type { Rollout } from "./versions/versions.ts";
 
 /**

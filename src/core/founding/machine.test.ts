@@ -3,6 +3,7 @@ import type { Charter } from "../../model/charter.ts";
 import { compareCharters } from "../../model/charter.ts";
 import { FoundingMachine } from "./machine.ts";
 import { foundingDefaults, type FoundingEffect, type FoundingInput } from "./protocol.ts";
+import type { Testimony } from "./witnesses.ts";
 
 const [a, b, c, d] = ["a", "b", "c", "d"].map((digit) => digit.repeat(32)) as [
   string,
@@ -18,6 +19,7 @@ const declared = {
   name: "web",
   epoch: 1,
   random: "01234567",
+  isExclusive: false,
 } as const;
 
 /** A machine, and what it wants next in a few words. */
@@ -184,7 +186,10 @@ test("F6: an elected steward claims and publishes before it leads, and asks unti
   sponsor.establish();
   const charter = sponsor.known();
   const steward = new Played();
-  expect(steward.feed({ kind: "elected", charter }, { kind: "fleet-met" })).toEqual(["search", "claim"]);
+  expect(steward.feed({ kind: "elected", charter, isExclusive: false }, { kind: "fleet-met" })).toEqual([
+    "search",
+    "claim",
+  ]);
   const silence = { kind: "claimed", claim: undefined, alive: [a], suspect: [] } as const;
   expect(steward.feed(silence)).toEqual([]);
   const askedAt = steward.now;
@@ -201,12 +206,8 @@ test("F6: an elected steward takes its cohort back when another one came first",
   const sponsor = new Played(b);
   sponsor.establish();
   const steward = new Played();
-  steward.feed({ kind: "elected", charter: sponsor.known() }, { kind: "fleet-met" });
+  steward.feed({ kind: "elected", charter: sponsor.known(), isExclusive: false }, { kind: "fleet-met" });
   expect(steward.claimed(false)).toEqual(["abandon", "refuse rival"]);
-  const exclusive = new Played();
-  exclusive.feed({ kind: "elected", charter: sponsor.known() });
-  expect(exclusive.feed({ kind: "objected" })).toEqual(["abandon", "refuse rival"]);
-  expect(exclusive.feed({ kind: "fleet-met" })).toEqual([]);
 });
 
 test("F7: nobody asks before it has met its fleet: a sponsor gives up in the end, a steward waits", () => {
@@ -220,6 +221,62 @@ test("F7: nobody asks before it has met its fleet: a sponsor gives up in the end
   const steward = new Played();
   const other = new Played(b);
   other.establish();
-  expect(steward.feed({ kind: "elected", charter: other.known() })).toEqual(["search"]);
+  expect(steward.feed({ kind: "elected", charter: other.known(), isExclusive: false })).toEqual(["search"]);
   expect(steward.machine.deadline()).toBeUndefined();
+});
+
+/** A word for each node, the nearest first; a group id is the cohort that the node knows. */
+function witnessed(...words: readonly string[]): FoundingInput {
+  const testimonies = words.map((word, at): Testimony => {
+    const node = String(at);
+    return word === "silent" || word === "new" || word === "none"
+      ? { node, kind: word }
+      : { node, kind: "cohort", group: word };
+  });
+  return { kind: "witnessed", testimonies };
+}
+
+const volunteers = { kind: "volunteers", nodes: [a, b, c], votersMax: 3, isPlaceable: true } as const;
+const rival = `${deployment}.1.0000000a`;
+
+test.each([
+  [["none", "none", "none", "silent", "silent"], "admit"],
+  [["none", "none", "silent", "silent", "silent", "none"], "refuse unwitnessed"],
+  [["none", "silent"], "refuse unwitnessed"],
+  [["new", "new", "silent"], "refuse unwitnessed"],
+  [["new", "new"], "admit"],
+  [["none", "none", "none", "none", "none", rival], "refuse exists"],
+])("F10: a sponsor of an exclusive deployment that hears %j goes on with %s", (words, next) => {
+  const sponsor = new Played();
+  sponsor.feed({ ...declared, isExclusive: true }, { kind: "fleet-met" });
+  expect(sponsor.feed(volunteers)).toEqual(["ask-witnesses"]);
+  expect(sponsor.feed(witnessed(...words))).toEqual([next]);
+});
+
+test("F10: what is founded anew needs no witnesses", () => {
+  const sponsor = new Played();
+  const ancestry = { line: [{ group: rival, specVersion: 1 }] };
+  sponsor.feed({ ...declared, isExclusive: true, ancestry }, { kind: "fleet-met" });
+  expect(sponsor.feed(volunteers)).toEqual(["admit"]);
+});
+
+test("F10: an elected steward waits for its witnesses, and takes its cohort back where they know another one", () => {
+  const sponsor = new Played(b);
+  sponsor.establish();
+  const charter = sponsor.known();
+  const elected = (epoch = 1): Played => {
+    const steward = new Played();
+    expect(steward.feed({ kind: "elected", charter: { ...charter, epoch }, isExclusive: true })).toEqual([
+      "ask-witnesses",
+    ]);
+    return steward;
+  };
+  const patient = elected();
+  expect(patient.feed(witnessed(charter.group, "silent", "silent"))).toEqual([]);
+  expect(patient.wait()).toEqual(["ask-witnesses"]);
+  expect(patient.feed(witnessed("none", "none", "silent"))).toEqual(["search"]);
+  expect(elected().feed(witnessed(rival, "silent", "silent"))).toEqual(["abandon", "refuse rival"]);
+  // The guardians decide between two that were published, and against one of an earlier epoch.
+  expect(elected().feed(witnessed(rival, charter.group, "silent"))).toEqual(["search"]);
+  expect(elected(2).feed(witnessed(rival, "silent", "silent"))).toEqual(["search"]);
 });

@@ -3,7 +3,7 @@
  * the voters elected because their sponsor never said that the cohort exists. Both end in the same way: they claim,
  * publish, and let the cohort begin, or take it back. What a voter does with it is in voter.ts.
  *
- * The rules F1 to F9 are in docs/protocols/founding.md; here are F1 to F4, F6 and F7.
+ * The rules F1 to F10 are in docs/protocols/founding.md; here are F1 to F4, F6, F7 and F10.
  */
 import { assert, defined, unreachable } from "../../model/assert.ts";
 import type { Charter } from "../../model/charter.ts";
@@ -18,8 +18,15 @@ import {
   type FoundingOptions,
   type Obstacle,
 } from "./protocol.ts";
+import { isForestalled, knownCohorts, missingWitnesses, type Testimony } from "./witnesses.ts";
 
 type InputOf<Kind extends FoundingInput["kind"]> = Extract<FoundingInput, { readonly kind: Kind }>;
+
+/** A cohort for which nothing is written yet. */
+interface Draft {
+  readonly charter: Charter;
+  readonly lead: NodeId;
+}
 
 /** What the sponsor waits for, side by side: the voters' disks and the guardians' word. */
 interface Establishing {
@@ -36,10 +43,14 @@ interface Establishing {
 type Stage =
   | { readonly kind: "idle" | "calling" | "over" }
   | { readonly kind: "searching"; readonly endsAt: Instant | undefined }
-  | { readonly kind: "admitting"; readonly charter: Charter; readonly lead: NodeId }
+  | ({ readonly kind: "witnessing" | "admitting" } & Draft)
   | Establishing
-  /** An elected steward's question; `againAt`: when it is to be asked again. */
-  | { readonly kind: "claiming"; readonly charter: Charter; readonly againAt: Instant | undefined }
+  /** An elected steward's questions, to the witnesses and to the guardians; `againAt`: when it asks again. */
+  | {
+      readonly kind: "hearing" | "claiming";
+      readonly charter: Charter;
+      readonly againAt: Instant | undefined;
+    }
   | { readonly kind: "publishing"; readonly charter: Charter; readonly lead: NodeId }
   /** The answer goes first, the rest at once after it. */
   | { readonly kind: "accepted"; readonly lead: NodeId; readonly at: Instant };
@@ -73,7 +84,7 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     const stage = this.#stage;
     if (stage.kind === "searching") return stage.endsAt;
     if (stage.kind === "establishing") return stage.ownAt;
-    if (stage.kind === "claiming") return stage.againAt;
+    if (stage.kind === "hearing" || stage.kind === "claiming") return stage.againAt;
     return stage.kind === "accepted" ? stage.at : undefined;
   }
 
@@ -87,20 +98,22 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
       case "elected":
         assert(stage.kind === "idle", "a machine founds once");
         this.#elected = input.charter;
-        return this.#search(undefined);
+        return input.isExclusive ? this.#hear(input.charter) : this.#search(undefined);
       case "fleet-met":
         if (stage.kind === "searching") this.#met();
         return;
       case "volunteers":
         if (stage.kind === "calling") this.#choose(input);
         return;
+      case "witnessed":
+        if (stage.kind === "witnessing") this.#witnessed(stage, input.testimonies);
+        else if (stage.kind === "hearing") this.#heard(stage.charter, input.testimonies, now);
+        return;
       case "admitted":
         if (stage.kind === "admitting") this.#establish(stage, now);
         return;
       case "objected":
-        if (stage.kind === "searching" && this.#elected !== undefined)
-          this.#takeBack(this.#elected, { kind: "rival" });
-        else if (stage.kind === "calling" || stage.kind === "admitting") this.#refuse({ kind: "objection" });
+        if (stage.kind === "calling" || stage.kind === "admitting") this.#refuse({ kind: "objection" });
         return;
       case "durable":
       case "not-durable":
@@ -122,6 +135,7 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     const stage = this.#stage;
     if (now < (this.deadline() ?? Infinity)) return;
     if (stage.kind === "searching") this.#refuse({ kind: "no-fleet" });
+    else if (stage.kind === "hearing") this.#hear(stage.charter);
     else if (stage.kind === "claiming") this.#claim(stage.charter);
     else if (stage.kind === "accepted") {
       this.#stage = { kind: "over" };
@@ -153,8 +167,43 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     const [first] = nodes;
     if (first === undefined || voters.length === 0) return this.#refuse({ kind: "nobody" });
     const charter = this.#charterOf(voters, nodes.length);
-    this.#stage = { kind: "admitting", charter, lead: voters.includes(this.#self) ? this.#self : first };
+    const lead = voters.includes(this.#self) ? this.#self : first;
+    const { isExclusive, ancestry, deployment } = defined(this.#declared, "a declaration");
+    // What is founded anew has lost its witnesses: whoever wants it knows that.
+    if (!isExclusive || ancestry !== undefined) return this.#admit({ charter, lead });
+    this.#stage = { kind: "witnessing", charter, lead };
+    this.#effects.push({ kind: "ask-witnesses", deployment });
+  }
+
+  /** F10 */
+  #witnessed(draft: Draft, testimonies: readonly Testimony[]): void {
+    if (knownCohorts(testimonies).length > 0) return this.#refuse({ kind: "exists" });
+    const silent = missingWitnesses(testimonies, this.#options.witnesses);
+    if (silent.length > 0) this.#refuse({ kind: "unwitnessed", silent });
+    else this.#admit(draft);
+  }
+
+  #admit({ charter, lead }: Draft): void {
+    this.#stage = { kind: "admitting", charter, lead };
     this.#effects.push({ kind: "admit" });
+  }
+
+  #hear(charter: Charter): void {
+    this.#stage = { kind: "hearing", charter, againAt: undefined };
+    this.#effects.push({ kind: "ask-witnesses", deployment: charter.deployment });
+  }
+
+  /**
+   * F10 of an elected steward. It waits for its witnesses, for nothing of its cohort has begun. Once some node knows another cohort, the
+   * silent ones have nothing to add.
+   */
+  #heard(charter: Charter, testimonies: readonly Testimony[], now: Instant): void {
+    const known = knownCohorts(testimonies);
+    if (isForestalled(charter, known)) return this.#takeBack(charter, { kind: "rival" });
+    const isAlone = known.every((group) => group === charter.group);
+    if (isAlone && missingWitnesses(testimonies, this.#options.witnesses).length > 0)
+      this.#stage = { kind: "hearing", charter, againAt: now + this.#options.askPauseMs };
+    else this.#search(undefined);
   }
 
   /** F3 */
@@ -178,7 +227,7 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
    * voters are asked for what takes them longer, and they are at their part before this node turns to its own, in
    * which it hears nobody while its disk syncs.
    */
-  #establish({ charter, lead }: { readonly charter: Charter; readonly lead: NodeId }, now: Instant): void {
+  #establish({ charter, lead }: Draft, now: Instant): void {
     const others = charter.voters.filter((node) => node !== this.#self);
     const isVoter = others.length < charter.voters.length;
     const nodes = others.length > 0 ? others : charter.voters;

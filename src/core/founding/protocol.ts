@@ -1,6 +1,7 @@
 /** What goes into the founding machine and what comes out of it. The rules F1.. are in docs/protocols/founding.md. */
 import type { Ancestry, Charter, CharterDeclaration } from "../../model/charter.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import type { Testimony } from "./witnesses.ts";
 
 /** A deployment that somebody declared, and that has no cohort yet. */
 export interface Declared {
@@ -14,6 +15,8 @@ export interface Declared {
   readonly ancestry?: Ancestry;
   /** For the guardians, where all know it. */
   readonly declaration?: CharterDeclaration;
+  /** F10 */
+  readonly isExclusive: boolean;
 }
 
 /** Whose charter may be published, as the guardians say. */
@@ -27,7 +30,7 @@ export type FoundingInput =
   /** This node is to be its sponsor. */
   | ({ readonly kind: "declared" } & Declared)
   /** The voters elected this node while its log held nothing but the founding. */
-  | { readonly kind: "elected"; readonly charter: Charter }
+  | { readonly kind: "elected"; readonly charter: Charter; readonly isExclusive: boolean }
   /** The answer to `search`. */
   | { readonly kind: "fleet-met" }
   /** The answer to `call`. */
@@ -39,9 +42,11 @@ export type FoundingInput =
       /** There is a place for a replica, or none is needed yet. */
       readonly isPlaceable: boolean;
     }
+  /** The answer to `ask-witnesses`, the nearest node first. */
+  | { readonly kind: "witnessed"; readonly testimonies: readonly Testimony[] }
   /** The answer to `admit`. */
   | { readonly kind: "admitted" }
-  /** Something that the driver knows keeps the deployment from being founded. To an elected steward: another cohort of it exists. */
+  /** Something that the driver knows keeps the deployment from being founded. */
   | { readonly kind: "objected" }
   /** The answers to `found`, one from each voter. */
   | { readonly kind: "durable"; readonly node: NodeId }
@@ -64,6 +69,10 @@ export type Obstacle =
   /** See `objected`. */
   | { readonly kind: "objection" }
   | { readonly kind: "unplaceable" }
+  /** F10: some node knows a living cohort of the exclusive deployment. */
+  | { readonly kind: "exists" }
+  /** F10: it may run where these are. */
+  | { readonly kind: "unwitnessed"; readonly silent: readonly NodeId[] }
   /** No node answered the call. */
   | { readonly kind: "nobody" }
   /** `reason`: the first voter's. */
@@ -82,6 +91,8 @@ export type FoundingEffect =
   /** Say `fleet-met` once this node knows its fleet. */
   | { readonly kind: "search" }
   | { readonly kind: "call" }
+  /** Ask the machines that belong to the fleet, up or not, which cohort of the deployment they know. */
+  | { readonly kind: "ask-witnesses"; readonly deployment: DeploymentId }
   /** May a deployment be founded in this namespace? From here on something may be written for it. */
   | { readonly kind: "admit" }
   | { readonly kind: "claim"; readonly charter: Charter }
@@ -106,8 +117,10 @@ export type FoundingEffect =
 export interface FoundingOptions {
   /** A node that has just started meets its fleet within this, if anybody of it is up. */
   readonly searchMs: number;
-  /** Between two questions of an elected steward to guardians that do not answer. */
+  /** Between two questions of an elected steward to guardians or witnesses that do not answer. */
   readonly askPauseMs: number;
+  /** As many as a charter has guardians. */
+  readonly witnesses: number;
 }
 
-export const foundingDefaults: FoundingOptions = { searchMs: 1_500, askPauseMs: 500 };
+export const foundingDefaults: FoundingOptions = { searchMs: 1_500, askPauseMs: 500, witnesses: 5 };

@@ -7,17 +7,17 @@ import { PlayedFleet } from "./testing/played-fleet.ts";
 function play(seed: number): PlayedFleet {
   const rng = createRng(seed * 7919);
   const fleet = new PlayedFleet(seed, 1 + rng.int(5));
-  fleet.run(100);
+  fleet.time.run(100);
   for (let sponsors = 1 + rng.int(3); sponsors > 0; sponsors--) {
     const node = defined(fleet.nodes[rng.int(fleet.nodes.length)], "a node");
-    fleet.at(rng.next() * 12, () => fleet.declare(node));
+    fleet.time.at(rng.next() * 12, () => fleet.declare(node));
   }
   if (rng.int(3) > 0) {
     const node = defined(fleet.nodes[rng.int(fleet.nodes.length)], "a node");
-    fleet.at(rng.next() * 40, () => fleet.powerOff(node));
-    fleet.at(500 + rng.next() * 5_000, () => fleet.powerOn(node));
+    fleet.time.at(rng.next() * 40, () => fleet.powerOff(node));
+    fleet.time.at(500 + rng.next() * 5_000, () => fleet.powerOn(node));
   }
-  fleet.run(60_000);
+  fleet.time.run(60_000);
   return fleet;
 }
 

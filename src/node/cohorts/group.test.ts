@@ -71,7 +71,7 @@ interface Rig {
 function started(
   stored: StoredState,
   isFounding: boolean,
-  settle: () => Promise<boolean> = async () => true,
+  confirm: () => Promise<boolean> = async () => true,
 ): Rig {
   const sent: Message[] = [];
   const turn = new Turn({ store, clock, logger });
@@ -87,11 +87,12 @@ function started(
       retire: () => {},
       stepped: () => {},
       beginAnew: () => {},
-      settle,
+      confirm,
     },
     {
       self,
       seed: 1,
+      serial: 1,
       charter,
       fleet: { alive: [], suspect: [], dead: [] },
       log: logDefaults,
@@ -178,8 +179,7 @@ describe("written by a newer release", () => {
   test("an entry quarantines its cohort, and nothing else", async () => {
     const { member, turn } = started(newer(), false);
     await turn.idle();
-    expect(member.quarantine).toContain("kind");
-    expect(member.isUntouched).toBe(false);
+    expect(member.standing).toEqual({ kind: "set-aside", reason: expect.stringContaining("kind") });
     expect(await member.change("r", { kind: "delete" })).toMatchObject({ error: { code: "no-steward" } });
     // The same turn serves another cohort.
     const stepped = Promise.withResolvers<string>();
@@ -206,7 +206,7 @@ describe("written by a newer release", () => {
         ...{ send: () => {}, errand: () => {}, publishCharter: () => {}, retire: () => {} },
         overruled: () => undefined,
         stepped: () => {},
-        settle: async () => true,
+        confirm: async () => true,
         entropy: { bytes: (count) => new Uint8Array(count) },
         fleet: () => ({ alive: [], suspect: [], dead: [] }),
       },
@@ -214,7 +214,7 @@ describe("written by a newer release", () => {
     );
     await groups.load();
     await turn.idle();
-    expect(groups.all().map(({ id, quarantine }) => [id, quarantine !== undefined])).toEqual([[group, true]]);
+    expect(groups.all().map(({ id, standing }) => [id, standing.kind])).toEqual([[group, "set-aside"]]);
     expect(groups.enlist({ ...charter, group: `${hex("e")}.1.0000000a` })).rejects.toThrow("not begun anew");
     expect(writes).toEqual([]);
   });

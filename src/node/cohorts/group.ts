@@ -18,6 +18,8 @@ import type { ConsensusEvent } from "../../core/consensus/event.ts";
 import type { StoredState } from "../../core/consensus/entry-log.ts";
 import type { ConfState, Entry } from "../../core/consensus/entry.ts";
 import { isFromLeader, type Message } from "../../core/consensus/message.ts";
+import { firstStanding, isConfirmed, standingAfter } from "../../core/founding/standing.ts";
+import type { Standing, StandingNews } from "../../core/founding/standing.ts";
 import { createRng } from "../../core/rng.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
@@ -56,14 +58,16 @@ export interface GroupPorts {
   readonly stepped: (group: Group) => void;
   /** The member on this node has forgotten what others count on. `isOverruled`: rather most others have. */
   readonly beginAnew: (group: Group, isOverruled: boolean) => void;
-  /** See `settleFounding`. */
-  readonly settle: (group: Group) => Promise<boolean>;
+  /** Whether the guardians let a member lead that was elected before it was confirmed. Never rejects. */
+  readonly confirm: (group: Group) => Promise<boolean>;
   readonly policy: PlacementPolicy;
 }
 
 export interface GroupOptions {
   readonly self: NodeId;
   readonly seed: number;
+  /** Counts the members that this life of the agent has made. */
+  readonly serial: number;
   readonly charter: Charter;
   readonly fleet: Members;
   readonly log: LogOptions;
@@ -81,21 +85,14 @@ export class Group {
   readonly #requests = new WaitingRequests();
   readonly leases: LeaseAsks;
   readonly events = new EventHub();
-  /** Another lineage of the deployment holds: nobody is to take this one's word any more. */
-  isYielding = false;
+  #standing: Standing;
   #charter: Charter;
   #leader: NodeId | undefined;
   #isLeading = false;
-  #isFounding: boolean;
-  /** An earlier life of this node had it, and nobody has led it since: others may have founded the deployment anew. */
-  #isResumed: boolean;
-  /** Some steward's command is in its log, committed or not. */
-  #isTouched: boolean;
   #appliedSinceSnapshot = 0;
   /** Of the last entry that was handed to the cohort, whatever its kind. */
   #appliedIndex: number;
   readonly mates: Mates;
-  #quarantine: string | undefined;
   /** The newest picture of the fleet, where the cohort has yet to be told. */
   #untold: Members | undefined;
   readonly #progress = new MemberProgress();
@@ -104,9 +101,7 @@ export class Group {
     this.#ports = ports;
     this.#options = options;
     this.#charter = options.charter;
-    this.#isFounding = options.isFounding;
-    this.#isResumed = !options.isFounding && stored.snapshot !== undefined;
-    this.#isTouched = isBeyondFounding(stored);
+    this.#standing = firstStanding({ isFounding: options.isFounding, isWritten: isBeyondFounding(stored) });
     this.#appliedIndex = stored.applied;
     this.#consensus = new ConsensusMachine(
       {
@@ -151,6 +146,10 @@ export class Group {
     return this.#charter.group;
   }
 
+  get serial(): number {
+    return this.#options.serial;
+  }
+
   get charter(): Charter {
     return this.#charter;
   }
@@ -160,9 +159,12 @@ export class Group {
     return this.#leader;
   }
 
-  /** As it was founded: no steward has written anything, so that nothing is lost when it is forgotten. */
-  get isUntouched(): boolean {
-    return !this.#isTouched && this.#quarantine === undefined;
+  get standing(): Standing {
+    return this.#standing;
+  }
+
+  learn(news: StandingNews): void {
+    this.#standing = standingAfter(this.#standing, news);
   }
 
   /** Nobody leads it as far as this member knows, or who does has been silent for long. */
@@ -180,12 +182,7 @@ export class Group {
    * what it says then is older than what users were told.
    */
   get isCurrentSteward(): boolean {
-    return this.#isLeading && !this.isYielding && this.#cohort.isActiveSteward;
-  }
-
-  /** Why this group stands still on this node; undefined while it works. */
-  get quarantine(): string | undefined {
-    return this.#quarantine;
+    return this.#isLeading && this.#standing.kind !== "yielding" && this.#cohort.isActiveSteward;
   }
 
   /** Undefined on a member that has yet to receive its first snapshot. */
@@ -199,7 +196,7 @@ export class Group {
 
   /** All that is left of the cohort here; undefined where that is nothing, or cannot be trusted. */
   remains(): Remains | undefined {
-    const isWhole = this.state !== undefined && this.#quarantine === undefined;
+    const isWhole = this.state !== undefined && this.#standing.kind !== "set-aside";
     return isWhole ? remainsOf(this.state, this.#consensus.newest()) : undefined;
   }
 
@@ -210,7 +207,7 @@ export class Group {
     const { voters } = this.status();
     // Alone there is nobody to wait for, but for the founder.
     const isAlone = voters.length === 1 && voters[0] === this.#options.self;
-    if (isAlone && !this.#isFounding) this.#consensusLane.feed({ kind: "campaign" });
+    if (isAlone && !this.#options.isFounding) this.#consensusLane.feed({ kind: "campaign" });
   }
 
   close(): void {
@@ -236,7 +233,7 @@ export class Group {
     for (const message of messages) {
       if (isFromLeader(message)) {
         this.mates.leaderSpoke();
-        this.#isResumed = false;
+        this.learn("vouched-for");
       }
       this.#consensusLane.feedWith(() =>
         this.state === undefined && !isFromLeader(message) ? undefined : { kind: "message", from, message },
@@ -249,8 +246,8 @@ export class Group {
   /** Only the steward answers; others refuse with `no-steward`. */
   async change(requestId: string, change: UserChange): Promise<Outcome<WriteReceipt, Problem>> {
     const answered = this.#requests.answered(requestId);
-    if (this.#quarantine === undefined) this.feed({ kind: "request", requestId, change });
-    else this.#requests.fail(this.#quarantine);
+    if (this.#standing.kind === "set-aside") this.#requests.fail(this.#standing.reason);
+    else this.feed({ kind: "request", requestId, change });
     return answered;
   }
 
@@ -296,14 +293,13 @@ export class Group {
    * Resolves when it has been heard.
    */
   async lead(): Promise<void> {
-    this.#consensusLane.feed({ kind: this.#isFounding ? "founded" : "campaign" });
-    this.#isFounding = false;
+    this.#consensusLane.feed({ kind: this.#standing.kind === "founded-here" ? "founded" : "campaign" });
     await this.#consensusLane.heard();
   }
 
   #consensusWork(effect: ConsensusEffect): Work {
     if (effect.kind === "persist") {
-      this.#isTouched ||= isBeyondFounding(effect);
+      if (isBeyondFounding(effect)) this.learn("written");
       return {
         kind: "write",
         writes: persistWrites(this.#charter, effect),
@@ -371,10 +367,10 @@ export class Group {
       });
       this.#trackProgress();
     };
-    if (!this.#isLeading || term === foundingTerm || (this.#isTouched && !this.#isResumed)) return tell();
-    void this.#ports.settle(this).then((isSettled) => {
-      if (isSettled) this.#isResumed = false;
-      if (isSettled && this.#isLeading && this.status().term === term) tell();
+    if (!this.#isLeading || term === foundingTerm || isConfirmed(this.#standing)) return tell();
+    void this.#ports.confirm(this).then((mayLead) => {
+      if (mayLead) this.learn("vouched-for");
+      if (mayLead && this.#isLeading && this.status().term === term) tell();
     });
   }
 
@@ -476,11 +472,12 @@ export class Group {
 
   /** Quarantines it: nothing is taken, said or written for it any more by this life of the agent. */
   setAside(error: unknown): void {
-    if (this.#quarantine !== undefined) return;
-    const reason = error instanceof Error ? error.message : String(error);
-    this.#quarantine = `the deployment's cohort is quarantined on this node: ${reason}`;
+    if (this.#standing.kind === "set-aside") return;
+    const cause = error instanceof Error ? error.message : String(error);
+    const reason = `the deployment's cohort is quarantined on this node: ${cause}`;
+    this.#standing = { kind: "set-aside", reason };
     this.#end();
-    this.#requests.fail(this.#quarantine);
+    this.#requests.fail(reason);
     this.#ports.stepped(this);
     this.#ports.logger.error("group quarantined; its containers go on, and other members take over", {
       group: this.id,

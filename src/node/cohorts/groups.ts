@@ -5,6 +5,7 @@ import * as v from "valibot";
 import { assert, defined } from "../../model/assert.ts";
 import { compareCharters, type Charter } from "../../model/charter.ts";
 import { foundingTerm } from "../../core/cohort/founding.ts";
+import { isUntouched } from "../../core/founding/standing.ts";
 import { isTakenBack } from "../../core/founding/voter.ts";
 import { joiningState } from "../../core/consensus/bootstrap.ts";
 import type { StoredState } from "../../core/consensus/entry-log.ts";
@@ -42,6 +43,7 @@ export class Groups {
   readonly #joining = new Map<GroupId, Joining>();
   /** On disk, and nobody can tell what they are: whoever began them anew would forget what was acknowledged. */
   readonly #unreadable = new Set<GroupId>();
+  #made = 0;
   #isClosed = false;
 
   constructor(ports: GroupsPorts, options: { readonly self: NodeId; readonly log: LogOptions }) {
@@ -190,9 +192,9 @@ export class Groups {
   async abandon(id: GroupId, by: NodeId): Promise<void> {
     const group = this.#groups.get(id);
     if (group === undefined) return this.#joining.get(id)?.feed({ kind: "taken-back" });
-    const { isUntouched, steward } = group;
+    const { standing, steward } = group;
     const hasVoted = group.status().term > foundingTerm;
-    if (isTakenBack({ isUntouched, hasVoted, steward }, by)) await this.drop(id);
+    if (isTakenBack({ isUntouched: isUntouched(standing), hasVoted, steward }, by)) await this.drop(id);
   }
 
   /** The agent ends. */
@@ -259,7 +261,7 @@ export class Groups {
     const seed = new DataView(this.#ports.entropy.bytes(4).slice().buffer).getUint32(0);
     const group = new Group(
       { ...this.#ports, beginAnew: (...of) => this.#beginAnew(...of) },
-      { ...this.#options, seed, charter, fleet: this.#ports.fleet(), isFounding },
+      { ...this.#options, seed, serial: ++this.#made, charter, fleet: this.#ports.fleet(), isFounding },
       stored,
     );
     this.#groups.set(charter.group, group);

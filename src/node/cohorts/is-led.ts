@@ -1,4 +1,6 @@
-/** What the voters of a cohort say of it: whether some node leads it, and whether any can. */
+/** What the voters of a cohort say of it: whether some node leads it, and whether they know it. */
+import type { VoterWord } from "../../core/founding/recovery/protocol.ts";
+import { isLedBy } from "../../core/founding/recovery/voter-words.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Peers } from "../peers/peers.ts";
 import { askForView } from "./ask-for-view.ts";
@@ -10,26 +12,21 @@ const askMs = 300;
  * does.
  */
 export async function isLed(peers: Peers, group: GroupId, voters: readonly NodeId[]): Promise<boolean> {
-  return (await answersOf(peers, group, voters)).includes("done");
+  return isLedBy(await pollVoters(peers, { group, voters }));
 }
 
-/** Most of its voters are up and do not know it: nobody can lead it again. */
-export async function isForgotten(
+/** One word for each voter. Never rejects. */
+export async function pollVoters(
   peers: Peers,
   { group, voters }: { readonly group: GroupId; readonly voters: readonly NodeId[] },
-): Promise<boolean> {
-  const answers = await answersOf(peers, group, voters);
-  return answers.filter((answer) => answer === "unknown-group").length > voters.length / 2;
-}
-
-async function answersOf(
-  peers: Peers,
-  group: GroupId,
-  voters: readonly NodeId[],
-): Promise<readonly string[]> {
-  const answers = voters.map(async (node) => {
-    const answer = await askForView(peers, node, { group, what: "cohort" }, askMs).catch(() => undefined);
-    return answer?.kind ?? "silent";
+  timeoutMs = askMs,
+): Promise<readonly VoterWord[]> {
+  const words = voters.map(async (node): Promise<VoterWord> => {
+    const answer = await askForView(peers, node, { group, what: "cohort" }, timeoutMs).catch(() => undefined);
+    if (answer === undefined || answer.kind === "failed") return "silent";
+    if (answer.kind !== "done") return answer.kind;
+    const roles = answer.value.members.find((member) => member.node === peers.self)?.roles ?? [];
+    return roles.some((role) => role === "voter" || role === "learner") ? "leads" : "leads-without-asker";
   });
-  return Promise.all(answers);
+  return Promise.all(words);
 }

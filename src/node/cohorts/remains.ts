@@ -1,9 +1,9 @@
-/** All that one member has of a cohort, most voters of which are lost. */
-import { foundingIndex } from "../../core/cohort/founding.ts";
-import type { StoredState } from "../../core/consensus/entry-log.ts";
+/** What one member has of a cohort by its log, committed or not. */
 import { applyCommand } from "../../core/cohort/apply.ts";
+import { foundingIndex } from "../../core/cohort/founding.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { Newest } from "../../core/consensus/consensus-machine.ts";
+import type { StoredState } from "../../core/consensus/entry-log.ts";
 import { commandOf } from "./log-form.ts";
 
 /** By term and index of the last entry, committed or not, members tell whose is the newest. */

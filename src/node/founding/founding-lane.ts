@@ -1,6 +1,6 @@
 /**
  * Drives one founding machine, and carries out what a sponsor and an elected steward want alike: to know the fleet, to
- * have the guardians' word, to take a founding back.
+ * have the word of witnesses and guardians, to take a founding back.
  *
  * Not in the node's turns: it has nothing of its own to make durable, and its answer waits for no commit that is under
  * way.
@@ -14,10 +14,9 @@ import { type Clock, pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/calls.ts";
 import type { Directory } from "../fleet/directory.ts";
-import type { Peers } from "../peers/peers.ts";
+import { askWitnesses, type WitnessPorts } from "./witnesses.ts";
 
-export interface FoundingLanePorts {
-  readonly peers: Peers;
+export interface FoundingLanePorts extends WitnessPorts {
   readonly directory: Directory;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -25,7 +24,10 @@ export interface FoundingLanePorts {
 }
 
 /** What a sponsor and an elected steward carry out each in its way. */
-export type RoleEffect = Exclude<FoundingEffect, { kind: "search" | "claim" | "publish" | "abandon" }>;
+export type RoleEffect = Exclude<
+  FoundingEffect,
+  { kind: "search" | "ask-witnesses" | "claim" | "publish" | "abandon" }
+>;
 
 export interface FoundingLaneOptions {
   readonly isFleetKnown: () => boolean;
@@ -93,19 +95,26 @@ export class FoundingLane {
     this.#cancelTimer?.();
     const deadline = this.#isClosed ? undefined : this.#machine.deadline();
     this.#cancelTimer =
-      deadline === undefined ? undefined : this.#ports.clock.at(deadline, () => this.#goOn("timeout"));
+      deadline === undefined
+        ? undefined
+        : this.#ports.clock.at(deadline, () => this.#goOn({ kind: "timeout" }));
   }
 
-  #goOn(kind: "timeout" | "fleet-met"): void {
+  #goOn(input: FoundingInput): void {
     if (this.#isClosed) return;
     if (this.#options.isOver?.() === true) this.#fail(new Error("it is this node's business no more"));
-    else this.feed({ kind });
+    else this.feed(input);
   }
 
   async #carryOut(effect: FoundingEffect): Promise<void> {
     switch (effect.kind) {
       case "search":
         return this.#search();
+      case "ask-witnesses":
+        return this.#goOn({
+          kind: "witnessed",
+          testimonies: await askWitnesses(this.#ports, effect.deployment),
+        });
       case "claim":
         return this.#claim(effect.charter);
       case "publish":
@@ -120,7 +129,7 @@ export class FoundingLane {
   async #search(): Promise<void> {
     while (!this.#isClosed && !this.#options.isFleetKnown() && this.#options.isOver?.() !== true)
       await pause(this.#ports.clock, searchPauseMs);
-    this.#goOn("fleet-met");
+    this.#goOn({ kind: "fleet-met" });
   }
 
   async #claim(charter: Charter): Promise<void> {

@@ -1,11 +1,12 @@
 /** What a user is told about a founding. */
 import type { PlacementPolicy } from "../../core/cohort/places/placement-policy.ts";
 import type { Obstacle } from "../../core/founding/protocol.ts";
-import { advise } from "../../model/advice-words.ts";
+import { advise, brieflyForEach } from "../../model/advice-words.ts";
 import { unreachable } from "../../model/assert.ts";
 import type { Problem } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import type { DeploymentId } from "../../model/ids.ts";
+import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import type { MemberRecord } from "../../model/member.ts";
 import { callFor, type Volunteers } from "./volunteers.ts";
 
 export interface AskedFor {
@@ -36,10 +37,23 @@ export function unplaceableProblem(policy: Policy, asked: AskedFor, { refusals }
   };
 }
 
+export function unwitnessedProblem(
+  spec: DeploymentSpec,
+  silent: readonly NodeId[],
+  members: readonly MemberRecord[],
+): Problem {
+  const names = silent.map((id) => members.find((one) => one.id === id)?.name ?? id).toSorted();
+  return {
+    code: "no-quorum",
+    message: `${deploymentName(spec)} was not founded: it is exclusive, and may run where ${names.join(", ")} ${names.length === 1 ? "is" : "are"}`,
+    ...advise`run the command again when these machines answer; for one that never comes back: ${brieflyForEach("forget-node", names)}`,
+  };
+}
+
 /** What keeps a deployment from being founded, where the founding itself found that out. */
 export function obstacleProblem(
   spec: DeploymentSpec,
-  obstacle: Exclude<Obstacle, { readonly kind: "objection" | "unplaceable" }>,
+  obstacle: Exclude<Obstacle, { readonly kind: "objection" | "unplaceable" | "unwitnessed" }>,
 ): Problem {
   const name = deploymentName(spec);
   const again = "run the command again: it will reach that cohort";
@@ -50,6 +64,8 @@ export function obstacleProblem(
         message: `${name} was not founded: this node has just started and has met nobody of its fleet`,
         next: "try again in a moment, or ask another node",
       };
+    case "exists":
+      return { code: "conflict", message: `${name} exists already`, next: "run the command again" };
     case "nobody":
       return { code: "unreachable", message: "no node answered, not even this one" };
     case "no-quorum": {

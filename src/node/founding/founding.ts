@@ -32,9 +32,15 @@ import {
   type FirstState,
 } from "./first-state.ts";
 import { FoundingLane, type RoleEffect } from "./founding-lane.ts";
-import { fullProblem, obstacleProblem, unplaceableProblem, waitingNote } from "./founding-words.ts";
+import {
+  fullProblem,
+  obstacleProblem,
+  unplaceableProblem,
+  unwitnessedProblem,
+  waitingNote,
+} from "./founding-words.ts";
 import type { Groups } from "../cohorts/groups.ts";
-import { witnessObjection, type WitnessPorts } from "./witnesses.ts";
+import type { WitnessPorts } from "./witnesses.ts";
 import { callForVolunteers, type Volunteers, type VolunteersPorts } from "./volunteers.ts";
 
 export interface FoundingPorts extends VolunteersPorts, FirstPlacesPorts, WitnessPorts {
@@ -101,6 +107,7 @@ class Sponsor {
       name,
       epoch,
       random,
+      isExclusive: spec.guarantee === "exclusive",
       ...ancestry,
       ...declaration,
     });
@@ -160,10 +167,6 @@ class Sponsor {
 
   async #admit(): Promise<void> {
     const { isOpen, spec } = this.#request;
-    // What is founded anew has lost its witnesses: whoever wants it knows that.
-    const witnessed =
-      this.#request.left === undefined ? await witnessObjection(this.#ports, this.#request) : undefined;
-    if (witnessed !== undefined) return this.#object(witnessed);
     const objection = isOpen === true ? undefined : await this.#ports.namespaces.admit(spec.namespace);
     if (objection === undefined) this.#lane.feed({ kind: "admitted" });
     else this.#object(objection);
@@ -242,6 +245,8 @@ class Sponsor {
 
   #problemOf(obstacle: Obstacle): Problem {
     if (obstacle.kind === "objection") return defined(this.#objection, "an objection");
+    if (obstacle.kind === "unwitnessed")
+      return unwitnessedProblem(this.#request.spec, obstacle.silent, this.#ports.membership.everybody());
     if (obstacle.kind !== "unplaceable") return obstacleProblem(this.#request.spec, obstacle);
     return unplaceableProblem(this.#ports.policy, this.#request, defined(this.#volunteers, "volunteers"));
   }

@@ -1,73 +1,167 @@
-/** What becomes of deployments when most voters of their cohorts are lost, and when these come back: founded anew, and reunited. */
+/**
+ * Drives the recovery machine: carries out its effects, and brings back the answers to its questions.
+ *
+ * Not in the node's turns: it has nothing of its own to make durable.
+ */
 import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
+import { RecoveryMachine } from "../../core/founding/recovery/machine.ts";
+import type {
+  Answer,
+  Question,
+  RecoveryEffect,
+  RecoveryInput,
+} from "../../core/founding/recovery/protocol.ts";
+import { isUntouched } from "../../core/founding/standing.ts";
+import { unreachable } from "../../model/assert.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
-import type { Outcome } from "../../model/outcome.ts";
+import { refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { CohortRef } from "../../model/promise.ts";
-import type { WriteAnswer } from "../node-api.ts";
-import { FoundAnew, type FoundAnewPorts } from "./found-anew.ts";
+import { methods } from "../../wire/calls.ts";
 import type { Group } from "../cohorts/group.ts";
-import { Reunion, type ReunionPorts } from "./reunion.ts";
+import type { WriteAnswer } from "../node-api.ts";
+import { foundAnew } from "./found-anew.ts";
+import { fleetInputOf, hereOf, surveyOf, type HoldingsPorts } from "./holdings.ts";
+import { settleFounding, type LateFoundingPorts } from "./late-founding.ts";
+import { answerTo, askMs, type AnswerPorts } from "./recovery-answers.ts";
+import { logRecovery, refusalProblem } from "./recovery-words.ts";
 
-export type RecoveryPorts = Omit<FoundAnewPorts & ReunionPorts, "forgotten">;
+export type RecoveryPorts = AnswerPorts & HoldingsPorts & LateFoundingPorts;
+
+type Recovered = Outcome<WriteAnswer, Problem>;
 
 export class Recovery {
-  readonly #reunion: Reunion;
-  readonly #foundAnew: FoundAnew;
-  readonly #isAutomatic: boolean;
-  readonly #trying = new Set<GroupId>();
+  readonly #ports: RecoveryPorts;
+  readonly #machine: RecoveryMachine;
+  /** Who waits for the machine, by the number of the request. */
+  readonly #elected = new Map<number, (mayLead: boolean) => void>();
+  readonly #persons = new Map<number, (outcome: Recovered | Promise<Recovered>) => void>();
+  #requests = 0;
+  #cancelTimer: (() => void) | undefined;
+  #isClosed = false;
 
   /** `recoverAfterMs` undefined: nothing is founded anew, unless a person asks for it. */
   constructor(ports: RecoveryPorts, { recoverAfterMs }: { readonly recoverAfterMs: number | undefined }) {
-    this.#reunion = new Reunion({ ...ports, forgotten: (charter) => this.forgotten(charter) });
-    this.#isAutomatic = recoverAfterMs !== undefined;
-    this.#foundAnew = new FoundAnew(ports, { waitMs: recoverAfterMs ?? 0 });
+    this.#ports = ports;
+    this.#machine = new RecoveryMachine({ self: ports.peers.self, recoverAfterMs }, ports.clock.now());
+  }
+
+  start(): void {
+    this.#feed({ kind: "start" });
   }
 
   close(): void {
-    this.#reunion.close();
-    this.#foundAnew.close();
+    this.#isClosed = true;
+    this.#cancelTimer?.();
+    for (const answer of this.#elected.values()) answer(false);
+    for (const answer of this.#persons.values()) answer(agentEnds);
   }
 
   fleetChanged(fleet: Members): void {
-    if (this.#isAutomatic) this.#foundAnew.fleetChanged(fleet);
+    this.#feed(fleetInputOf(this.#ports, fleet));
   }
 
-  /** Nobody leads the cohort: it is founded anew if so many voters have forgotten it that nobody can. */
-  forgotten({ deployment, group }: Pick<Charter, "deployment" | "group">): void {
-    if (!this.#isAutomatic || this.#trying.has(group)) return;
-    this.#trying.add(group);
-    void this.#foundAnew.try({ deployment, group }, true).finally(() => this.#trying.delete(group));
+  deposed(group: GroupId, holding: Charter): void {
+    this.#feed({ kind: "deposed", group, holding });
   }
 
-  async byWord(charter: Charter, mayRunTwice: boolean): Promise<Outcome<WriteAnswer, Problem>> {
-    return this.#foundAnew.byWord(charter, mayRunTwice);
+  overruled({ deployment, group, voters, epoch }: CohortState): void {
+    this.#feed({ kind: "overruled", cohort: { deployment, group, voters }, epoch });
   }
 
-  /** False where nothing is to be brought together: whoever asks lets go of what is here. */
-  meets(group: GroupId, holding: Charter): boolean {
-    if (holding.group === group) return false;
-    this.#reunion.meet(group, holding);
-    return true;
-  }
-
-  overruled(known: CohortState): void {
-    void this.#reunion.overruled(known);
-  }
-
-  /** A steward that knows less than this node has heard of its cohort: it was deposed, or most disks were set back. */
   outranked(steward: NodeId, cohort: CohortRef): void {
-    void this.#reunion.outranked(steward, cohort);
+    this.#feed({ kind: "outranked", steward, cohort });
   }
 
-  /** False while the steward of the other half has not taken what this one led. */
-  async rejoin(group: Group, holding: Charter): Promise<boolean> {
-    return this.#reunion.rejoin(group, holding);
+  /** Whether a member may lead that was elected before it was confirmed. Never rejects. */
+  async confirm(member: Group): Promise<boolean> {
+    if (this.#isClosed) return false;
+    if (isUntouched(member.standing)) return settleFounding(this.#ports, member);
+    return new Promise((resolve) => {
+      const request = ++this.#requests;
+      this.#elected.set(request, resolve);
+      this.#feed({ kind: "elected", request, group: member.id, serial: member.serial });
+    });
   }
 
-  async mayLead(group: Group): Promise<boolean> {
-    return this.#reunion.mayLead(group);
+  async byWord(charter: Charter, mayRunTwice: boolean): Promise<Recovered> {
+    if (this.#isClosed) return agentEnds;
+    return new Promise((resolve) => {
+      const request = ++this.#requests;
+      this.#persons.set(request, resolve);
+      this.#feed({ kind: "recover", request, charter, mayRunTwice });
+    });
   }
+
+  #feed(input: RecoveryInput): void {
+    const { clock } = this.#ports;
+    if (this.#isClosed) return;
+    for (const effect of this.#machine.step(input, clock.now())) this.#carryOut(effect);
+    this.#cancelTimer?.();
+    const deadline = this.#machine.deadline();
+    this.#cancelTimer =
+      deadline === undefined ? undefined : clock.at(deadline, () => this.#feed({ kind: "timeout" }));
+  }
+
+  #carryOut(effect: RecoveryEffect): void {
+    const { groups, book, peers, machineNetwork, logger } = this.#ports;
+    switch (effect.kind) {
+      case "ask":
+        return void this.#ask(effect);
+      case "survey":
+        return queueMicrotask(() => this.#feed(surveyOf(this.#ports)));
+      case "stand":
+        return groups.get(effect.group)?.learn(effect.news);
+      case "release":
+        return book.releaseGroup(effect.group, effect.reason);
+      case "tell-steward": {
+        const { steward, group, requestId, change } = effect;
+        const request = { group, requestId, change, isRelayed: true };
+        return void peers.call(steward, methods.change, request, askMs).catch(() => undefined);
+      }
+      case "probe-gateways":
+        return machineNetwork.askGateways();
+      case "may-lead":
+        return reply(this.#elected, effect.request, effect.mayLead);
+      case "refuse":
+        return reply(this.#persons, effect.request, refused(refusalProblem(this.#ports, effect)));
+      case "event":
+        return logRecovery(logger, effect.event);
+      default:
+        return unreachable(effect);
+    }
+  }
+
+  /** `here` is taken in the same breath as the step, whose effects begin before anything else can happen. */
+  async #ask({ ticket, group, question }: Extract<RecoveryEffect, { readonly kind: "ask" }>): Promise<void> {
+    let input: RecoveryInput;
+    try {
+      const answer = await this.#answerTo(group, question);
+      input = { kind: "answer", ticket, answer, here: hereOf(this.#ports, group) };
+    } catch (error) {
+      input = { kind: "failed", ticket, error: String(error) };
+    }
+    this.#feed(input);
+  }
+
+  async #answerTo(group: GroupId, question: Question): Promise<Answer> {
+    if (question.kind !== "found-anew") return answerTo(this.#ports, group, question);
+    const founding = foundAnew(this.#ports, question.left);
+    if (question.request !== undefined) reply(this.#persons, question.request, founding);
+    const outcome = await founding;
+    return { kind: "found-anew", refusal: outcome.ok ? undefined : outcome.error.message };
+  }
+}
+
+const agentEnds: Recovered = refused({
+  code: "unreachable",
+  message: "the agent ends",
+  next: "ask another node",
+});
+
+function reply<Value>(waiting: Map<number, (value: Value) => void>, request: number, value: Value): void {
+  waiting.get(request)?.(value);
+  waiting.delete(request);
 }

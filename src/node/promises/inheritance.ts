@@ -2,7 +2,8 @@
  * A cohort that was founded anew has the promises of the one before it. But where a network was cut that one may live, and then a node stays
  * with it: the two have yet to meet (docs/protocols/founding.md).
  */
-import type { PromiseId } from "../../model/ids.ts";
+import type { HeldInstance } from "../../model/ancestry.ts";
+import type { DeploymentId, GroupId, PromiseId } from "../../model/ids.ts";
 import type { CohortRef } from "../../model/promise.ts";
 import { isLed } from "../cohorts/is-led.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -48,4 +49,17 @@ export function runsForOthers(book: Pick<Book, "entries">, { deployment, group }
       ({ terms, desired }) =>
         terms.deployment === deployment && terms.group !== group && desired === "running",
     );
+}
+
+/** What runs here for a lineage of the deployment, as another one can take it over. */
+export function heldOf(
+  book: Pick<Book, "entries">,
+  deployment: DeploymentId,
+  group?: GroupId,
+): readonly HeldInstance[] {
+  return book
+    .entries()
+    .filter(({ terms, desired }) => terms.deployment === deployment && desired === "running")
+    .filter(({ terms }) => group === undefined || terms.group === group)
+    .map(({ terms, report }) => ({ replica: terms.replica, templateHash: terms.templateHash, report }));
 }

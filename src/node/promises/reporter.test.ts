@@ -76,7 +76,7 @@ class Rig {
       logger,
       charterOf: async () => this.charter,
       cohortChanged: (changed) => this.changed.push(changed),
-      meets: () => false,
+      deposed: (id, { epoch }) => this.released.push(`${id} to epoch ${epoch}`),
       releaseGroup: (id, reason) => this.released.push(`${id} ${reason}`),
     });
   }

@@ -17,8 +17,8 @@ export interface ReporterPorts {
   readonly charterOf: (deployment: string) => Promise<Charter | undefined>;
   /** The cohort has other voters, or another lineage. */
   readonly cohortChanged: (cohort: CohortRef) => void;
-  /** Another lineage holds: true when what was promised to this one goes there. */
-  readonly meets: (group: GroupId, holding: Charter) => boolean;
+  /** Another lineage holds: what was promised to this one goes there. */
+  readonly deposed: (group: GroupId, holding: Charter) => void;
   /** The cohort is no more, or not this node's: nothing promised to it is owed. */
   readonly releaseGroup: (group: GroupId, reason: string) => void;
 }
@@ -115,8 +115,6 @@ export class Reporter {
       this.#ports.cohortChanged({ ...known, voters: charter.voters });
     } else if (!isDeposedBy(charter, cohort)) return;
     else if (charter.deleted) this.#ports.releaseGroup(cohort.group, "the deployment is deleted");
-    else if (!this.#ports.meets(cohort.group, charter)) {
-      this.#ports.releaseGroup(cohort.group, `the cohort was founded again at epoch ${charter.epoch}`);
-    }
+    else this.#ports.deposed(cohort.group, charter);
   }
 }

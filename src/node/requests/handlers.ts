@@ -13,9 +13,8 @@ import type { Duplex } from "../../ports/transport.ts";
 import type { Book } from "../promises/book.ts";
 import { Offers, type OffersPorts } from "../promises/offers.ts";
 import { snapshotDataOf } from "../cohorts/log-form.ts";
-import { heirOf, isForeign, runsForOthers } from "../promises/inheritance.ts";
+import { heirOf, heldOf, isForeign, runsForOthers } from "../promises/inheritance.ts";
 import { untilCopied } from "../cohorts/second-copy.ts";
-import { heldOf } from "../founding/reunion.ts";
 import { followHistory } from "../cohorts/history-stream.ts";
 import type { Directory } from "../fleet/directory.ts";
 import type { Group } from "../cohorts/group.ts";
@@ -108,7 +107,8 @@ function installCohortHandlers(ports: HandlerPorts): void {
     const { group, requestId, change } = request;
     const member = await groups.joined(group);
     // What a lineage takes while it yields would end with it.
-    if (member === undefined || member.isYielding) return { kind: "unknown-group" } as const;
+    if (member === undefined || member.standing.kind === "yielding")
+      return { kind: "unknown-group" } as const;
     if (!member.isSteward) return relayed(ports, member, request);
     const outcome = await turn.unlessRefused(() => member.change(requestId, change));
     if (outcome.ok) {

@@ -17,7 +17,7 @@ import { beginDeletion, changeSpec, firstRollout } from "../spec-change.ts";
 import { isOccupying, isRunning, isServing, type PromiseRecord } from "../state.ts";
 import { addPins, settlePins } from "../versions/pins.ts";
 import { boundedVersions, type FormerVersion } from "../versions/versions.ts";
-import { commonVersion, hasMet } from "./ancestry.ts";
+import { commonVersion, hasMet, type HeldInstance } from "../../../model/ancestry.ts";
 
 type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly kind: Kind }>;
 
@@ -27,13 +27,6 @@ export interface OtherDeclaration {
   readonly templateHash: string;
   readonly pins?: readonly Pin[];
   readonly isDeleted: boolean;
-}
-
-/** A replica that runs for another lineage. */
-export interface HeldInstance {
-  readonly replica: number;
-  readonly templateHash: string;
-  readonly report: InstanceReport;
 }
 
 export function applyMet(draft: Draft, { node, from, declared, held }: Change<"met">): void {

@@ -1,4 +1,5 @@
 /** What the guardians of a cohort know to be declared, where its members have forgotten it or are lost. */
+import { defined } from "../../../model/assert.ts";
 import type { Charter, Fallback } from "../../../model/charter.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { pinsField } from "../../../model/pin.ts";
@@ -33,15 +34,11 @@ function onTrial(state: CohortState, fallback: Fallback): Pick<CohortState, "rol
   };
 }
 
-/** What was declared in this very lineage, and its state does not have. */
-export function forgottenOf(
-  state: CohortState | undefined,
-  { group, deleted, declaration }: Charter,
-  node: NodeId,
-): UserChange | undefined {
-  if (state?.status !== "active") return undefined;
+/** The change that declares again what a state `lacksDeclared`. */
+export function reminderOf(charter: Charter, node: NodeId): UserChange {
+  const { group, deleted } = charter;
   if (deleted) return { kind: "delete" };
-  if (declaration === undefined || declaration.specVersion <= state.specVersion) return undefined;
+  const declaration = defined(charter.declaration, "what the guardians know to be declared");
   const { spec, templateHash, specVersion } = declaration;
   const from = { group, specVersion, line: [] };
   return {

@@ -7,7 +7,7 @@ import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { deploymentName } from "../../../model/spec.ts";
 import { foundingIndex, foundingTerm } from "../founding.ts";
 import type { CohortState } from "../state.ts";
-import { lineAfter } from "./ancestry.ts";
+import { lineAfter } from "../../../model/ancestry.ts";
 
 export interface FoundingAnew {
   readonly group: GroupId;

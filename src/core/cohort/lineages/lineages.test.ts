@@ -7,7 +7,7 @@ import { foundingState } from "../founding.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import type { CohortState } from "../state.ts";
 import { specOf } from "../testing/bench.ts";
-import { branchOf, commonVersion } from "./ancestry.ts";
+import { branchOf, commonVersion } from "../../../model/ancestry.ts";
 import { foundedAnew } from "./founded-anew.ts";
 
 const deployment = "d".repeat(32);

@@ -10,12 +10,12 @@ import { DirectoryMachine } from "../../directory/machine.ts";
 import { directoryDefaults, type DirectoryInput } from "../../directory/protocol.ts";
 import type { DirectoryRecord, RecordRef } from "../../directory/record.ts";
 import { createRng, type Rng } from "../../rng.ts";
-import { isUnfounded, judgeMember } from "../leftovers.ts";
+import { isUnfounded, judgeMember } from "../recovery/leftovers.ts";
 import { FoundingMachine } from "../machine.ts";
 import type { FoundingEffect, FoundingInput } from "../protocol.ts";
 import { isTakenBack, VoterMachine, type VoterInput } from "../voter.ts";
-
-export const deployment = "d".repeat(32);
+import { deployment } from "./outline-log.ts";
+import { Timeline } from "./timeline.ts";
 
 type Question =
   | { readonly kind: "claim" | "put"; readonly record: DirectoryRecord }
@@ -58,10 +58,8 @@ export class PlayedFleet {
   readonly nodes: PlayedNode[] = [];
   readonly accepted = new Set<GroupId>();
   readonly breaches: string[] = [];
-  now = 0;
+  readonly time = new Timeline();
   readonly #rng: Rng;
-  #queue: { readonly at: number; readonly order: number; readonly run: () => void }[] = [];
-  #order = 0;
   #requests = 0;
 
   constructor(seed: number, count: number) {
@@ -80,23 +78,6 @@ export class PlayedFleet {
     this.#look();
   }
 
-  at(inMs: number, run: () => void): void {
-    this.#queue.push({ at: this.now + inMs, order: this.#order++, run });
-  }
-
-  run(forMs: number): void {
-    const end = this.now + forMs;
-    for (;;) {
-      this.#queue.sort((a, b) => b.at - a.at || b.order - a.order);
-      const next = this.#queue.at(-1);
-      if (next === undefined || next.at > end) break;
-      this.#queue.pop();
-      this.now = next.at;
-      next.run();
-    }
-    this.now = end;
-  }
-
   /** A user declares the deployment, as often as the fleet says that another founding is under way. */
   declare(node: PlayedNode, attempts = 15): void {
     if (!node.isUp) return;
@@ -104,7 +85,7 @@ export class PlayedFleet {
     if (node.members.size + node.joining.size > 0) return;
     this.#ask(node, { kind: "get", ref: { kind: "charter", key: deployment } }, (known) => {
       if (known === undefined)
-        this.#sponsor(node, () => this.at(100, () => this.declare(node, attempts - 1)));
+        this.#sponsor(node, () => this.time.at(100, () => this.declare(node, attempts - 1)));
     });
   }
 
@@ -114,7 +95,7 @@ export class PlayedFleet {
     node.joining.clear();
     node.members.clear();
     node.asked.clear();
-    this.at(1_000, () => this.#announce());
+    this.time.at(1_000, () => this.#announce());
   }
 
   powerOn(node: PlayedNode): void {
@@ -154,21 +135,21 @@ export class PlayedFleet {
   #send(from: PlayedNode, to: PlayedNode, run: () => void): void {
     if (!from.isUp) return;
     const { life } = to;
-    this.at(from === to ? 0 : 0.2 + this.#rng.next() * 3, () => {
+    this.time.at(from === to ? 0 : 0.2 + this.#rng.next() * 3, () => {
       if (to.isUp && to.life === life) run();
     });
   }
 
   #later(node: PlayedNode, inMs: number, run: () => void): void {
     const { life } = node;
-    this.at(inMs, () => {
+    this.time.at(inMs, () => {
       if (node.life === life) run();
     });
   }
 
   #tell(node: PlayedNode, input: DirectoryInput): void {
     if (!node.isUp) return;
-    for (const effect of node.directory.step(input, this.now)) {
+    for (const effect of node.directory.step(input, this.time.now)) {
       if (effect.kind === "send") {
         const to = this.#node(effect.to);
         const message = { kind: "message", from: node.id, message: effect.message } as const;
@@ -181,8 +162,8 @@ export class PlayedFleet {
     }
     const deadline = node.directory.deadline();
     if (deadline === undefined) return;
-    this.#later(node, Math.max(0, deadline - this.now), () => {
-      if ((node.directory.deadline() ?? Infinity) <= this.now) this.#tell(node, { kind: "timeout" });
+    this.#later(node, Math.max(0, deadline - this.time.now), () => {
+      if ((node.directory.deadline() ?? Infinity) <= this.time.now) this.#tell(node, { kind: "timeout" });
     });
   }
 
@@ -217,7 +198,15 @@ export class PlayedFleet {
         this.breaches.push(`F1: ${durable} of ${voters.length} have ${group}`);
       this.accepted.add(group);
     });
-    feed({ kind: "declared", deployment, namespace: "default", name: "web", epoch: 1, random });
+    feed({
+      kind: "declared",
+      deployment,
+      namespace: "default",
+      name: "web",
+      epoch: 1,
+      random,
+      isExclusive: false,
+    });
   }
 
   /** Drives one founding machine, which is fed by what this returns. */
@@ -229,14 +218,14 @@ export class PlayedFleet {
     const { life } = node;
     const feed = (input: FoundingInput): void => {
       if (node.life !== life) return;
-      for (const effect of machine.step(input, this.now)) {
+      for (const effect of machine.step(input, this.time.now)) {
         this.#carryOut(node, effect, feed);
         hear(effect);
       }
       const deadline = machine.deadline();
       if (deadline === undefined) return;
-      this.#later(node, deadline - this.now, () => {
-        if ((machine.deadline() ?? Infinity) <= this.now) feed({ kind: "timeout" });
+      this.#later(node, deadline - this.time.now, () => {
+        if ((machine.deadline() ?? Infinity) <= this.time.now) feed({ kind: "timeout" });
       });
     };
     return feed;
@@ -246,13 +235,13 @@ export class PlayedFleet {
     const live = this.nodes.filter(({ isUp }) => isUp).map(({ id }) => id);
     switch (effect.kind) {
       case "search":
-        return this.at(0, () => feed({ kind: "fleet-met" }));
+        return this.time.at(0, () => feed({ kind: "fleet-met" }));
       case "call": {
         const votersMax = live.length < 3 ? 1 : 3;
-        return this.at(2, () => feed({ kind: "volunteers", nodes: live, votersMax, isPlaceable: true }));
+        return this.time.at(2, () => feed({ kind: "volunteers", nodes: live, votersMax, isPlaceable: true }));
       }
       case "admit":
-        return this.at(0, () => feed({ kind: "admitted" }));
+        return this.time.at(0, () => feed({ kind: "admitted" }));
       case "claim":
         return this.#ask(node, { kind: "claim", record: recordOf(effect.charter) }, (charter, isCertain) =>
           feed({
@@ -296,7 +285,7 @@ export class PlayedFleet {
           : { kind: "not-durable", node: voter.id, reason: "no answer" },
       );
     };
-    this.at(callTimeoutMs, () => end(false));
+    this.time.at(callTimeoutMs, () => end(false));
     this.#send(node, voter, () => {
       const { group } = charter;
       const member = { charter, hasVoted: false, steward: undefined, isTouched: false };
@@ -313,7 +302,7 @@ export class PlayedFleet {
     const joining = voter.joining.get(group);
     if (joining === undefined) return;
     const { machine, member, reply } = joining;
-    for (const effect of machine.step(input, this.now)) {
+    for (const effect of machine.step(input, this.time.now)) {
       if (effect.kind === "acknowledge") reply(true);
       else {
         voter.joining.delete(group);
@@ -325,7 +314,7 @@ export class PlayedFleet {
     }
     const deadline = machine.deadline();
     if (deadline !== undefined)
-      this.#later(voter, deadline - this.now, () => this.#join(voter, group, { kind: "timeout" }));
+      this.#later(voter, deadline - this.time.now, () => this.#join(voter, group, { kind: "timeout" }));
   }
 
   #takeBack(voter: PlayedNode, group: GroupId, by: NodeId): void {
@@ -366,7 +355,7 @@ export class PlayedFleet {
 
   /** Voters without a steward elect one, a little later. */
   #elections(): void {
-    this.at(electionMs * (1 + this.#rng.next()), () => this.#elections());
+    this.time.at(electionMs * (1 + this.#rng.next()), () => this.#elections());
     const groups = new Set(this.nodes.flatMap(({ members }) => [...members.keys()]));
     for (const group of groups) {
       const members = this.#upIn(group);
@@ -392,12 +381,12 @@ export class PlayedFleet {
     const feed = this.#found(node, new FoundingMachine(node.id), ({ kind }) => {
       if (kind === "accept" && node.members.get(group)?.steward === node.id) this.#write(group, node.id);
     });
-    feed({ kind: "elected", charter });
+    feed({ kind: "elected", charter, isExclusive: false });
   }
 
   /** Each node looks at what it keeps, as it does now and then. */
   #look(): void {
-    this.at(10_000, () => this.#look());
+    this.time.at(10_000, () => this.#look());
     for (const node of this.nodes)
       for (const [group, member] of node.members)
         this.#ask(node, { kind: "get", ref: { kind: "charter", key: deployment } }, (living) => {

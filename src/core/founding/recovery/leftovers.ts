@@ -1,12 +1,18 @@
 /**
  * What a node still keeps for cohorts that went on without it while it was away, or that are no more: members of
- * deposed, deleted or never finished cohorts, and promises to them. Nobody tells a node of these, so its driver looks,
- * asks, and hears here what to do.
+ * deposed, deleted or never finished cohorts, and promises to them. Nobody tells a node of these, so it looks and
+ * asks (leftover-looks.ts), and hears here what to do.
  *
- * The rules L1, L2, L4, F9 and A9 are in docs/protocols/founding.md; L3 is in the driver.
+ * The rules L1, L2, L4, F9 and A9 are in docs/protocols/founding.md.
  */
-import { compareCharters, isDeposedBy, isOtherThan, type Charter, type Rank } from "../../model/charter.ts";
-import type { GroupId, NodeId } from "../../model/ids.ts";
+import {
+  compareCharters,
+  isDeposedBy,
+  isOtherThan,
+  type Charter,
+  type Rank,
+} from "../../../model/charter.ts";
+import type { GroupId, NodeId } from "../../../model/ids.ts";
 
 /** A member on this node, as it sees its cohort. */
 export interface KeptMember {

@@ -6,8 +6,8 @@
  * A3  Nothing happens before the last of the deaths is as old as the fleet is told to wait.
  * A4  Members of the cohort come before its guardians, each in its turn: the first is mostly done before the next one begins.
  */
-import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
-import type { Instant, Machine } from "../machine.ts";
+import type { DeploymentId, GroupId, NodeId } from "../../../model/ids.ts";
+import type { Instant, Machine } from "../../machine.ts";
 
 /** A cohort of which this node has something: its log, or as a guardian what was declared. */
 export interface WatchedCohort {

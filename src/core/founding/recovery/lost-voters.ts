@@ -1,5 +1,5 @@
 /** Which voters nobody can count on any more, where no steward leads their cohort (A9). */
-import type { NodeId } from "../../model/ids.ts";
+import type { NodeId } from "../../../model/ids.ts";
 
 /** What a node has of the log of a cohort. */
 export interface KeptLog {

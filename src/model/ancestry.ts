@@ -2,8 +2,9 @@
  * Lineages of one deployment that were founded anew from one another, and what each of them knows of the others.
  * The version of the spec counts on from one to the next, so two numbers say on which side something was declared.
  */
-import { declaredIn, type Ancestor, type Ancestry, type Charter } from "../../../model/charter.ts";
-import type { GroupId } from "../../../model/ids.ts";
+import { declaredIn, type Ancestor, type Ancestry, type Charter } from "./charter.ts";
+import type { GroupId } from "./ids.ts";
+import type { InstanceReport } from "./promise.ts";
 
 /** What a cohort keeps of the lineages beside its own. */
 export interface Relations extends Ancestry {
@@ -15,17 +16,32 @@ export interface Branch extends Ancestor {
   readonly line: readonly Ancestor[];
 }
 
+/** A replica that runs for another lineage. */
+export interface HeldInstance {
+  readonly replica: number;
+  readonly templateHash: string;
+  readonly report: InstanceReport;
+}
+
 /** The lineage of a state. A deletion is a declaration as well. */
 export function branchOf({ group, specVersion, status, relations }: BranchState): Branch {
   const isDeleted = status !== "active";
   return { group, specVersion: specVersion + (isDeleted ? 1 : 0), line: relations?.line ?? [] };
 }
 
-interface BranchState {
+export interface BranchState {
   readonly group: GroupId;
   readonly specVersion: number;
   readonly status: "active" | "deleting" | "deleted";
   readonly relations: Relations | undefined;
+}
+
+/** The guardians know of a declaration in this very lineage that its state does not have. */
+export function lacksDeclared(
+  { status, specVersion }: BranchState,
+  { deleted, declaration }: Charter,
+): boolean {
+  return status === "active" && (deleted || (declaration?.specVersion ?? 0) > specVersion);
 }
 
 /** Lineages that are remembered: who was away for longer than all of these is a stranger. */

@@ -1,0 +1,195 @@
+/**
+ * Founds a deployment anew when most voters of its cohort are lost: from the newest that any living node has of it, or else from what its
+ * guardians know to be declared. When that is due `MajorityWatch` says; who may not is here.
+ *
+ * A5  A node whose own link is down, or whose gateway is silent, founds nothing: it may be the one that is lost.
+ * A6  Every living node that is asked has answered. Who forgot what it had acknowledged has nothing to say.
+ * A8  What may run only once is not founded anew, unless a person says so: a machine that is taken for dead may run it.
+ * A9  Voters that have forgotten the cohort count as dead, when nobody leads it.
+ */
+import { compareCharters, type Charter } from "../../../model/charter.ts";
+import type { GroupId, NodeId } from "../../../model/ids.ts";
+import type { Instant } from "../../machine.ts";
+import type { Ask, Desk } from "./desk.ts";
+import { lostVoters } from "./lost-voters.ts";
+import { majorityDefaults, MajorityWatch, type MajorityInput, type WatchedCohort } from "./majority-watch.ts";
+import type { FleetInput, Left, RecoveryInput, RecoveryRefusal } from "./protocol.ts";
+import { isLedBy } from "./voter-words.ts";
+
+type Target = Pick<Charter, "deployment" | "group">;
+
+interface Attempt extends Target {
+  readonly ask: Ask;
+  /** A9: nobody leads it, though most voters may be alive. */
+  readonly isForgotten: boolean;
+  readonly end: () => void;
+}
+
+/** Undefined when somebody has yet to say, or nobody has anything. */
+type Gathered = { readonly left: Left; readonly isExclusive: boolean } | undefined;
+
+export class FoundAnew {
+  readonly #desk: Desk;
+  /** Undefined where only a person has something founded anew. */
+  readonly #watch: MajorityWatch | undefined;
+  /** Cohorts of which an event has said why they wait: they are tried every few seconds. */
+  readonly #told = new Set<GroupId>();
+  /** Attempts under way by A9. */
+  readonly #trying = new Set<GroupId>();
+  #isLinked = true;
+
+  constructor(
+    desk: Desk,
+    { self, recoverAfterMs: waitMs }: { readonly self: NodeId; readonly recoverAfterMs: number | undefined },
+    now: Instant,
+  ) {
+    this.#desk = desk;
+    this.#watch =
+      waitMs === undefined ? undefined : new MajorityWatch(self, { ...majorityDefaults, waitMs }, now);
+  }
+
+  deadline(): Instant | undefined {
+    return this.#watch?.deadline();
+  }
+
+  tick(): void {
+    this.#stepWatch({ kind: "timeout" });
+  }
+
+  fleetChanged(fleet: FleetInput): void {
+    if (this.#watch === undefined) return;
+    const cohorts = watchedCohorts(fleet);
+    for (const told of this.#told) if (!cohorts.some(({ group }) => group === told)) this.#told.delete(told);
+    this.#stepWatch({ kind: "fleet", alive: fleet.alive, dead: fleet.dead, cohorts });
+  }
+
+  /** Nobody leads the cohort: it is founded anew if so many voters have forgotten it that nobody can. */
+  forgotten({ deployment, group }: Target): void {
+    if (this.#watch === undefined || this.#trying.has(group)) return;
+    this.#trying.add(group);
+    this.#try({ deployment, group }, true, () => this.#trying.delete(group));
+  }
+
+  /** Because a person asks for it, who may know that the machines which are lost run nothing. */
+  byWord({ request, charter, mayRunTwice }: Extract<RecoveryInput, { readonly kind: "recover" }>): void {
+    const refuse = (refusal: RecoveryRefusal): void =>
+      this.#desk.emit({ kind: "refuse", request, charter, refusal });
+    const ask = this.#desk.about(charter.group, (error) => refuse({ kind: "failed", error }));
+    const decide = (gathered: Gathered): void => {
+      if (gathered === undefined) refuse({ kind: "unanswered" });
+      // A8
+      else if (gathered.isExclusive && !mayRunTwice) refuse({ kind: "exclusive" });
+      else ask({ kind: "found-anew", left: gathered.left, request }, () => undefined);
+    };
+    ask({ kind: "poll", cohort: charter }, (_here, { words }) =>
+      isLedBy(words) ? refuse({ kind: "led" }) : this.#gather(ask, charter, decide),
+    );
+  }
+
+  #stepWatch(input: MajorityInput): void {
+    for (const due of this.#watch?.step(input, this.#desk.now) ?? [])
+      this.#try(due, false, () => this.#stepWatch({ kind: "tried", group: due.group }));
+    // So that it is known before each attempt whether this machine is the one that is cut off.
+    if (input.kind !== "timeout" && this.deadline() !== undefined)
+      this.#desk.emit({ kind: "probe-gateways" });
+  }
+
+  #try({ deployment, group }: Target, isForgotten: boolean, end: () => void): void {
+    const ask = this.#desk.about(group, (error) => {
+      this.#desk.tell({ kind: "failed", at: "founding", group, error });
+      end();
+    });
+    // A5
+    ask({ kind: "check-link" }, (_here, { isLinked }) => {
+      if (this.#isLinked && !isLinked) this.#desk.tell({ kind: "unlinked" });
+      this.#isLinked = isLinked;
+      if (isLinked) this.#lookUp({ deployment, group, ask, isForgotten, end });
+      else end();
+    });
+  }
+
+  #lookUp(attempt: Attempt): void {
+    const { ask, deployment, group, end } = attempt;
+    ask({ kind: "look-up", deployment }, ({ member }, { charter = member?.charter }) => {
+      // Somebody was first, or it is deleted.
+      if (charter === undefined || charter.deleted || charter.group !== group) return end();
+      this.#gather(ask, charter, (gathered) => this.#judge(attempt, gathered));
+    });
+  }
+
+  #judge(attempt: Attempt, gathered: Gathered): void {
+    const { ask, group, isForgotten, end } = attempt;
+    if (gathered === undefined) return end();
+    const { voters, lost, remains } = gathered.left;
+    // Meanwhile they may be back.
+    if (lost.length < voters.length / 2) return end();
+    if (!isForgotten) return this.#found(attempt, gathered);
+    // A9, and A2: without one that has forgotten, all are waited for.
+    if (!remains.some(({ node }) => lost.includes(node))) return end();
+    ask({ kind: "poll", cohort: { group, voters } }, (_here, { words }) =>
+      isLedBy(words) ? end() : this.#found(attempt, gathered),
+    );
+  }
+
+  #found({ ask, end }: Attempt, { left, isExclusive }: NonNullable<Gathered>): void {
+    const { charter } = left;
+    // A8
+    if (isExclusive) {
+      this.#tellOnce("exclusive-waits", charter);
+      return end();
+    }
+    ask({ kind: "found-anew", left, request: undefined }, (_here, { refusal }) => {
+      if (refusal !== undefined) this.#desk.tell({ kind: "not-founded", charter, reason: refusal });
+      end();
+    });
+  }
+
+  /** The newest that is left, by term and index of the last entry, and which voters are lost. */
+  #gather(ask: Ask, charter: Charter, next: (gathered: Gathered) => void): void {
+    const { deployment, group, declaration } = charter;
+    ask({ kind: "gather", deployment }, (_here, { remains, silent, suspect }) => {
+      // A6
+      if (silent.length > 0) return next(undefined);
+      const logs = new Map(remains.map(({ node, log }) => [node, log?.group === group ? log : undefined]));
+      const [newest] = [...logs]
+        .flatMap(([node, log]) => (log === undefined ? [] : [{ ...log, node }]))
+        .toSorted((a, b) => b.term - a.term || b.index - a.index);
+      const conclude = (voters: readonly NodeId[], isExclusive: boolean): void => {
+        const lost = lostVoters(voters, logs, (node) => suspect.includes(node));
+        next({ left: { charter, newest, remains, voters, lost }, isExclusive });
+      };
+      if (newest !== undefined)
+        // Who left the cohort, or was behind, does not know who votes since.
+        return ask({ kind: "read", charter, newest }, (_now, { known, isExclusive }) =>
+          conclude(compareCharters(known, charter) < 0 ? charter.voters : known.voters, isExclusive),
+        );
+      if (declaration !== undefined)
+        return conclude(charter.voters, declaration.spec.guarantee === "exclusive");
+      this.#tellOnce("nothing-left", charter);
+      next(undefined);
+    });
+  }
+
+  #tellOnce(kind: "exclusive-waits" | "nothing-left", charter: Charter): void {
+    if (!this.#told.has(charter.group)) this.#desk.tell({ kind, charter });
+    this.#told.add(charter.group);
+  }
+}
+
+/** Those of which this node has something, and some voter is dead; with their heirs in the order of A4. */
+function watchedCohorts({ alive, dead, members, guarded }: FleetInput): readonly WatchedCohort[] {
+  const [living, lost] = [new Set(alive), new Set(dead)];
+  const cohorts = new Map<GroupId, WatchedCohort>();
+  for (const { deployment, group, voters, learners } of members) {
+    if (!voters.some((node) => lost.has(node))) continue;
+    const heirs = [...voters.toSorted(), ...learners.toSorted()].filter((node) => living.has(node));
+    cohorts.set(group, { deployment, group, voters, heirs, isMember: true });
+  }
+  for (const { charter, guardians } of guarded) {
+    const { deployment, group, voters, deleted } = charter;
+    if (deleted || cohorts.has(group) || !voters.some((node) => lost.has(node))) continue;
+    const heirs = guardians.filter((node) => !voters.includes(node));
+    cohorts.set(group, { deployment, group, voters, heirs, isMember: false });
+  }
+  return [...cohorts.values()];
+}

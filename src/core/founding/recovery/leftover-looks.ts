@@ -1,0 +1,235 @@
+/**
+ * Looks now and then at what this node keeps for cohorts that went on without it: asks whom it takes to judge that, one question at a time,
+ * and does what leftovers.ts says. Members come first, then promises.
+ */
+import { defined, unreachable } from "../../../model/assert.ts";
+import type { Charter } from "../../../model/charter.ts";
+import type { GroupId, NodeId } from "../../../model/ids.ts";
+import type { CohortRef } from "../../../model/promise.ts";
+import type { Ask, Desk } from "./desk.ts";
+import type { FoundAnew } from "./found-anew.ts";
+import {
+  isCountedOut,
+  isUnfounded,
+  judgeMember,
+  mayBeForgotten,
+  mayHaveEnded,
+  PromiseeLook,
+  type LookedUp,
+} from "./leftovers.ts";
+import type { Member, Survey } from "./protocol.ts";
+import type { Reunion } from "./reunion.ts";
+import { isForgottenBy, isLedBy, strangersIn } from "./voter-words.ts";
+
+/** Charters asked of other nodes in one look; what a guardian holds itself costs nothing. */
+const lookUpsMax = 16;
+export const lookIntervalMs = 10_000;
+
+export class LeftoverLooks {
+  readonly #desk: Desk;
+  readonly #foundAnew: FoundAnew;
+  readonly #reunion: Reunion;
+  readonly #self: NodeId;
+  readonly #promisees = new PromiseeLook();
+  #turn = 0;
+  /** What the survey is for that has yet to come. */
+  #awaited: "members" | "promises" | undefined;
+  /** What is left of this look. Each step asks something, and ends with `#next`. */
+  #steps: (() => void)[] = [];
+
+  constructor(
+    parts: { readonly desk: Desk; readonly foundAnew: FoundAnew; readonly reunion: Reunion },
+    self: NodeId,
+  ) {
+    this.#desk = parts.desk;
+    this.#foundAnew = parts.foundAnew;
+    this.#reunion = parts.reunion;
+    this.#self = self;
+  }
+
+  /** Until the next look. */
+  rest(): void {
+    this.#steps = [];
+    this.#desk.after(lookIntervalMs, () => {
+      this.#turn += 1;
+      this.#survey("members");
+    });
+  }
+
+  surveyed(survey: Survey): void {
+    const awaited = this.#awaited;
+    if (awaited === undefined) return;
+    this.#awaited = undefined;
+    this.#steps = awaited === "members" ? this.#stepsForMembers(survey) : this.#stepsForPromises(survey);
+    this.#next();
+  }
+
+  #survey(purpose: "members" | "promises"): void {
+    this.#awaited = purpose;
+    this.#desk.emit({ kind: "survey" });
+  }
+
+  #next(): void {
+    this.#steps.shift()?.();
+  }
+
+  /** A question that fails ends the look. */
+  #about(group: GroupId): Ask {
+    return this.#desk.about(group, (error) => {
+      this.#desk.tell({ kind: "failed", at: "leftovers", group, error });
+      this.rest();
+    });
+  }
+
+  #stepsForMembers({ members, promised }: Survey): (() => void)[] {
+    // Those without a steward may be leftovers; of the others only the steward has to look, and no hurry.
+    const headless = members.filter(({ isHeadless }) => isHeadless);
+    const led = this.#some(members.filter(({ isSteward }) => isSteward));
+    const reported = promised[this.#turn % Math.max(1, promised.length)]?.promisee.group;
+    return [
+      ...[...headless, ...led].map(
+        (kept) => () => this.#lookUp(kept, (member, living) => this.#judge(member, living)),
+      ),
+      ...this.#some(headless).map(
+        (kept) => () => this.#lookUp(kept, (member, living) => this.#suspect(member, living)),
+      ),
+      // L3
+      ...(reported === undefined
+        ? []
+        : [() => this.#about(reported)({ kind: "report-again" }, () => this.#next())]),
+      () => this.#survey("promises"),
+    ];
+  }
+
+  /** A member that has gone meanwhile is passed over. */
+  #lookUp(
+    { charter, serial }: Survey["members"][number],
+    next: (member: Member, living: Charter | undefined) => void,
+  ): void {
+    const { group, deployment } = charter;
+    this.#about(group)(
+      { kind: "look-up", deployment, mayBeOwnCopy: true },
+      ({ member }, { charter: living }) => (member?.serial === serial ? next(member, living) : this.#next()),
+    );
+  }
+
+  #judge(member: Member, living: Charter | undefined): void {
+    const { charter } = member;
+    const verdict = judgeMember(member, living, this.#self);
+    switch (verdict) {
+      case "keep":
+        return this.#next();
+      case "drop":
+        return this.#drop(charter.group);
+      case "publish":
+        return this.#about(charter.group)({ kind: "publish", charter }, () => this.#next());
+      case "stand-down":
+        this.#reunion.meet(charter.group, defined(living, "the lineage that won"));
+        return this.#next();
+      case "ask-voters":
+        return this.#askVoters(member);
+      case "ask-steward": {
+        const holding = defined(living, "the charter that names its steward");
+        return this.#askSteward(member, holding, holding.voters);
+      }
+      default:
+        return unreachable(verdict);
+    }
+  }
+
+  /** A9 */
+  #suspect(member: Member, living: Charter | undefined): void {
+    if (mayBeForgotten(member, living)) this.#foundAnew.forgotten(living);
+    this.#next();
+  }
+
+  /** F9 */
+  #askVoters({ charter, serial }: Member): void {
+    const { group } = charter;
+    const voters = charter.voters.filter((node) => node !== this.#self);
+    this.#about(group)(
+      { kind: "poll", cohort: { group, voters }, isPatient: true },
+      ({ member }, { words }) =>
+        member?.serial === serial && isUnfounded(member, strangersIn(words))
+          ? this.#drop(group)
+          : this.#next(),
+    );
+  }
+
+  /** L1, L4: one voter after the other, until the steward has answered. */
+  #askSteward(asker: Member, holding: Charter, [voter, ...others]: readonly NodeId[]): void {
+    const { group } = holding;
+    if (voter === undefined) return this.#next();
+    this.#about(group)(
+      { kind: "poll", cohort: { group, voters: [voter] }, isPatient: true },
+      (here, { words }) => {
+        const { member } = here;
+        if (member?.serial !== asker.serial) return this.#next();
+        if (!isLedBy(words)) return this.#askSteward(asker, holding, others);
+        if (!isCountedOut(member, words.includes("leads"))) return this.#next();
+        if (!member.isSteward) return this.#drop(group);
+        this.#reunion.rejoin(here, holding, (isTaken) => (isTaken ? this.#drop(group) : this.#next()));
+      },
+    );
+  }
+
+  #drop(group: GroupId): void {
+    this.#about(group)({ kind: "drop" }, () => this.#next());
+  }
+
+  /** L2, of the cohorts that have no member here. */
+  #stepsForPromises({ members, promised }: Survey): (() => void)[] {
+    const joined = new Set(members.map(({ charter }) => charter.group));
+    const alone = promised.filter(({ promisee }) => !joined.has(promisee.group));
+    const looked: LookedUp[] = [];
+    const steps: (() => void)[] = [];
+    for (const { promisee, guarded: living } of alone) {
+      if (mayHaveEnded(promisee, living)) steps.push(() => this.#poll(promisee, living, looked));
+      else if (living !== undefined) looked.push({ promisee, living });
+    }
+    for (const { promisee } of this.#some(alone.filter(({ guarded }) => guarded === undefined)))
+      steps.push(() => this.#lookUpPromisee(promisee, looked));
+    return [...steps, () => this.#letGo(new Set(alone.map(({ promisee }) => promisee.group)), looked)];
+  }
+
+  #lookUpPromisee({ group, deployment }: CohortRef, looked: LookedUp[]): void {
+    this.#about(group)(
+      { kind: "look-up", deployment, mayBeOwnCopy: true },
+      ({ promisees }, { charter: living }) => {
+        const promisee = promisees.at(-1);
+        if (promisee === undefined) return this.#next();
+        if (mayHaveEnded(promisee, living)) return this.#poll(promisee, living, looked);
+        looked.push({ promisee, living });
+        this.#next();
+      },
+    );
+  }
+
+  #poll(promisee: CohortRef, living: Charter | undefined, looked: LookedUp[]): void {
+    this.#about(promisee.group)({ kind: "poll", cohort: promisee }, (_here, { words }) => {
+      looked.push({ promisee, living, isForgotten: isForgottenBy(words) });
+      this.#next();
+    });
+  }
+
+  #letGo(all: ReadonlySet<GroupId>, looked: readonly LookedUp[]): void {
+    for (const [group, { living, isDeposed }] of this.#promisees.judge(all, looked)) {
+      if (living.deleted) this.#desk.emit({ kind: "release", group, reason: "the deployment is deleted" });
+      else if (isDeposed) this.#reunion.meet(group, living);
+      else
+        this.#desk.emit({
+          kind: "release",
+          group,
+          reason: "another cohort of this deployment is the living one",
+        });
+    }
+    this.rest();
+  }
+
+  /** Another part of a long list at each look. */
+  #some<T>(items: readonly T[]): readonly T[] {
+    const parts = Math.max(1, Math.ceil(items.length / lookUpsMax));
+    const from = (this.#turn % parts) * lookUpsMax;
+    return items.slice(from, from + lookUpsMax);
+  }
+}

@@ -1,0 +1,263 @@
+/** The rules that take old disks or a rare order of events, question by question. The others are held by simulation.test.ts. */
+import { expect, test } from "bun:test";
+import { defined } from "../../../model/assert.ts";
+import {
+  changed,
+  charterOf,
+  declared,
+  firstLog,
+  foundedAnew,
+  promiseeOf,
+  stateOf,
+  type OutlineLog,
+} from "../testing/outline-log.ts";
+import { RecoveryMachine } from "./machine.ts";
+import type {
+  Answer,
+  Here,
+  Member,
+  NodeRemains,
+  RecoveryEffect,
+  RecoveryInput,
+  VoterWord,
+} from "./protocol.ts";
+
+const [a, b, c] = ["a".repeat(32), "b".repeat(32), "c".repeat(32)] as const;
+const own = firstLog([a, b, c]);
+const { group } = own;
+/** Founded by a user on the other side of a cut, by more nodes. */
+const rival = { ...own, group: group.replace(/a0000000$/, "10000000"), founder: b };
+
+function memberOf(log: OutlineLog, role: "steward" | "elected" | "headless"): Member {
+  const state = stateOf(log);
+  return {
+    ...{ serial: 1, charter: state.charter, voters: log.voters, applied: state, newest: state },
+    ...{
+      isSteward: role !== "headless",
+      isCurrentSteward: role === "steward",
+      isHeadless: role === "headless",
+    },
+    ...{ isUntouched: false, isYielding: false },
+  };
+}
+
+/** The machine of node a, and what it wants next in a few words. */
+class Played {
+  readonly machine = new RecoveryMachine({ self: a, recoverAfterMs: 5_000 }, 0);
+  readonly #tickets = new Map<string, number>();
+  now = 0;
+  member: Member | undefined;
+
+  constructor(member?: Member) {
+    this.member = member;
+  }
+
+  feed(input: RecoveryInput): readonly string[] {
+    return this.machine.step(input, this.now).map((effect) => this.#said(effect));
+  }
+
+  /** To the last question of its kind. */
+  answer(answer: Answer): readonly string[] {
+    const here: Here = { member: this.member, promisees: [], isRunning: false };
+    return this.feed({
+      kind: "answer",
+      ticket: defined(this.#tickets.get(answer.kind), answer.kind),
+      answer,
+      here,
+    });
+  }
+
+  lookedUp(log: OutlineLog): readonly string[] {
+    return this.answer({ kind: "look-up", charter: charterOf(log) });
+  }
+
+  polled(...words: readonly VoterWord[]): readonly string[] {
+    return this.answer({ kind: "poll", words });
+  }
+
+  wait(): readonly string[] {
+    this.now = defined(this.machine.deadline(), "a deadline");
+    return this.feed({ kind: "timeout" });
+  }
+
+  /** Up to the first question of the first look at leftovers. */
+  look(): readonly string[] {
+    this.feed({ kind: "start" });
+    this.wait();
+    return this.feed({ kind: "surveyed", members: [defined(this.member, "a member")], promised: [] });
+  }
+
+  #said(effect: RecoveryEffect): string {
+    if (effect.kind === "event") return `event ${effect.event.kind}`;
+    if (effect.kind === "may-lead") return `may-lead ${effect.mayLead}`;
+    if (effect.kind === "refuse") return `refuse ${effect.refusal.kind}`;
+    if (effect.kind === "stand") {
+      const isYielding = effect.news === "yields";
+      if (this.member !== undefined)
+        this.member = { ...this.member, isYielding, isCurrentSteward: !isYielding };
+      return effect.news;
+    }
+    if (effect.kind !== "ask") return effect.kind;
+    const { question, ticket } = effect;
+    this.#tickets.set(question.kind, ticket);
+    if (question.kind === "read") return `read ${question.newest.node[0]}`;
+    return "change" in question
+      ? [question.kind, ...Object.values(question.change)].join(" ")
+      : question.kind;
+  }
+}
+
+function elected(member: Member): Played {
+  const node = new Played(member);
+  node.feed({ kind: "elected", request: 1, group, serial: 1 });
+  node.answer({ kind: "meet-fleet" });
+  return node;
+}
+
+test("R3: an elected steward does not lead what was founded anew, unless its log is about to hold", () => {
+  const anew = foundedAnew(own, [b], "e0000000");
+  expect(elected(memberOf(own, "elected")).lookedUp(anew)).toEqual(["look", "may-lead false"]);
+  const newest = stateOf(changed(own, { kind: "hold", epoch: 3 }));
+  expect(elected({ ...memberOf(own, "elected"), newest }).lookedUp(anew)).toEqual(["may-lead true"]);
+});
+
+test("R4, R5: a steward holds against what was founded anew from it, but for a deletion that is all the news", () => {
+  const anew = foundedAnew(own, [b], "e0000000");
+  const meeting = (log: OutlineLog, other: OutlineLog): readonly string[] => {
+    const node = new Played(memberOf(log, "steward"));
+    node.feed({ kind: "deposed", group, holding: charterOf(other) });
+    return node.answer({ kind: "look" });
+  };
+  const deleted = changed(anew, { kind: "delete" });
+  expect(meeting(own, anew)).toEqual(["event holds", "propose hold 3"]);
+  expect(meeting(own, deleted)).toEqual(["event deleted-elsewhere", "propose delete"]);
+  expect(meeting(declared(own, 2), deleted)).toEqual(["event holds", "propose hold 3"]);
+});
+
+test("R6: what the guardians know to be declared is declared again, for as long as the steward leads", () => {
+  const node = elected(memberOf(own, "elected"));
+  expect(node.lookedUp(declared(own, 2))).toEqual(["event reminded", "remind", "may-lead true"]);
+  expect(node.answer({ kind: "remind", reply: "not-taken" })).toEqual([]);
+  node.wait();
+  expect(node.answer({ kind: "look" })).toEqual(["remind"]);
+  node.answer({ kind: "remind", reply: "not-taken" });
+  node.member = memberOf(own, "headless");
+  node.wait();
+  expect(node.answer({ kind: "look" })).toEqual([]);
+  expect(node.machine.deadline()).toBeUndefined();
+});
+
+/** Up to where a steward hands its cohort over to the rival. */
+function yielding(): Played {
+  const node = new Played(memberOf(own, "steward"));
+  node.feed({ kind: "deposed", group, holding: charterOf(rival) });
+  expect(node.answer({ kind: "look" })).toEqual(["yields", "poll"]);
+  expect(node.polled("not-steward", "not-steward", "silent")).toEqual(["hand-over"]);
+  return node;
+}
+
+test("R1: a member goes once its declaration is taken, and stays for one that came meanwhile", () => {
+  const taken = { kind: "hand-over", reply: "taken" } as const;
+  const node = yielding();
+  expect(node.answer(taken)).toEqual(["event yielded", "drop"]);
+  expect(node.answer(taken)).toEqual([]);
+  const busy = yielding();
+  busy.member = { ...defined(busy.member, "a member"), newest: stateOf(declared(own, 2)) };
+  expect(busy.answer(taken)).not.toContain("drop");
+  const other = yielding();
+  other.member = { ...memberOf(own, "headless"), serial: 2 };
+  expect([other.answer(taken), other.wait()]).toEqual([[], ["look"]]);
+});
+
+test("R7: a steward holds against a forgotten cohort, unless that has yielded to a third one", () => {
+  const doubting = (): Played => {
+    const node = yielding();
+    expect(node.answer({ kind: "hand-over", reply: "not-taken" })).toEqual(["poll"]);
+    return node;
+  };
+  expect(doubting().polled("unknown-group", "silent", "silent")).toEqual([]);
+  const [alone, overtaken] = [doubting(), doubting()];
+  for (const node of [alone, overtaken])
+    expect(node.polled("unknown-group", "unknown-group", "silent")).toEqual(["look-up"]);
+  expect(alone.lookedUp(rival)).toEqual(["holds", "event holds", "propose hold 2"]);
+  expect(overtaken.lookedUp(foundedAnew(rival, [c], "e0000000"))).toEqual([]);
+});
+
+test("R8: a member that knew more asks five times for a new epoch, a holder once", () => {
+  const node = new Played();
+  expect(node.feed({ kind: "overruled", cohort: charterOf(own), epoch: 4 })).toEqual(["ask-steward hold 5"]);
+  const askedAt: number[] = [];
+  for (;;) {
+    askedAt.push(node.now);
+    node.answer({ kind: "ask-steward", reply: "not-taken" });
+    if (node.machine.deadline() === undefined) break;
+    node.wait();
+  }
+  expect(askedAt).toEqual([0, 500, 1_500, 3_500, 7_500]);
+  expect(node.feed({ kind: "outranked", steward: b, cohort: promiseeOf(own) })).toEqual(["tell-steward"]);
+});
+
+test("L4: a steward that the other half does not count in hands over, and leads on when nobody takes it", () => {
+  const otherHalf = (): Played => {
+    const node = new Played(memberOf(own, "steward"));
+    node.look();
+    expect(node.lookedUp({ ...own, index: 2, voters: [b, c] })).toEqual(["poll"]);
+    expect(node.polled("not-steward")).toEqual(["poll"]);
+    return node;
+  };
+  expect(otherHalf().polled("leads")).toEqual(["survey"]);
+  const [heard, unheard] = [otherHalf(), otherHalf()];
+  for (const node of [heard, unheard])
+    expect(node.polled("leads-without-asker")).toEqual(["yields", "hand-over"]);
+  expect(heard.answer({ kind: "hand-over", reply: "taken" })).toEqual(["drop"]);
+  expect(unheard.answer({ kind: "hand-over", reply: "not-taken" })).toEqual(["holds", "survey"]);
+});
+
+test("A9: voters that have forgotten a cohort count as lost, and dead ones alone are waited for", () => {
+  const log = { group, term: 1, index: 1, decided: 1, state: new Uint8Array() };
+  const gathered = (...others: readonly NodeRemains[]): [Played, readonly string[]] => {
+    const node = new Played(memberOf(own, "headless"));
+    node.look();
+    node.lookedUp(own);
+    expect(node.lookedUp(own)).toEqual(["check-link", "survey"]);
+    node.answer({ kind: "check-link", isLinked: true });
+    node.lookedUp(own);
+    node.answer({
+      kind: "gather",
+      remains: [{ node: a, log, held: [] }, ...others],
+      silent: [],
+      suspect: [],
+    });
+    return [node, node.answer({ kind: "read", known: charterOf(own), isExclusive: false })];
+  };
+  expect(gathered()[1]).toEqual([]);
+  const forgetful = { node: b, log: undefined, held: [] };
+  expect(gathered(forgetful)[0].polled("not-steward", "unknown-group", "silent")).toEqual(["found-anew"]);
+  expect(gathered(forgetful)[0].polled("not-steward", "unknown-group", "leads")).toEqual([]);
+});
+
+test("at a person's word nothing is founded anew that is led, or that somebody has yet to speak of", () => {
+  const asked = (): Played => {
+    const node = new Played();
+    node.feed({ kind: "recover", request: 1, charter: charterOf(own), mayRunTwice: true });
+    return node;
+  };
+  expect(asked().polled("leads")).toEqual(["refuse led"]);
+  const node = asked();
+  node.polled("silent");
+  expect(node.answer({ kind: "gather", remains: [], silent: [b], suspect: [] })).toEqual([
+    "refuse unanswered",
+  ]);
+});
+
+test("the newest log is that of the latest term, and the longest of these", () => {
+  const node = new Played();
+  node.feed({ kind: "recover", request: 1, charter: charterOf(own), mayRunTwice: false });
+  node.polled("silent");
+  const has = (id: string, term: number, index: number): NodeRemains => ({
+    ...{ node: id, held: [] },
+    log: { group, term, index, decided: 1, state: new Uint8Array() },
+  });
+  const remains = [has(a, 1, 9), has(b, 2, 3), has(c, 2, 4)];
+  expect(node.answer({ kind: "gather", remains, silent: [], suspect: [] })).toEqual(["read c"]);
+});

@@ -1,0 +1,75 @@
+/**
+ * What becomes of deployments when most voters of their cohorts are lost, and when these come back: founded anew, reunited, and cleared
+ * away. One machine for each node. It keeps nothing on disk: after a restart the looks at leftovers find again what was under way.
+ */
+import { unreachable } from "../../../model/assert.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { Instant, Machine } from "../../machine.ts";
+import { Desk } from "./desk.ts";
+import { FoundAnew } from "./found-anew.ts";
+import { LeftoverLooks } from "./leftover-looks.ts";
+import { OldDisks } from "./old-disks.ts";
+import type { RecoveryEffect, RecoveryInput } from "./protocol.ts";
+import { Reunion } from "./reunion.ts";
+
+export interface RecoveryOptions {
+  readonly self: NodeId;
+  /** So long most voters have to be dead. Undefined: nothing is founded anew, unless a person asks for it. */
+  readonly recoverAfterMs: number | undefined;
+}
+
+export class RecoveryMachine implements Machine<RecoveryInput, RecoveryEffect> {
+  readonly #desk = new Desk();
+  readonly #foundAnew: FoundAnew;
+  readonly #reunion: Reunion;
+  readonly #oldDisks: OldDisks;
+  readonly #looks: LeftoverLooks;
+
+  constructor(options: RecoveryOptions, now: Instant) {
+    const desk = this.#desk;
+    const foundAnew = (this.#foundAnew = new FoundAnew(desk, options, now));
+    const reunion = (this.#reunion = new Reunion(desk, foundAnew));
+    this.#oldDisks = new OldDisks({ desk, foundAnew, reunion });
+    this.#looks = new LeftoverLooks({ desk, foundAnew, reunion }, options.self);
+  }
+
+  step(input: RecoveryInput, now: Instant): readonly RecoveryEffect[] {
+    this.#desk.now = now;
+    this.#take(input);
+    return this.#desk.takeEffects();
+  }
+
+  deadline(): Instant | undefined {
+    const first = Math.min(this.#desk.deadline(), this.#foundAnew.deadline() ?? Infinity);
+    return first === Infinity ? undefined : first;
+  }
+
+  #take(input: RecoveryInput): void {
+    switch (input.kind) {
+      case "start":
+        return this.#looks.rest();
+      case "surveyed":
+        return this.#looks.surveyed(input);
+      case "fleet":
+        return this.#foundAnew.fleetChanged(input);
+      case "recover":
+        return this.#foundAnew.byWord(input);
+      case "deposed":
+        return this.#reunion.meet(input.group, input.holding);
+      case "elected":
+        return this.#oldDisks.elected(input);
+      case "overruled":
+        return this.#oldDisks.overruled(input);
+      case "outranked":
+        return this.#oldDisks.outranked(input);
+      case "answer":
+      case "failed":
+        return this.#desk.hear(input);
+      case "timeout":
+        this.#foundAnew.tick();
+        return this.#desk.endPauses();
+      default:
+        return unreachable(input);
+    }
+  }
+}

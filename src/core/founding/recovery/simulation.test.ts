@@ -1,0 +1,73 @@
+/** Seeded fleets that are cut and lose their power while users change one deployment. `RECOVERY_SEEDS=20000` takes a long look. */
+import { expect, test } from "bun:test";
+import { defined } from "../../../model/assert.ts";
+import { createRng, type Rng } from "../../rng.ts";
+import { PlayedRecovery } from "../testing/played-recovery.ts";
+
+const seeds = Number(process.env["RECOVERY_SEEDS"] ?? 120);
+
+function strike(played: PlayedRecovery, rng: Rng): void {
+  const { nodes } = played.fleet;
+  const node = defined(nodes[rng.int(nodes.length)], "a node");
+  const fault = rng.int(8);
+  if (fault < 3) {
+    // One cut after the other, or none.
+    played.unlinked.clear();
+    for (const one of nodes) one.side = rng.int(fault + 1);
+  } else if (fault === 3) {
+    played.unlinked.add(node);
+    node.side = -1 - nodes.indexOf(node);
+  } else if (fault === 4) played.recover(node, rng.int(2) === 0);
+  else for (const one of nodes) (rng.int(2) === 0 ? played.powerOff : played.powerOn).call(played, one);
+  played.changed();
+}
+
+function play(seed: number): PlayedRecovery {
+  const rng = createRng(seed);
+  const played = new PlayedRecovery(rng, { nodes: 2 + rng.int(5), isExclusive: rng.int(6) === 0 });
+  const { time, fleet } = played;
+  time.run(2_000);
+  for (let faults = 2 + rng.int(5); faults > 0; faults--) {
+    strike(played, rng);
+    for (let changes = 0; changes < 3; changes++) {
+      time.run(rng.next() ** 2 * 10_000);
+      played.declare(defined(fleet.nodes[rng.int(fleet.nodes.length)], "a node"), rng.int(40) === 0);
+    }
+  }
+  played.unlinked.clear();
+  for (const node of fleet.nodes) node.side = 0;
+  for (const node of fleet.nodes) played.powerOn(node);
+  played.changed();
+  time.run(10_000);
+  played.isStormy = false;
+  time.run(50_000);
+  return played;
+}
+
+test("A1, A3, A5, A6, A8, R1 to R3, L1, L2: lineages come of what is left, lose nothing, and become one", () => {
+  const seen = new Set<string>();
+  for (let seed = 1; seed <= seeds; seed++) {
+    const played = play(seed);
+    const { fleet, breaches } = played;
+    const [first] = fleet.nodes;
+    const living = defined(first?.charter, "a charter");
+    const kept = fleet.nodes.flatMap(({ members, promisee }) =>
+      [...members.keys(), promisee?.group ?? []].flat(),
+    );
+    const isLed = fleet.stewardOf(defined(first, "a node"), living.group) !== undefined;
+    expect({ seed, breaches, kept: [...new Set(kept)], isLed }).toEqual({
+      ...{ seed, breaches: [], kept: living.deleted ? [] : [living.group], isLed: !living.deleted },
+    });
+    for (const kind of played.seen) seen.add(kind);
+  }
+  const reached = [
+    "found-anew",
+    "unlinked",
+    "exclusive-waits",
+    "yielded",
+    "holds",
+    "declared-in-vain",
+    "failed",
+  ];
+  expect(reached.filter((kind) => !seen.has(kind))).toEqual([]);
+});

@@ -1,0 +1,214 @@
+/**
+ * The lineages of one deployment on a few nodes, in outline: a steward commits at once to the voters that it reaches, if they are a
+ * majority, and every node is a guardian. Standings are those that ship.
+ */
+import { defined } from "../../../model/assert.ts";
+import { compareCharters, type Charter } from "../../../model/charter.ts";
+import type { GroupId, NodeId } from "../../../model/ids.ts";
+import type { CohortRef } from "../../../model/promise.ts";
+import type { Rng } from "../../rng.ts";
+import type { Here, Member, VoterWord } from "../recovery/protocol.ts";
+import { firstStanding, isConfirmed, standingAfter, type Standing } from "../standing.ts";
+import { charterOf, promiseeOf, stateOf, type OutlineLog } from "./outline-log.ts";
+
+export interface OutlineMember {
+  readonly serial: number;
+  log: OutlineLog;
+  standing: Standing;
+  /** `elected`: it leads in Raft, and may not speak for its cohort. */
+  role: "follower" | "elected" | "steward";
+}
+
+export interface OutlineNode {
+  readonly id: NodeId;
+  isUp: boolean;
+  /** Nodes reach those of their own side. */
+  side: number;
+  charter: Charter | undefined;
+  readonly members: Map<GroupId, OutlineMember>;
+  /** It runs one replica, or none. */
+  promisee: CohortRef | undefined;
+}
+
+export interface OutlineNews {
+  readonly elected: (node: OutlineNode, member: OutlineMember) => void;
+  readonly deposed: (node: OutlineNode, loser: GroupId, holding: Charter) => void;
+}
+
+export class OutlineFleet {
+  readonly nodes: readonly OutlineNode[];
+  /** Every log that was committed. */
+  readonly committed: OutlineLog[] = [];
+  readonly #rng: Rng;
+  readonly #news: OutlineNews;
+  #made = 0;
+
+  constructor(count: number, rng: Rng, news: OutlineNews) {
+    this.#rng = rng;
+    this.#news = news;
+    this.nodes = Array.from({ length: count }, (_, at) => ({
+      ...{ id: at.toString(16).repeat(32), isUp: true, side: 0 },
+      ...{ charter: undefined, members: new Map(), promisee: undefined },
+    }));
+  }
+
+  /** Itself included. */
+  reachedBy({ isUp, side }: OutlineNode): readonly OutlineNode[] {
+    return isUp ? this.nodes.filter((node) => node.isUp && node.side === side) : [];
+  }
+
+  stewardOf(from: OutlineNode, group: GroupId): OutlineNode | undefined {
+    return this.reachedBy(from).find(({ members }) => members.get(group)?.role === "steward");
+  }
+
+  /** The first voter leads. */
+  found(log: OutlineLog): void {
+    const voters = log.voters.map((id) => this.#node(id));
+    for (const [at, node] of voters.entries()) this.#make(node, log).role = at === 0 ? "steward" : "follower";
+    this.commit(this.#node(log.founder), log.group, (first) => first);
+  }
+
+  /** False where the node does not speak for the cohort, or reaches no majority. */
+  commit(node: OutlineNode, group: GroupId, change: (log: OutlineLog) => OutlineLog): boolean {
+    const steward = node.members.get(group);
+    const majority = this.#majorityAt(node, group);
+    if (steward?.role !== "steward" || steward.standing.kind === "yielding" || majority === undefined)
+      return false;
+    const log = { ...change(steward.log), index: steward.log.index + 1 };
+    for (const member of majority) member.log = log;
+    this.committed.push(log);
+    this.publish(node, charterOf(log));
+    return true;
+  }
+
+  publish(from: OutlineNode, charter: Charter): void {
+    for (const node of this.reachedBy(from)) {
+      const before = node.charter ?? charter;
+      const [loser, winner] = compareCharters(charter, before) > 0 ? [before, charter] : [charter, before];
+      node.charter = winner;
+      if (loser.group !== winner.group) this.#news.deposed(node, loser.group, winner);
+    }
+  }
+
+  lookUp(from: OutlineNode): Charter | undefined {
+    return this.reachedBy(from)
+      .flatMap(({ charter }) => charter ?? [])
+      .toSorted(compareCharters)
+      .at(-1);
+  }
+
+  wordOf(from: OutlineNode, voter: NodeId, group: GroupId): VoterWord {
+    const node = this.#node(voter);
+    const member = node.members.get(group);
+    if (!this.reachedBy(from).includes(node)) return "silent";
+    if (member === undefined) return "unknown-group";
+    return member.role === "steward" && member.standing.kind !== "yielding" ? "leads" : "not-steward";
+  }
+
+  here(node: OutlineNode, group: GroupId): Here {
+    const member = node.members.get(group);
+    const promisees = node.promisee?.group === group ? [node.promisee] : [];
+    return {
+      member: member === undefined ? undefined : this.memberOf(node, member),
+      promisees,
+      isRunning: promisees.length > 0,
+    };
+  }
+
+  memberOf(node: OutlineNode, { serial, log, standing, role }: OutlineMember): Member {
+    const state = stateOf(log);
+    const isYielding = standing.kind === "yielding";
+    const isLed = this.reachedBy(node).some(
+      ({ members }) => (members.get(log.group)?.role ?? "follower") !== "follower",
+    );
+    return {
+      ...{ serial, charter: state.charter, voters: log.voters, applied: state, newest: state },
+      ...{ isSteward: role !== "follower", isCurrentSteward: role === "steward" && !isYielding },
+      ...{ isHeadless: !isLed, isUntouched: false, isYielding },
+    };
+  }
+
+  /** Members as a new life of the agent finds them on disk. */
+  resume(node: OutlineNode): void {
+    for (const { log } of node.members.values())
+      this.#make(node, log).standing = firstStanding({ isFounding: false, isWritten: true });
+  }
+
+  /** What consensus, stewards and guardians do by themselves in some hundred milliseconds. */
+  beat(): void {
+    for (const node of this.nodes)
+      for (const [group, member] of node.members)
+        if (member.role !== "follower" && this.#majorityAt(node, group) === undefined)
+          member.role = "follower";
+    const first = this.#rng.int(this.nodes.length);
+    for (const node of [...this.nodes.slice(first), ...this.nodes.slice(0, first)].filter(
+      ({ isUp }) => isUp,
+    )) {
+      if (node.charter !== undefined && this.#rng.int(4) === 0) this.publish(node, node.charter);
+      for (const member of node.members.values()) {
+        if (member.role === "follower") this.#campaign(node, member);
+        else this.#replicate(node, member);
+      }
+    }
+  }
+
+  #campaign(node: OutlineNode, member: OutlineMember): void {
+    const { log } = member;
+    const majority = this.#majorityAt(node, log.group);
+    if (majority?.every((other) => other.role === "follower" && isAsNew(log, other.log)) !== true) return;
+    const term = log.term + 1;
+    for (const other of majority) other.log = { ...log, term };
+    member.role = isConfirmed(member.standing) ? "steward" : "elected";
+    if (member.role === "elected") this.#news.elected(node, member);
+  }
+
+  #replicate(node: OutlineNode, leader: OutlineMember): void {
+    const { log } = leader;
+    for (const other of this.reachedBy(node)) {
+      const member = other.members.get(log.group);
+      if (member !== undefined && member !== leader && isAsNew(log, member.log)) {
+        Object.assign(member, {
+          log,
+          role: "follower",
+          standing: standingAfter(member.standing, "vouched-for"),
+        });
+      } else if (
+        member === undefined &&
+        log.voters.includes(other.id) &&
+        other.charter?.group === log.group
+      ) {
+        if (log.status === "active") this.#make(other, log);
+      }
+      if (leader.role === "steward" && other.promisee?.group === log.group)
+        other.promisee = log.status === "active" ? promiseeOf(log) : undefined;
+    }
+    if (log.status !== "active" && leader.role === "steward") node.members.delete(log.group);
+  }
+
+  #majorityAt(from: OutlineNode, group: GroupId): readonly OutlineMember[] | undefined {
+    const members = this.reachedBy(from).flatMap(({ members: kept }) => kept.get(group) ?? []);
+    return members.length > (members[0]?.log.voters.length ?? 0) / 2 ? members : undefined;
+  }
+
+  #make(node: OutlineNode, log: OutlineLog): OutlineMember {
+    const member: OutlineMember = {
+      serial: ++this.#made,
+      log,
+      standing: { kind: "confirmed" },
+      role: "follower",
+    };
+    node.members.set(log.group, member);
+    return member;
+  }
+
+  #node(id: NodeId): OutlineNode {
+    return defined(
+      this.nodes.find((node) => node.id === id),
+      "a node of the fleet",
+    );
+  }
+}
+
+function isAsNew(log: OutlineLog, other: OutlineLog): boolean {
+  return (log.term - other.term || log.index - other.index) >= 0;
+}

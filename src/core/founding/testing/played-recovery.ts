@@ -1,0 +1,421 @@
+/**
+ * Recovery machines as they ship, one on each node of an outline fleet, in virtual time. Questions are lost, arrive late or twice, and so do
+ * their answers; nodes lose their power, and cuts part the fleet. What breaks a rule of docs/protocols/founding.md goes into `breaches`.
+ */
+import { defined, unreachable } from "../../../model/assert.ts";
+import {
+  compareCharters,
+  isDeposedBy,
+  isDescendant,
+  rankOfCharter,
+  type Charter,
+} from "../../../model/charter.ts";
+import type { GroupId, NodeId } from "../../../model/ids.ts";
+import type { Rng } from "../../rng.ts";
+import { RecoveryMachine } from "../recovery/machine.ts";
+import type {
+  Answer,
+  CohortAddress,
+  Left,
+  NodeRemains,
+  Question,
+  RecoveryEffect,
+  RecoveryInput,
+  StewardReply,
+} from "../recovery/protocol.ts";
+import { standingAfter } from "../standing.ts";
+import { OutlineFleet, type OutlineMember, type OutlineNode } from "./outline-fleet.ts";
+import {
+  afterMeeting,
+  changed,
+  charterOf,
+  declared,
+  declaredLog,
+  deployment,
+  firstLog,
+  foundedAnew,
+  promiseeOf,
+  type OutlineLog,
+} from "./outline-log.ts";
+import { Timeline } from "./timeline.ts";
+
+const recoverAfterMs = 5_000;
+const beatMs = 400;
+/** Until membership knows of a death or a return. */
+const noticeMs = 1_000;
+const lateMs = 1_000;
+
+/** One life of a node's agent. */
+interface Life {
+  readonly machine: RecoveryMachine;
+  timerAt: number | undefined;
+  alive: readonly OutlineNode[];
+  /** When it first took each node for dead. */
+  readonly diedAt: Map<NodeId, number>;
+  linkedAt: number;
+  readonly elections: Map<number, Election>;
+}
+
+interface Election {
+  readonly member: OutlineMember;
+  readonly term: number;
+  /** The lineage that was founded anew from it, by this node's own charter. Undefined once a question has failed. */
+  successor: GroupId | undefined;
+}
+
+type Asked = Extract<RecoveryEffect, { readonly kind: "ask" }>;
+
+export class PlayedRecovery {
+  readonly time = new Timeline();
+  readonly fleet: OutlineFleet;
+  readonly breaches: string[] = [];
+  /** Kinds of questions and events, so that a test sees what its seeds have reached. */
+  readonly seen = new Set<string>();
+  /** Nodes whose own link is down. */
+  readonly unlinked = new Set<OutlineNode>();
+  /** Whether questions and answers are lost, late and doubled. */
+  isStormy = true;
+  readonly #rng: Rng;
+  readonly #lives = new Map<OutlineNode, Life>();
+  readonly #logs = new WeakMap<Uint8Array, OutlineLog>();
+  readonly #incomplete = new WeakSet<readonly NodeRemains[]>();
+  #numbers = 1;
+
+  constructor(rng: Rng, { nodes, isExclusive }: { readonly nodes: number; readonly isExclusive: boolean }) {
+    this.#rng = rng;
+    this.fleet = new OutlineFleet(nodes, rng, {
+      elected: (node, member) => this.#elected(node, member),
+      deposed: (node, group, holding) =>
+        this.#soon(node, 0, () => this.#feed(node, { kind: "deposed", group, holding })),
+    });
+    for (const node of this.fleet.nodes) this.powerOn(node);
+    const log = firstLog(this.#votersAmong(this.fleet.nodes), isExclusive);
+    this.fleet.found(log);
+    for (const node of this.fleet.nodes) if (rng.int(2) === 0) node.promisee = promiseeOf(log);
+    this.#beat();
+  }
+
+  powerOff(node: OutlineNode): void {
+    node.isUp = false;
+    this.#lives.delete(node);
+    this.fleet.resume(node);
+    this.changed();
+  }
+
+  powerOn(node: OutlineNode): void {
+    if (this.#lives.has(node)) return;
+    node.isUp = true;
+    const machine = new RecoveryMachine({ self: node.id, recoverAfterMs }, this.time.now);
+    this.#lives.set(node, {
+      ...{ machine, timerAt: undefined, alive: this.fleet.reachedBy(node) },
+      ...{ diedAt: new Map(), linkedAt: -Infinity, elections: new Map() },
+    });
+    this.#feed(node, { kind: "start" });
+    this.changed();
+  }
+
+  /** Who reaches whom is another than before. */
+  changed(): void {
+    for (const node of this.fleet.nodes)
+      this.#soon(node, noticeMs * this.#rng.next(), (life) => this.#notice(node, life));
+  }
+
+  /** A user at this node changes or deletes the deployment, if its steward can be found. */
+  declare(node: OutlineNode, isDeletion: boolean): void {
+    const living = this.fleet.lookUp(node);
+    const replicas = ++this.#numbers;
+    if (living !== undefined && !living.deleted)
+      this.#askSteward(node, living, (log) =>
+        isDeletion ? changed(log, { kind: "delete" }) : declared(log, replicas),
+      );
+  }
+
+  recover(node: OutlineNode, mayRunTwice: boolean): void {
+    const charter = this.fleet.lookUp(node);
+    // The sign of the number tells the checker what the person said.
+    const request = ++this.#numbers * (mayRunTwice ? -1 : 1);
+    if (charter?.deleted === false) this.#feed(node, { kind: "recover", request, charter, mayRunTwice });
+  }
+
+  #beat(): void {
+    this.fleet.beat();
+    this.time.at(beatMs, () => this.#beat());
+  }
+
+  /** Unless the node has lost its power meanwhile. */
+  #soon(node: OutlineNode, inMs: number, run: (life: Life) => void): void {
+    const life = this.#lives.get(node);
+    this.time.at(inMs, () => {
+      if (life !== undefined && this.#lives.get(node) === life) run(life);
+    });
+  }
+
+  #notice(node: OutlineNode, life: Life): void {
+    life.alive = this.fleet.reachedBy(node);
+    const alive = life.alive.map(({ id }) => id);
+    const dead = this.fleet.nodes.map(({ id }) => id).filter((id) => !alive.includes(id));
+    for (const id of dead) if (!life.diedAt.has(id)) life.diedAt.set(id, this.time.now);
+    const members = [...node.members.values()]
+      .filter(({ log }) => log.status === "active")
+      .map(({ log }) => ({ deployment, group: log.group, voters: log.voters, learners: [] }));
+    const guarded = node.charter === undefined ? [] : [{ charter: node.charter, guardians: alive }];
+    this.#feed(node, { kind: "fleet", alive, dead, members, guarded });
+  }
+
+  #elected(node: OutlineNode, member: OutlineMember): void {
+    const { group, term } = member.log;
+    const { charter } = node;
+    const isSuperseded =
+      charter !== undefined &&
+      isDescendant(charter, group) &&
+      compareCharters(charter, charterOf(member.log)) > 0;
+    const request = ++this.#numbers;
+    this.#lives
+      .get(node)
+      ?.elections.set(request, { member, term, successor: isSuperseded ? charter.group : undefined });
+    this.#feed(node, { kind: "elected", request, group, serial: member.serial });
+  }
+
+  #feed(node: OutlineNode, input: RecoveryInput): void {
+    const life = this.#lives.get(node);
+    if (life === undefined) return;
+    for (const effect of life.machine.step(input, this.time.now)) this.#carryOut(node, life, effect);
+    const deadline = life.machine.deadline();
+    if (deadline === undefined || deadline === life.timerAt) return;
+    life.timerAt = deadline;
+    this.#soon(node, Math.max(0, deadline - this.time.now), () => {
+      if (life.timerAt !== deadline) return;
+      life.timerAt = undefined;
+      this.#feed(node, { kind: "timeout" });
+    });
+  }
+
+  #carryOut(node: OutlineNode, life: Life, effect: RecoveryEffect): void {
+    if (effect.kind === "ask") this.#ask(node, life, effect);
+    else if (effect.kind === "survey") this.#deliver(node, () => this.#survey(node));
+    else if (effect.kind === "event") this.seen.add(effect.event.kind);
+    else if (effect.kind === "release") this.#release(node, effect.group);
+    else if (effect.kind === "may-lead" && effect.mayLead)
+      this.#confirm(node, defined(life.elections.get(effect.request), "an election"));
+    else if (effect.kind === "stand") {
+      const member = node.members.get(effect.group);
+      if (member !== undefined) member.standing = standingAfter(member.standing, effect.news);
+    }
+  }
+
+  #survey(node: OutlineNode): void {
+    const members = [...node.members.values()].map((member) => this.fleet.memberOf(node, member));
+    const promised = node.promisee === undefined ? [] : [{ promisee: node.promisee, guarded: node.charter }];
+    this.#feed(node, { kind: "surveyed", members, promised });
+  }
+
+  #confirm(node: OutlineNode, { member, term, successor }: Election): void {
+    const isSuperseded = successor !== undefined && this.fleet.lookUp(node)?.group === successor;
+    if (isSuperseded && member.standing.kind === "to-be-confirmed" && member.log.term === term)
+      this.breaches.push(`R3: ${member.log.group} is led though it was founded anew`);
+    member.standing = standingAfter(member.standing, "vouched-for");
+    if (member.role === "elected" && member.log.term === term) member.role = "steward";
+  }
+
+  #happens(oneIn: number): boolean {
+    return this.isStormy && this.#rng.int(oneIn) === 0;
+  }
+
+  /** Once, or twice. */
+  #deliver(node: OutlineNode, run: () => void): void {
+    for (let copies = this.#happens(8) ? 2 : 1; copies > 0; copies--)
+      this.#soon(node, this.#rng.next() * (this.#happens(6) ? lateMs : 3), run);
+  }
+
+  /** What a question does on this node is done at once, as by the driver. What it asks of others takes its time. */
+  #ask(node: OutlineNode, life: Life, { ticket, group, question }: Asked): void {
+    this.seen.add(question.kind);
+    const fail = (): void => {
+      for (const election of life.elections.values()) election.successor = undefined;
+      this.#feed(node, { kind: "failed", ticket, error: "lost" });
+    };
+    if (this.#happens(20)) return this.#soon(node, lateMs, fail);
+    const brought = { log: node.members.get(group)?.log, isRunning: node.promisee?.group === group };
+    const act = (): void => {
+      const answer =
+        question.kind === "hand-over"
+          ? this.#handOver(node, group, question.to, brought)
+          : this.#answer(node, life, group, question);
+      if (this.#happens(20)) this.#soon(node, lateMs, fail);
+      else
+        this.#deliver(node, () =>
+          this.#feed(node, { kind: "answer", ticket, answer, here: this.fleet.here(node, group) }),
+        );
+    };
+    if (["drop", "propose", "found-anew", "check-link"].includes(question.kind)) act();
+    else this.#deliver(node, act);
+  }
+
+  #answer(
+    node: OutlineNode,
+    life: Life,
+    group: GroupId,
+    question: Exclude<Question, { kind: "hand-over" }>,
+  ): Answer {
+    const { fleet } = this;
+    const { kind } = question;
+    switch (kind) {
+      case "look":
+      case "meet-fleet":
+      case "report-again":
+        return { kind };
+      case "look-up":
+        return {
+          kind,
+          charter: (question.mayBeOwnCopy === true ? node.charter : undefined) ?? fleet.lookUp(node),
+        };
+      case "publish":
+        fleet.publish(node, question.charter);
+        return { kind };
+      case "poll": {
+        const { voters, group: polled } = question.cohort;
+        return {
+          kind,
+          words: voters.map((voter) => (this.#happens(10) ? "silent" : fleet.wordOf(node, voter, polled))),
+        };
+      }
+      case "remind":
+      case "ask-steward":
+        // No disk is set back here.
+        return { kind, reply: "taken" };
+      case "propose":
+        return { kind, isTaken: fleet.commit(node, group, (log) => changed(log, question.change)) };
+      case "drop":
+        this.#drop(node, group);
+        return { kind };
+      case "check-link":
+        if (!this.unlinked.has(node)) life.linkedAt = this.time.now;
+        return { kind, isLinked: !this.unlinked.has(node) };
+      case "gather":
+        return this.#gather(node, life);
+      case "read": {
+        const log = this.#logIn(question.newest.state);
+        return { kind, known: charterOf(log), isExclusive: log.spec.guarantee === "exclusive" };
+      }
+      case "found-anew":
+        this.#checkFounding(life, question.left, question.request);
+        return { kind, refusal: this.#foundAnew(node, question.left) };
+      default:
+        return unreachable(kind);
+    }
+  }
+
+  #askSteward(
+    node: OutlineNode,
+    { group, voters }: CohortAddress,
+    change: (log: OutlineLog) => OutlineLog,
+  ): StewardReply {
+    const steward = this.fleet.stewardOf(node, group);
+    if (steward !== undefined && this.fleet.commit(steward, group, change)) return "taken";
+    return voters.every((voter) => this.fleet.wordOf(node, voter, group) === "unknown-group")
+      ? "forgotten"
+      : "not-taken";
+  }
+
+  #handOver(
+    node: OutlineNode,
+    group: GroupId,
+    to: CohortAddress,
+    brought: { readonly log: OutlineLog | undefined; readonly isRunning: boolean },
+  ): Answer {
+    const reply = this.#askSteward(node, to, (log) => {
+      if (brought.isRunning && node.promisee?.group === group) node.promisee = promiseeOf(log);
+      return brought.log === undefined ? log : afterMeeting(log, brought.log);
+    });
+    return { kind: "hand-over", reply };
+  }
+
+  #gather(node: OutlineNode, { alive }: Life): Answer {
+    const heard = alive.filter((other) => this.fleet.reachedBy(node).includes(other) && !this.#happens(20));
+    const remains = heard.map(({ id, members }): NodeRemains => {
+      const logs = [...members.values()].map(({ log }) => log);
+      const log = logs.toSorted((a, b) => compareCharters(charterOf(a), charterOf(b))).at(-1);
+      if (log === undefined) return { node: id, log, held: [] };
+      const state = new Uint8Array();
+      this.#logs.set(state, log);
+      return { node: id, log: { ...log, decided: log.index, state }, held: [] };
+    });
+    const silent = alive.filter((other) => !heard.includes(other)).map(({ id }) => id);
+    if (silent.length > 0) this.#incomplete.add(remains);
+    return { kind: "gather", remains, silent, suspect: [] };
+  }
+
+  #logIn(state: Uint8Array): OutlineLog {
+    return defined(this.#logs.get(state), "a log that was gathered");
+  }
+
+  #votersAmong(nodes: readonly OutlineNode[]): readonly NodeId[] {
+    return nodes.slice(0, nodes.length < 3 ? 1 : 3).map(({ id }) => id);
+  }
+
+  /** The guardians let the first one in. */
+  #foundAnew(node: OutlineNode, { charter, newest }: Left): string | undefined {
+    const left = newest === undefined ? declaredLog(charter) : this.#logIn(newest.state);
+    const reached = this.fleet.reachedBy(node);
+    const voters = this.#votersAmong([node, ...reached.filter((other) => other !== node)]);
+    const lineage = (15 - reached.length).toString(16) + String(++this.#numbers).padStart(7, "0");
+    const log = foundedAnew(left, voters, lineage);
+    const living = this.fleet.lookUp(node);
+    if (living !== undefined && (living.epoch >= log.epoch || compareCharters(living, charterOf(log)) > 0))
+      return "a rival";
+    this.fleet.found(log);
+    return undefined;
+  }
+
+  #checkFounding(life: Life, { charter, newest, remains, voters }: Left, request: number | undefined): void {
+    const { now } = this.time;
+    const breach = (rule: string): void =>
+      void this.breaches.push(`${rule}: ${charter.group} is founded anew`);
+    const logs = remains.flatMap(({ node, log }) => (log?.group === charter.group ? [{ ...log, node }] : []));
+    const chosen = logs.find(({ node }) => node === newest?.node);
+    if (logs.some(({ term, index }) => (term - (chosen?.term ?? 0) || index - (chosen?.index ?? 0)) > 0))
+      breach("not from the newest");
+    if (this.#incomplete.has(remains)) breach("A6");
+    if (charter.declaration?.spec.guarantee === "exclusive" && (request ?? 0) >= 0) breach("A8");
+    if (request !== undefined) return;
+    const decided = Math.max(0, ...logs.map(({ index }) => index));
+    const whole = logs.filter(({ node, index }) => voters.includes(node) && index === decided);
+    if (whole.length > voters.length / 2) breach("A1");
+    const isForgetful = remains.some(
+      ({ node }) => voters.includes(node) && !whole.some((log) => log.node === node),
+    );
+    const longDead = voters.filter((node) => now - (life.diedAt.get(node) ?? now) >= recoverAfterMs);
+    if (!isForgetful && longDead.length < voters.length / 2) breach("A3");
+    if (now - life.linkedAt > 8 * lateMs) breach("A5");
+  }
+
+  #isOver(cohort: Charter): boolean {
+    return this.fleet.committed.some((log) => isDeposedBy(charterOf(log), rankOfCharter(cohort)));
+  }
+
+  #drop(node: OutlineNode, group: GroupId): void {
+    const log = node.members.get(group)?.log;
+    node.members.delete(group);
+    if (log === undefined) return;
+    const { committed } = this.fleet;
+    if (!this.#isOver(charterOf(log)))
+      this.breaches.push(`L1: ${group} is dropped while it is the living one`);
+    const isKept = committed.some(
+      (other) =>
+        other.status !== "active" || (other.group !== group && other.taken.includes(log.spec.replicas)),
+    );
+    if (!isKept) this.breaches.push(`R1: declaration ${log.spec.replicas} is dropped with ${group}`);
+  }
+
+  #release(node: OutlineNode, group: GroupId): void {
+    if (node.promisee?.group !== group) return;
+    const { nodes, committed } = this.fleet;
+    const { voters } = node.promisee;
+    node.promisee = undefined;
+    const isForgotten =
+      nodes.filter(({ id, members }) => voters.includes(id) && !members.has(group)).length >
+      voters.length / 2;
+    if (!isForgotten && committed.every(({ status }) => status === "active"))
+      this.breaches.push(`R2, L2: what runs for ${group} ends, and nothing was deleted`);
+  }
+}

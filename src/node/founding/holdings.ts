@@ -1,0 +1,95 @@
+/** This node's members, promises and charters, as the recovery machine is told of them. */
+import { charterWithDeclaration } from "../../core/cohort/charter.ts";
+import type { Members } from "../../core/cohort/messages.ts";
+import type { CohortState } from "../../core/cohort/state.ts";
+import type {
+  FleetInput,
+  Here,
+  LineageState,
+  Member,
+  Survey,
+} from "../../core/founding/recovery/protocol.ts";
+import { isUntouched } from "../../core/founding/standing.ts";
+import type { GroupId } from "../../model/ids.ts";
+import type { Group } from "../cohorts/group.ts";
+import type { Groups } from "../cohorts/groups.ts";
+import type { Directory } from "../fleet/directory.ts";
+import type { Book } from "../promises/book.ts";
+
+export interface HoldingsPorts {
+  readonly groups: Groups;
+  readonly book: Pick<Book, "entries" | "held" | "get">;
+  readonly directory: Directory;
+}
+
+export function hereOf({ groups, book }: HoldingsPorts, group: GroupId): Here {
+  const member = groups.get(group);
+  const promises = book.entries().filter(({ terms }) => terms.group === group);
+  return {
+    member: member === undefined ? undefined : memberOf(member),
+    promisees: promises.map(({ cohort }) => cohort),
+    isRunning: promises.some(({ desired }) => desired === "running"),
+  };
+}
+
+export function surveyOf({ groups, book, directory }: HoldingsPorts): Survey {
+  const lastOfEach = new Map(book.held().map(({ group, promise }) => [group, promise]));
+  const promisees = [...lastOfEach.values()].flatMap((promise) => book.get(promise)?.cohort ?? []);
+  return {
+    kind: "surveyed",
+    members: groups.all().map(keptOf),
+    promised: promisees.map((promisee) => ({ promisee, guarded: directory.held(promisee.deployment) })),
+  };
+}
+
+export function fleetInputOf({ groups, directory }: HoldingsPorts, { alive, dead }: Members): FleetInput {
+  const fleet = { kind: "fleet", alive: alive.map(({ id }) => id), dead: dead.map(({ id }) => id) } as const;
+  if (dead.length === 0) return { ...fleet, members: [], guarded: [] };
+  const members = groups
+    .all()
+    .filter(({ state }) => state?.status === "active")
+    .map((member) => {
+      const { voters, learners } = member.status();
+      return { deployment: member.charter.deployment, group: member.id, voters, learners };
+    });
+  const guarded = directory
+    .guarded()
+    .map((charter) => ({ charter, guardians: directory.guardiansOf(charter.deployment) }));
+  return { ...fleet, members, guarded };
+}
+
+function keptOf({
+  serial,
+  charter,
+  standing,
+  isSteward,
+  isCurrentSteward,
+  isHeadless,
+}: Group): Survey["members"][number] {
+  return { serial, charter, isSteward, isCurrentSteward, isHeadless, isUntouched: isUntouched(standing) };
+}
+
+function memberOf(member: Group): Member {
+  return {
+    ...keptOf(member),
+    isYielding: member.standing.kind === "yielding",
+    voters: member.status().voters,
+    applied: lineageOf(member.state),
+    newest: lineageOf(newestOf(member)),
+  };
+}
+
+/** A newer release may have written an entry that is not committed yet. That keeps nobody from looking at the member. */
+function newestOf(member: Group): CohortState | undefined {
+  try {
+    return member.remains()?.state;
+  } catch {
+    return undefined;
+  }
+}
+
+function lineageOf(state: CohortState | undefined): LineageState | undefined {
+  if (state === undefined) return undefined;
+  const { group, specVersion, status, relations, spec } = state;
+  return { group, specVersion, status, relations, spec, charter: charterWithDeclaration(state) };
+}

@@ -1,0 +1,135 @@
+/** What each question of the recovery machine takes: calls to other nodes, the directory, this node's member. */
+import type { UserChange } from "../../core/cohort/commands.ts";
+import { reminderOf } from "../../core/cohort/lineages/declared-state.ts";
+import type { Answer, CohortAddress, Question, StewardReply } from "../../core/founding/recovery/protocol.ts";
+import { branchOf } from "../../model/ancestry.ts";
+import { unreachable } from "../../model/assert.ts";
+import { shortId, type GroupId } from "../../model/ids.ts";
+import { pinsField } from "../../model/pin.ts";
+import { pause } from "../../ports/clock.ts";
+import type { Transport } from "../../ports/transport.ts";
+import { askForChange } from "../cohorts/ask-for-change.ts";
+import { pollVoters } from "../cohorts/is-led.ts";
+import { askSteward } from "../cohorts/steward-route.ts";
+import type { Membership } from "../fleet/membership.ts";
+import type { Book } from "../promises/book.ts";
+import { heldOf } from "../promises/inheritance.ts";
+import { gatherRemains, readNewest, type FoundAnewPorts } from "./found-anew.ts";
+
+export interface AnswerPorts extends FoundAnewPorts {
+  readonly book: Pick<Book, "entries" | "releaseGroup" | "reportAgain">;
+  readonly machineNetwork: {
+    readonly isLinked: (addresses: readonly string[]) => boolean;
+    readonly askGateways: () => void;
+  };
+  readonly membership: Pick<Membership, "everybody" | "isSettled">;
+  readonly transport: Pick<Transport, "addresses">;
+}
+
+export const askMs = 1_000;
+const settlePauseMs = 20;
+
+export async function answerTo(
+  ports: AnswerPorts,
+  group: GroupId,
+  question: Exclude<Question, { readonly kind: "found-anew" }>,
+): Promise<Answer> {
+  const { groups, directory, peers } = ports;
+  const { kind } = question;
+  switch (kind) {
+    case "look":
+      // A founding that is taken back meanwhile leaves no member.
+      await groups.joined(group).catch(() => undefined);
+      return { kind };
+    case "meet-fleet":
+      await meetFleet(ports, group, question.withinMs);
+      return { kind };
+    case "look-up": {
+      const own = question.mayBeOwnCopy === true ? directory.held(question.deployment) : undefined;
+      return { kind, charter: own ?? (await directory.charterOf(question.deployment)) };
+    }
+    case "publish":
+      await directory.publish(question.charter);
+      return { kind };
+    case "poll":
+      return {
+        kind,
+        words: await pollVoters(peers, question.cohort, question.isPatient === true ? askMs : undefined),
+      };
+    case "hand-over":
+      return { kind, reply: await handOver(ports, group, question.to) };
+    case "remind": {
+      const { charter, requestId } = question;
+      return {
+        kind,
+        reply: await askFor(ports, charter, { requestId, change: reminderOf(charter, peers.self) }),
+      };
+    }
+    case "ask-steward":
+      return { kind, reply: await askFor(ports, question.of, question) };
+    case "propose": {
+      const outcome = await groups.get(group)?.change(question.requestId, question.change);
+      return { kind, isTaken: outcome?.ok === true };
+    }
+    case "drop":
+      await groups.drop(group);
+      return { kind };
+    case "report-again":
+      await ports.book.reportAgain(group);
+      return { kind };
+    case "check-link": {
+      const own = ports.transport
+        .addresses()
+        .map((address) => address.replace(/:\d+$/, "").replace(/^\[|\]$/g, ""));
+      return { kind, isLinked: ports.machineNetwork.isLinked(own) };
+    }
+    case "gather":
+      return gatherRemains(ports, question.deployment);
+    case "read":
+      return readNewest(question);
+    default:
+      return unreachable(kind);
+  }
+}
+
+async function meetFleet(
+  { clock, membership, groups }: AnswerPorts,
+  group: GroupId,
+  withinMs: number,
+): Promise<void> {
+  const end = clock.now() + withinMs;
+  while (!membership.isSettled && clock.now() < end && groups.get(group)?.isSteward === true)
+    await pause(clock, settlePauseMs);
+}
+
+async function handOver(ports: AnswerPorts, group: GroupId, to: CohortAddress): Promise<StewardReply> {
+  const { groups, book, peers, clock } = ports;
+  const member = groups.get(group);
+  const state = member?.remains()?.state ?? member?.state;
+  const met = { kind: "met", node: peers.self, held: heldOf(book, to.deployment, group) } as const;
+  const requestId = `met/${shortId(peers.self)}/${group.slice(-12)}/${Math.floor(clock.now())}`;
+  if (state === undefined)
+    return askFor(ports, to, { requestId, change: { ...met, from: { group, specVersion: 0, line: [] } } });
+  const { spec, templateHash, pins, status } = state;
+  const declared = {
+    spec,
+    templateHash,
+    ...pinsField(pins.get(templateHash)),
+    isDeleted: status !== "active",
+  };
+  return askFor(ports, to, { requestId, change: { ...met, from: branchOf(state), declared } });
+}
+
+async function askFor(
+  ports: AnswerPorts,
+  cohort: CohortAddress,
+  { requestId, change }: { readonly requestId: string; readonly change: UserChange },
+): Promise<StewardReply> {
+  const { peers, clock } = ports;
+  const request = { group: cohort.group, requestId, change };
+  const answer = await askSteward(ports, cohort, clock.now() + askMs, (node, timeoutMs) =>
+    askForChange(peers, node, request, timeoutMs),
+  );
+  if (answer.ok) return answer.value.ok ? "taken" : "not-taken";
+  return answer.error.isStale ? "forgotten" : "not-taken";
+}

@@ -1,0 +1,125 @@
+/** What users and the diagnostics are told about deployments that are founded anew, and lineages that meet. */
+import type { Members } from "../../core/cohort/messages.ts";
+import type { Left, RecoveryEvent, RecoveryRefusal } from "../../core/founding/recovery/protocol.ts";
+import { advise } from "../../model/advice-words.ts";
+import { unreachable } from "../../model/assert.ts";
+import type { Charter } from "../../model/charter.ts";
+import type { Problem } from "../../model/problem.ts";
+import { deploymentName } from "../../model/spec.ts";
+import { imageWords } from "../../model/template.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
+
+export interface NamingPorts {
+  readonly view: FleetView;
+  readonly fleet: () => Members;
+}
+
+export function refusalProblem(
+  ports: NamingPorts,
+  { charter, refusal }: { readonly charter: Charter; readonly refusal: RecoveryRefusal },
+): Problem {
+  const name = deploymentName(charter);
+  switch (refusal.kind) {
+    case "led":
+      return {
+        code: "conflict",
+        message: `${name} is led by a majority of its voters: nothing is to be recovered`,
+      };
+    case "unanswered":
+      return {
+        code: "unreachable",
+        message: `not every machine that is up has said what it knows of ${name}`,
+        next: "run the command again",
+      };
+    case "exclusive":
+      return {
+        code: "conflict",
+        message: `${name} is exclusive, and may run where nobody sees it: ${deadVoters(ports, charter).join(", ")}`,
+        ...advise`make sure that these machines are off, then: ${{ kind: "recover-exclusive", deployment: name }}`,
+      };
+    case "failed":
+      return {
+        code: "internal",
+        message: `${name} was not recovered: ${refusal.error}`,
+        next: "ask another node",
+      };
+    default:
+      return unreachable(refusal);
+  }
+}
+
+/** For the history: which voters were lost, and by what the state is known. */
+export function causeOfFounding(ports: NamingPorts, { charter, newest, lost, voters }: Left): string {
+  const dead = deadVoters(ports, charter);
+  const forgetful = lost.map((node) => nodeNameOf(ports.view, node)).filter((name) => !dead.includes(name));
+  const losses = [
+    ...(dead.length === 0 ? [] : [`${dead.join(", ")} ${dead.length === 1 ? "is" : "are"} lost`]),
+    ...(forgetful.length === 0
+      ? []
+      : [`${forgetful.join(", ")} ${forgetful.length === 1 ? "has" : "have"} forgotten it`]),
+  ];
+  const source =
+    newest === undefined
+      ? "its guardians knew what was declared"
+      : `${nodeNameOf(ports.view, newest.node)} knew it up to entry ${newest.index}`;
+  return `founded anew: ${losses.join(" and ")}, ${lost.length} of its ${voters.length} voters; ${source}`;
+}
+
+function deadVoters({ fleet, view }: NamingPorts, { voters }: Charter): readonly string[] {
+  const { alive, suspect } = fleet();
+  const here = new Set([...alive, ...suspect].map(({ id }) => id));
+  return voters.filter((node) => !here.has(node)).map((node) => nodeNameOf(view, node));
+}
+
+const failures = {
+  founding: ["warn", "not founded anew yet"],
+  yielding: ["debug", "a lineage has not yielded yet"],
+  confirming: ["debug", "led without a word of the guardians"],
+  leftovers: ["warn", "leftovers were not looked for"],
+} as const;
+
+export function logRecovery(logger: Logger, event: RecoveryEvent): void {
+  const about = "charter" in event ? { deployment: deploymentName(event.charter) } : {};
+  switch (event.kind) {
+    case "unlinked":
+      return logger.warn(
+        "nothing is founded anew here while this machine's link is down or its gateway is silent",
+      );
+    case "exclusive-waits":
+      return logger.warn("what may run only once waits for most of the machines that lead it", about);
+    case "nothing-left":
+      return logger.error("a deployment has lost all machines that knew what was declared", about);
+    case "not-founded":
+      return logger.warn("not founded anew yet", { ...about, reason: event.reason });
+    case "reminded":
+      return logger.warn(
+        "what was declared last had been forgotten: disks were set back; the guardians knew it",
+        about,
+      );
+    case "holds":
+      return logger.info("this lineage holds", { ...about, other: event.other });
+    case "deleted-elsewhere":
+      return logger.info("deleted where this cohort was not heard", { ...about, other: event.other });
+    case "yielded":
+      return logger.info("another lineage of the deployment holds", {
+        group: event.group,
+        holding: event.holding,
+      });
+    case "declared-in-vain":
+      return logger.warn(
+        "a deployment was deleted where this cohort was not heard, and declared here since",
+        {
+          deployment: deploymentName(event.spec),
+          ...{ replicas: event.spec.replicas, images: imageWords(event.spec.template) },
+          next: "whoever wants it applies it again",
+        },
+      );
+    case "failed": {
+      const [level, message] = failures[event.at];
+      return logger[level](message, { group: event.group, error: event.error });
+    }
+    default:
+      return unreachable(event);
+  }
+}
