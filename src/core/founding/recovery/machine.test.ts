@@ -169,6 +169,13 @@ test("R1: a member goes once its declaration is taken, and stays for one that ca
   expect([other.answer(taken), other.wait()]).toEqual([[], ["look"]]);
 });
 
+test("L1: a member stays whose cohort has held while the other steward's answer was on its way", () => {
+  const node = yielding();
+  node.member = memberOf(changed(own, { kind: "hold", epoch: 2 }), "headless");
+  expect([node.answer({ kind: "hand-over", reply: "taken" }), node.wait()]).toEqual([[], ["look"]]);
+  expect(node.answer({ kind: "look" })).toEqual(["holds"]);
+});
+
 test("R7: a steward holds against a forgotten cohort, unless that has yielded to a third one", () => {
   const doubting = (): Played => {
     const node = yielding();

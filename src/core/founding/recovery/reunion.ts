@@ -109,11 +109,15 @@ export class Reunion {
   }
 
   #giveWay(round: Round, here: Here): void {
-    const { group, holding } = round;
+    const { group, holding, again } = round;
+    // L1: while this node waits for an answer its cohort can be led, and hold.
+    if (hasHeld(here, holding)) return again();
     if (!holding.deleted && isRelatedHere(group, here, holding))
-      return this.#bring(round, here, (now, isTaken) =>
-        isTaken ? this.#leave(round, now) : this.#doubt(round, now),
-      );
+      return this.#bring(round, here, (now, isTaken) => {
+        if (hasHeld(now, holding)) again();
+        else if (isTaken) this.#leave(round, now);
+        else this.#doubt(round, now);
+      });
     // R2, R5
     this.#desk.emit({ kind: "release", group, reason: "the deployment was deleted" });
     const state = here.member?.applied;
