@@ -263,8 +263,8 @@ export interface DeploymentSpec extends Reach {
  * The version of the protocol (protocol.ts) that brought each field that a part of a spec may do without. The compiler asks
  * for every one: what has no version would reach nodes that drop it.
  */
-type Since<Part> = {
-  readonly [Field in keyof Part as object extends Pick<Part, Field> ? Field : never]-?: number;
+type Since<Shape> = {
+  readonly [Field in keyof Shape as object extends Pick<Shape, Field> ? Field : never]-?: number;
 };
 
 export const portSince: Since<PortSpec> = { published: 2, local: 2, address: 2, direct: 3 };

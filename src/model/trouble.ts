@@ -53,7 +53,7 @@ interface Walled {
 }
 
 /** What is so, by kind. */
-export type Finding =
+export type Symptom =
   | { readonly kind: "no-member" | "no-steward" | "deleting" | "changing" | "paused" }
   | { readonly kind: "circle"; readonly circle: readonly DeploymentName[] }
   | { readonly kind: "awaits"; readonly reasons: readonly string[] }
@@ -77,7 +77,7 @@ export type Finding =
   | (OfPort & { readonly kind: "port-nowhere" })
   | { readonly kind: "cut-off"; readonly nodeName: string; readonly from: readonly string[] };
 
-export type Trouble = Finding & { readonly needs: Need; readonly helps: readonly Help[] };
+export type Trouble = Symptom & { readonly needs: Need; readonly helps: readonly Help[] };
 
 /** As the API answers it, which knows nothing of the network; the command line adds that. */
 export interface JudgedDeployment extends DeploymentView {
@@ -132,8 +132,8 @@ export function troublesOf(view: DeploymentView, around: Circumstances): readonl
   return [...unled, ...all.toSorted((a, b) => needs.indexOf(b.needs) - needs.indexOf(a.needs))];
 }
 
-function trouble(finding: Finding, need: Need, ...helps: readonly Help[]): Trouble {
-  return { ...finding, needs: need, helps };
+function trouble(symptom: Symptom, need: Need, ...helps: readonly Help[]): Trouble {
+  return { ...symptom, needs: need, helps };
 }
 
 /** It does not count towards its deployment any more. */
@@ -203,10 +203,10 @@ function ofVersions(view: DeploymentView): readonly Trouble[] {
   const isTakenBack = failure?.templateHash !== templateHash;
   if (failure !== undefined) {
     const { version, cause } = failure;
-    const finding = { kind: "version-failed", version, templateHash: failure.templateHash, cause } as const;
+    const symptom = { kind: "version-failed", version, templateHash: failure.templateHash, cause } as const;
     found.push(
       trouble(
-        { ...finding, isTakenBack },
+        { ...symptom, isTakenBack },
         "person",
         { kind: "declare-working" },
         { kind: "read-events", deployment },
@@ -254,8 +254,8 @@ function ofReplica(
   const failed = containers.find((one) => one.phase === "completed" && one.exitCode !== 0);
   if (failed !== undefined) {
     const end = failed.exitCode === undefined ? {} : { exitCode: failed.exitCode };
-    const finding = { kind: "failed", ...about(replica, failed), ...end } as const;
-    return trouble(finding, finalNeed, logsOf(deployment, replica, failed), { kind: "restart", deployment });
+    const symptom = { kind: "failed", ...about(replica, failed), ...end } as const;
+    return trouble(symptom, finalNeed, logsOf(deployment, replica, failed), { kind: "restart", deployment });
   }
   if (phase === "completed") return undefined;
   const ended = containers.find(hasEndedByItself);
@@ -267,17 +267,17 @@ function ofReplica(
     return trouble({ kind: "backoff", ...about(replica) }, "attention", help);
   }
   if (phase === "running" && !replica.ready) {
-    const finding = { kind: "not-ready", ...about(replica) } as const;
-    return trouble(finding, ended === undefined ? need : "attention", logsOf(deployment, replica));
+    const symptom = { kind: "not-ready", ...about(replica) } as const;
+    return trouble(symptom, ended === undefined ? need : "attention", logsOf(deployment, replica));
   }
   if (ended !== undefined && agoMs < wellAgainMs * Math.min(ended.restarts || 1, restartsCountedMax)) {
     const end = ended.lastEnd === undefined ? {} : { message: ended.lastEnd };
-    const finding = { kind: "restarted", ...about(replica, ended), ...end, agoMs } as const;
-    return trouble(finding, "attention", logsOf(deployment, replica, ended));
+    const symptom = { kind: "restarted", ...about(replica, ended), ...end, agoMs } as const;
+    return trouble(symptom, "attention", logsOf(deployment, replica, ended));
   }
   if (phase === "running") return ofMisfit(view, replica);
-  const finding = { kind: "starting", ...about(replica), pulls: pullsOf(view, replica) } as const;
-  return trouble(finding, need, { kind: "read-events", deployment });
+  const symptom = { kind: "starting", ...about(replica), pulls: pullsOf(view, replica) } as const;
+  return trouble(symptom, need, { kind: "read-events", deployment });
 }
 
 /** What the kernel did lately to containers that go on. */
@@ -287,8 +287,8 @@ function ofLimits(replica: ReplicaView, nowMs: number): readonly Trouble[] {
     if (container.limitHits === undefined) return [];
     const { atMs, ...counts } = container.limitHits;
     const agoMs = Math.abs(nowMs - atMs);
-    const finding = { kind: "limited", ...about(replica, container), ...counts, agoMs } as const;
-    return agoMs < limitHitsOverMs ? [trouble(finding, "attention", { kind: "raise-limit" })] : [];
+    const symptom = { kind: "limited", ...about(replica, container), ...counts, agoMs } as const;
+    return agoMs < limitHitsOverMs ? [trouble(symptom, "attention", { kind: "raise-limit" })] : [];
   });
 }
 
@@ -296,8 +296,8 @@ function ofLimits(replica: ReplicaView, nowMs: number): readonly Trouble[] {
 function ofMisfit({ spec }: DeploymentView, replica: ReplicaView): Trouble | undefined {
   const { misfit, nodeName } = replica;
   if (misfit === undefined) return undefined;
-  const finding = { kind: "misplaced", ...about(replica), misfit } as const;
-  return trouble(finding, canOverlap(spec.template) ? "time" : "attention", { kind: "fit-node", nodeName });
+  const symptom = { kind: "misplaced", ...about(replica), misfit } as const;
+  return trouble(symptom, canOverlap(spec.template) ? "time" : "attention", { kind: "fit-node", nodeName });
 }
 
 /** And is started again. An end that nobody saw is its machine's, and says nothing of the program. */
@@ -360,8 +360,8 @@ function ofNetwork(
   );
   const cut = [...holders].flatMap(([holder, nodeName]) => {
     const from = nodes.filter(({ silent = [] }) => silent.some(({ node }) => node === holder));
-    const finding = { kind: "cut-off", nodeName, from: from.map((one) => one.nodeName) } as const;
-    return from.length === 0 ? [] : trouble(finding, "attention", look);
+    const symptom = { kind: "cut-off", nodeName, from: from.map((one) => one.nodeName) } as const;
+    return from.length === 0 ? [] : trouble(symptom, "attention", look);
   });
   const hosts = new Set(replicas.filter(({ phase }) => phase === "running").map(({ nodeName }) => nodeName));
   return [...cut, ...taken, ...nowhere, ...ofFirewalls(spec.template, nodes, hosts)];

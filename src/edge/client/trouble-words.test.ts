@@ -193,7 +193,7 @@ test("a firewall is said where it keeps something from the deployment", () => {
 test("the guide has a row for every kind that has words", async () => {
   const source = await Bun.file(new URL("trouble-words.ts", import.meta.url)).text();
   const guide = await Bun.file(new URL("../../../docs/guide/status.md", import.meta.url)).text();
-  const cases = /export function findingWords.*?\n}\n/s.exec(source)?.[0] ?? "";
+  const cases = /export function symptomWords.*?\n}\n/s.exec(source)?.[0] ?? "";
   const kinds = [...cases.matchAll(/case "([a-z-]+)":/g)].map(([, kind]) => `\`${kind}\``);
   expect(kinds.length).toBeGreaterThan(20);
   expect(kinds.filter((kind) => !guide.includes(kind))).toEqual([]);

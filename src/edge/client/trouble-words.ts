@@ -14,7 +14,7 @@ import {
 } from "../../model/obstacle.ts";
 import { placeWords } from "../../model/port-place.ts";
 import { deploymentName } from "../../model/spec.ts";
-import type { Finding, Help, Trouble } from "../../model/trouble.ts";
+import type { Symptom, Help, Trouble } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { circleWords } from "../manifest/order.ts";
 import { formatAge } from "./age.ts";
@@ -24,7 +24,7 @@ type Key = Pick<DeploymentView, "namespace" | "name">;
 
 /** `next` is empty where there is nothing to do. */
 export function troubleWords(key: Key, trouble: Trouble): { readonly what: string; readonly next: string } {
-  return { what: findingWords(trouble), next: trouble.helps.map((help) => helpWords(key, help)).join("; ") };
+  return { what: symptomWords(trouble), next: trouble.helps.map((help) => helpWords(key, help)).join("; ") };
 }
 
 /** The first of each kind, which stands for the others. */
@@ -33,7 +33,7 @@ function summary(
 ): readonly { readonly trouble: Trouble; readonly what: string }[] {
   return [...Map.groupBy(troubles, ({ kind }) => kind).values()].flatMap(([trouble, ...alike]) => {
     const more = alike.length === 0 ? "" : `, and ${alike.length} more`;
-    return trouble === undefined ? [] : { trouble, what: `${findingWords(trouble)}${more}` };
+    return trouble === undefined ? [] : { trouble, what: `${symptomWords(trouble)}${more}` };
   });
 }
 
@@ -52,21 +52,21 @@ export function troubleFacts(key: Key, troubles: readonly Trouble[]): readonly [
 }
 
 /** Why a wait ends, as a sentence that names whom it is about. */
-export function dismissalWords(key: Key, finding: Finding): string {
+export function dismissalWords(key: Key, symptom: Symptom): string {
   const name = deploymentName(key);
-  if (finding.kind === "awaits") return `${name} does not begin: it ${findingWords(finding)}`;
-  if (finding.kind === "cannot-start")
-    return `${name}/${finding.replica} will not run as it is declared: ${finding.message ?? "it cannot start"}`;
-  if (finding.kind !== "failed") return `${name}: ${findingWords(finding)}`;
-  const how = finding.exitCode === undefined ? "and nobody saw how" : `with exit code ${finding.exitCode}`;
-  return `${name}/${finding.replica} has ended ${how}, and its restart policy does not start it again`;
+  if (symptom.kind === "awaits") return `${name} does not begin: it ${symptomWords(symptom)}`;
+  if (symptom.kind === "cannot-start")
+    return `${name}/${symptom.replica} will not run as it is declared: ${symptom.message ?? "it cannot start"}`;
+  if (symptom.kind !== "failed") return `${name}: ${symptomWords(symptom)}`;
+  const how = symptom.exitCode === undefined ? "and nobody saw how" : `with exit code ${symptom.exitCode}`;
+  return `${name}/${symptom.replica} has ended ${how}, and its restart policy does not start it again`;
 }
 
 /** All in one line. It ends with `ok` only where nothing is wrong. */
 export function statusWords(view: DeploymentView, troubles: readonly Trouble[]): string {
   const [first, ...rest] = troubles;
   if (first?.kind === "no-steward")
-    return `${findingWords(first)}; last known: ${rest.length === 0 ? "well" : statusWords(view, rest)}`;
+    return `${symptomWords(first)}; last known: ${rest.length === 0 ? "well" : statusWords(view, rest)}`;
   const state = view.desired > 0 && view.running === 0 ? "completed" : "ok";
   return [...(troubles.every(isAboutVersions) ? [state] : []), ...briefWords(view, troubles)].join("; ");
 }
@@ -83,67 +83,67 @@ export function briefWords(key: Key, troubles: readonly Trouble[]): readonly str
   );
 }
 
-export function findingWords(finding: Finding): string {
-  switch (finding.kind) {
+export function symptomWords(symptom: Symptom): string {
+  switch (symptom.kind) {
     case "no-member":
       return "no member of its cohort answers";
     case "no-steward":
       return "no steward answers";
     case "deleting":
     case "changing":
-      return finding.kind;
+      return symptom.kind;
     case "paused":
       return "updates are paused";
     case "circle":
-      return `never begins: ${circleWords(finding.circle)}`;
+      return `never begins: ${circleWords(symptom.circle)}`;
     case "awaits":
-      return finding.reasons.join("; ");
+      return symptom.reasons.join("; ");
     case "no-place":
-      return `not placed: ${finding.reasons.join("; ")}`;
+      return `not placed: ${symptom.reasons.join("; ")}`;
     case "no-image":
-      return waitingUpdateWords([`${finding.nodeName}: ${finding.detail}`]);
+      return waitingUpdateWords([`${symptom.nodeName}: ${symptom.detail}`]);
     case "data-away":
-      return `not placed: ${waitingForDataWords(finding)}${volumeWords(finding)}`;
+      return `not placed: ${waitingForDataWords(symptom)}${volumeWords(symptom)}`;
     case "data-refused":
-      return `not placed: ${refusedDataWords(finding)}${volumeWords(finding)}`;
+      return `not placed: ${refusedDataWords(symptom)}${volumeWords(symptom)}`;
     case "misplaced":
-      return `misplaced: replica ${finding.replica} runs on ${finding.nodeName}, which is ${finding.misfit}`;
+      return `misplaced: replica ${symptom.replica} runs on ${symptom.nodeName}, which is ${symptom.misfit}`;
     case "cut-off":
-      return `no way to its replicas on ${finding.nodeName} from ${listed(finding.from)}`;
+      return `no way to its replicas on ${symptom.nodeName} from ${listed(symptom.from)}`;
     case "updating":
-      return `updating: ${finding.updated} of ${finding.desired} replicas run what is declared`;
+      return `updating: ${symptom.updated} of ${symptom.desired} replicas run what is declared`;
     case "version-failed":
-      return `version ${finding.version} has failed and ${finding.isTakenBack ? "was taken back" : "is paused"}: ${finding.cause}`;
+      return `version ${symptom.version} has failed and ${symptom.isTakenBack ? "was taken back" : "is paused"}: ${symptom.cause}`;
     case "lost":
     case "backoff":
     case "failed":
-      return replicaWords(finding.kind, finding);
+      return replicaWords(symptom.kind, symptom);
     case "cannot-start":
-      return replicaWords("cannot start", finding);
+      return replicaWords("cannot start", symptom);
     case "not-ready":
-      return replicaWords("not ready", finding);
+      return replicaWords("not ready", symptom);
     case "starting": {
-      const pulls = finding.pulls.length === 0 ? {} : { message: `pulls ${finding.pulls.join(", ")}` };
-      return replicaWords("starting", { ...pulls, ...finding });
+      const pulls = symptom.pulls.length === 0 ? {} : { message: `pulls ${symptom.pulls.join(", ")}` };
+      return replicaWords("starting", { ...pulls, ...symptom });
     }
     case "restarted":
-      return replicaWords(`restarted ${formatAge(finding.agoMs)} ago`, finding);
+      return replicaWords(`restarted ${formatAge(symptom.agoMs)} ago`, symptom);
     case "limited":
-      return replicaWords(`at a limit ${formatAge(finding.agoMs)} ago`, {
-        ...finding,
-        message: limitWords(finding),
+      return replicaWords(`at a limit ${formatAge(symptom.agoMs)} ago`, {
+        ...symptom,
+        message: limitWords(symptom),
       });
     case "port-taken":
-      return `on ${finding.nodeName} port ${placeWords(finding)} leads to ${finding.holder}`;
+      return `on ${symptom.nodeName} port ${placeWords(symptom)} leads to ${symptom.holder}`;
     case "firewall": {
-      const { nodeName, chains, stopsIn, stopsOut } = finding;
+      const { nodeName, chains, stopsIn, stopsOut } = symptom;
       const cut = [...(stopsIn ? ["published ports"] : []), ...(stopsOut ? ["the way out"] : [])];
       return `on ${nodeName} a firewall cuts ${cut.join(" and ")} (${chains.join(", ")})`;
     }
     case "port-nowhere":
-      return `port ${placeWords(finding)} leads nowhere: no machine that answers has this address`;
+      return `port ${placeWords(symptom)} leads nowhere: no machine that answers has this address`;
     default:
-      return unreachable(finding);
+      return unreachable(symptom);
   }
 }
 
@@ -153,7 +153,7 @@ function volumeWords({ volumes = [] }: { readonly volumes?: readonly string[] })
 
 function replicaWords(
   word: string,
-  { message, container, replica, nodeName }: Omit<Extract<Finding, { readonly restarts: number }>, "kind">,
+  { message, container, replica, nodeName }: Omit<Extract<Symptom, { readonly restarts: number }>, "kind">,
 ): string {
   const which = `${container === undefined ? "" : `${container} of `}replica ${replica} on ${nodeName}`;
   return `${word}${message === undefined ? "" : `: ${message}`} (${which})`;

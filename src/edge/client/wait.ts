@@ -8,7 +8,7 @@ import type { MusterClient } from "./muster-client.ts";
 import { CommandFailure } from "./failures.ts";
 import { dismissal, Fulfilment } from "./fulfilment.ts";
 import { formatAge } from "./age.ts";
-import { findingWords } from "./trouble-words.ts";
+import { symptomWords } from "./trouble-words.ts";
 
 export interface WaitOptions {
   readonly timeoutMs: number;
@@ -98,7 +98,7 @@ export function waitUntilRestarted(
     const isAnew = one !== undefined && one.restarts > before;
     if (isAnew && trouble?.needs === "person") throw dismissal(view, trouble);
     const state =
-      trouble === undefined ? `replica ${replica} is ${one?.phase ?? "gone"}` : findingWords(trouble);
+      trouble === undefined ? `replica ${replica} is ${one?.phase ?? "gone"}` : symptomWords(trouble);
     return { done: isAnew && isThere && trouble?.kind !== "failed" ? true : undefined, state };
   });
 }

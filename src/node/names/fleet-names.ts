@@ -22,7 +22,7 @@ export interface Lookup {
   readonly home: string | undefined;
 }
 
-export type Finding =
+export type Resolution =
   /** None when the name has nothing of the type. */
   | {
       readonly kind: "found";
@@ -57,7 +57,7 @@ export class FleetNames {
   }
 
   /** Never rejects. */
-  async find({ name: written, type, home }: Lookup): Promise<Finding> {
+  async find({ name: written, type, home }: Lookup): Promise<Resolution> {
     const name = written.toLowerCase();
     const asked = { written, type };
     const reverse = this.#reverse(name, asked);
@@ -86,7 +86,7 @@ export class FleetNames {
     readings: readonly Reading[],
     asked: Asked,
     find: (reading: Reading) => Promise<readonly NamedDeployment[]>,
-  ): Promise<Finding | undefined> {
+  ): Promise<Resolution | undefined> {
     let isKnown = false;
     let isUnavailable = false;
     for (const reading of readings) {
@@ -105,7 +105,7 @@ export class FleetNames {
   }
 
   /** What else than a deployment has a name in a zone of the fleet, by the labels before the zone. */
-  async #inZone(labels: readonly string[], { written, type }: Asked): Promise<Finding> {
+  async #inZone(labels: readonly string[], { written, type }: Asked): Promise<Resolution> {
     const last = labels.at(-1);
     // The zone itself is there, with nothing in it.
     if (last === undefined) return { kind: "found", answers: [] };
@@ -127,7 +127,7 @@ export class FleetNames {
   }
 
   /** Undefined for what is no reverse name of the fleet's addresses. */
-  #reverse(name: string, { written, type }: Asked): Finding | undefined {
+  #reverse(name: string, { written, type }: Asked): Resolution | undefined {
     const address = addressOfReverse(name);
     const owner = address === undefined ? undefined : this.#directory.ownerOf(address);
     if (owner === undefined && !this.#isOwn(name)) return undefined;
@@ -158,7 +158,7 @@ interface Asked {
   readonly type: string;
 }
 
-type Found = Extract<Finding, { readonly kind: "found" }>;
+type Found = Extract<Resolution, { readonly kind: "found" }>;
 
 /** A name that several deployments have leads to all of them. */
 function together(found: readonly Found[]): Found {

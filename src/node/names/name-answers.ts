@@ -9,7 +9,7 @@ import {
   type DnsQuestion,
   type DnsRecord,
 } from "../../wire/dns-message.ts";
-import { FleetNames, recordSeconds, type Finding } from "./fleet-names.ts";
+import { FleetNames, recordSeconds, type Resolution } from "./fleet-names.ts";
 import type { NameDirectory } from "./name-directory.ts";
 import { fleetZone, kubernetesZone } from "./readings.ts";
 
@@ -53,22 +53,22 @@ export class NameAnswers {
     return resolvers.length === 0 ? answered({ code: "noSuchName" }) : { kind: "outside", resolvers };
   }
 
-  #answerOf(question: DnsQuestion, finding: Exclude<Finding, { kind: "outside" }>): DnsAnswer {
+  #answerOf(question: DnsQuestion, resolution: Exclude<Resolution, { kind: "outside" }>): DnsAnswer {
     const { name } = question;
-    switch (finding.kind) {
+    switch (resolution.kind) {
       case "unavailable":
         return { code: "failed" };
       case "branch":
         return { code: maySearch(question) ? "noSuchName" : "fine", authorities: authorityOf(name) };
       case "no-such-name":
-        if (finding.namespace !== undefined) this.#logHidden(name.toLowerCase(), finding.namespace);
+        if (resolution.namespace !== undefined) this.#logHidden(name.toLowerCase(), resolution.namespace);
         return { code: "noSuchName", authorities: authorityOf(name) };
       case "found": {
         // Of replicas some programs take the first always, and some no more than fit; of names of an address the first is ours.
-        const isOfNames = finding.answers.some(({ type }) => type === "PTR");
-        const answers = isOfNames ? finding.answers : shuffled(finding.answers, this.#ports.rng);
+        const isOfNames = resolution.answers.some(({ type }) => type === "PTR");
+        const answers = isOfNames ? resolution.answers : shuffled(resolution.answers, this.#ports.rng);
         const authorities = answers.length === 0 ? authorityOf(name) : [];
-        return { code: "fine", answers, authorities, additionals: finding.additionals ?? [] };
+        return { code: "fine", answers, authorities, additionals: resolution.additionals ?? [] };
       }
     }
   }

@@ -17,12 +17,12 @@ export function searchDomainsOf(namespace: string): readonly string[] {
 }
 
 /** A deployment as a whole, each of its replicas, or one of them. */
-export type Part = "service" | "replicas" | number;
+export type Addressee = "service" | "replicas" | number;
 
 export interface Reading {
   readonly namespace: string;
   readonly name: string;
-  readonly part: Part;
+  readonly part: Addressee;
   /** Of a question where a service is: `_5432._tcp`. Without a label it is `_tcp`, below which the ports are. */
   readonly port?: { readonly label?: string; readonly protocol: Protocol };
   /** Names in the answer are told below it. */
@@ -107,7 +107,7 @@ function portAhead(
 }
 
 /** A replica goes by its number, and by its host name, which is what its programs know of themselves: `web-2`. */
-function partOf(label: string, name: string): Part | undefined {
+function partOf(label: string, name: string): Addressee | undefined {
   if (label === "replicas" || label === swarmReplicas) return "replicas";
   const number = label.startsWith(`${name}-`) ? label.slice(name.length + 1) : label;
   return /^(0|[1-9]\d{0,9})$/.test(number) ? Number(number) : undefined;

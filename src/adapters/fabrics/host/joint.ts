@@ -71,7 +71,7 @@ const machineSettings: readonly (readonly [string, string])[] = [
   ["ipv4/conf/LINK/send_redirects", "0"],
 ];
 
-interface Part {
+interface Fitting {
   readonly what: string;
   readonly add: () => void;
 }
@@ -108,8 +108,8 @@ export class Joint {
     const up = defined(fabric.link(uplink), "the fabric's end of the pair").index;
     setUp(machine, own);
     for (const link of [loopbackIndex, up]) setUp(fabric, link);
-    const missing = [...this.#partsOfMachine(own), ...this.#partsOfFabric(fabric, up)].filter(({ add }) =>
-      isAdded(add),
+    const missing = [...this.#fittingsOfMachine(own), ...this.#fittingsOfFabric(fabric, up)].filter(
+      ({ add }) => isAdded(add),
     );
     return isJoined ? missing.map(({ what }) => `${what} was gone`) : [`link ${this.link} was gone`];
   }
@@ -165,7 +165,7 @@ export class Joint {
     return defined(this.#ports.machine.link(this.link), "the link to the fabric").index;
   }
 
-  #partsOfMachine(link: number): readonly Part[] {
+  #fittingsOfMachine(link: number): readonly Fitting[] {
     const { machine, place } = this.#ports;
     const ofFleet = place()?.machine;
     const addresses = [
@@ -190,7 +190,7 @@ export class Joint {
     ];
   }
 
-  #partsOfFabric(fabric: NetlinkSocket, up: number): readonly Part[] {
+  #fittingsOfFabric(fabric: NetlinkSocket, up: number): readonly Fitting[] {
     const addresses = [
       `${hop.fabric}/64`,
       `${jointAddresses(this.#key).fabric}/128`,

@@ -40,7 +40,7 @@ export interface Nested {
   readonly files: readonly ContainerFile[];
 }
 
-type Part =
+type Mounted =
   | {
       readonly kind: "mount";
       readonly target: string;
@@ -52,8 +52,8 @@ type Part =
 /** What is left for the runtime to mount. Throws RuntimeError where something cannot be put in its place. */
 export function nestMounts(input: NestedInput, kernel: KernelMounts): Nested {
   const { declared, mounts, files } = input;
-  const parts: readonly Part[] = [
-    ...mounts.map((mount, index): Part => {
+  const parts: readonly Mounted[] = [
+    ...mounts.map((mount, index): Mounted => {
       const given = declared[index];
       return {
         kind: "mount",
@@ -62,7 +62,7 @@ export function nestMounts(input: NestedInput, kernel: KernelMounts): Nested {
         origin: given?.kind === "bind" ? given.source : "",
       };
     }),
-    ...files.map((file): Part => ({ kind: "file", target: file.path, file })),
+    ...files.map((file): Mounted => ({ kind: "file", target: file.path, file })),
   ];
   const directories = declared.flatMap((mount) =>
     mount.kind === "bind" && !isMachines(mount.source, input.directory) ? mount.target : [],
@@ -91,11 +91,11 @@ function isMachines(source: string, container: string): boolean {
 class MountTrees {
   readonly #input: NestedInput;
   readonly #kernel: KernelMounts;
-  readonly #parts: readonly Part[];
+  readonly #parts: readonly Mounted[];
   readonly #directory: string;
   #made = 0;
 
-  constructor(input: NestedInput, kernel: KernelMounts, parts: readonly Part[]) {
+  constructor(input: NestedInput, kernel: KernelMounts, parts: readonly Mounted[]) {
     this.#input = input;
     this.#kernel = kernel;
     this.#parts = parts;
@@ -118,7 +118,7 @@ class MountTrees {
     }
   }
 
-  #build(part: Part): string {
+  #build(part: Mounted): string {
     const at = join(this.#directory, String((this.#made += 1)));
     if (isFolder(part)) mkdirSync(at, { mode: 0o711 });
     else writeFileSync(at, "", { mode: 0o600 });
@@ -138,7 +138,7 @@ class MountTrees {
     return at;
   }
 
-  #mount(part: Part, at: string): void {
+  #mount(part: Mounted, at: string): void {
     if (part.kind === "file") {
       this.#kernel.bind(part.file.source, at);
       this.#kernel.part(at);
@@ -155,13 +155,13 @@ class MountTrees {
   }
 
   /** The mount that it lies in: the innermost of several. */
-  #outerOf(part: Part): Part | undefined {
+  #outerOf(part: Mounted): Mounted | undefined {
     return this.#parts
       .filter((each) => each.kind === "mount" && each !== part && isWithin(part.target, each.target))
       .toSorted((a, b) => b.target.length - a.target.length)[0];
   }
 
-  #withPlace(outer: Part, part: Part, directory: string, use: (place: string) => void): void {
+  #withPlace(outer: Mounted, part: Mounted, directory: string, use: (place: string) => void): void {
     const path = part.target.slice(outer.target.length + 1);
     try {
       withPlaceInside(directory, { path, isDirectory: isFolder(part) }, use);
@@ -183,7 +183,7 @@ class MountTrees {
   }
 }
 
-function isFolder(part: Part): boolean {
+function isFolder(part: Mounted): boolean {
   if (part.kind === "file") return false;
   return part.mount.kind === "tmpfs" || statSync(part.mount.source).isDirectory();
 }

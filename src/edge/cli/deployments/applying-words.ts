@@ -2,7 +2,7 @@
 import { deploymentName } from "../../../model/spec.ts";
 import type { Key } from "../../applying/kind.ts";
 import type { Note } from "../../applying/note.ts";
-import { findingWords, troubleWords } from "../../client/trouble-words.ts";
+import { symptomWords, troubleWords } from "../../client/trouble-words.ts";
 import type { CliContext } from "../terminal/console.ts";
 
 export function noteWords(key: Key, note: Note): string {
@@ -12,7 +12,7 @@ export function noteWords(key: Key, note: Note): string {
     case "held-back":
       return `held back by the earlier release on ${note.nodes.join(", ")}: ${note.without.join("; ")}. Apply again once all machines are upgraded`;
     case "port-nowhere":
-      return findingWords({ kind: "port-nowhere", ...note.place });
+      return symptomWords({ kind: "port-nowhere", ...note.place });
     case "firewall": {
       const { what, next } = troubleWords(key, note.trouble);
       return `${what}; ${next}`;

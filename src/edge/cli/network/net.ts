@@ -2,7 +2,7 @@ import { placeWords } from "../../../model/port-place.ts";
 import type { NetworkView, NodeNetworkView } from "../../../model/network-views.ts";
 import { formatAge } from "../../client/age.ts";
 import { brokenWays } from "../../client/broken-ways.ts";
-import { findingWords } from "../../client/trouble-words.ts";
+import { symptomWords } from "../../client/trouble-words.ts";
 import { parsePacketPort, showTrace } from "./trace.ts";
 import { connect, show, type Program } from "../root.ts";
 import { formatMissing } from "../replicas/stats.ts";
@@ -62,7 +62,7 @@ function formatNetwork({ nodes, unreachable, openNamespaces = [], absentPorts = 
     ...ports,
     ...absentPorts.map(
       ({ namespace, name, ...place }) =>
-        `${namespace}/${name}: ${findingWords({ kind: "port-nowhere", ...place })}\n`,
+        `${namespace}/${name}: ${symptomWords({ kind: "port-nowhere", ...place })}\n`,
     ),
     openWords(openNamespaces),
     formatMissing(unreachable),
@@ -71,7 +71,7 @@ function formatNetwork({ nodes, unreachable, openNamespaces = [], absentPorts = 
 
 function firewallWords({ nodeName, firewall = [] }: NodeNetworkView): readonly string[] {
   if (firewall.length === 0) return [];
-  const what = findingWords({
+  const what = symptomWords({
     kind: "firewall",
     nodeName,
     chains: firewall.map(({ chain }) => chain),

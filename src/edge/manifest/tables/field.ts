@@ -59,7 +59,7 @@ export interface Field<Value> extends FieldWords {
 }
 
 /** A row for every field of the type, in the order of the manual. */
-export type Table<Part> = { readonly [Key in keyof Part & string]: Field<Part[Key]> };
+export type Table<Shape> = { readonly [Key in keyof Shape & string]: Field<Shape[Key]> };
 
 /** A field with both of its names. */
 export interface Row extends Field<unknown> {
@@ -70,7 +70,7 @@ export interface Row extends Field<unknown> {
 
 export type WrittenFields = { readonly [name: string]: Written | undefined };
 
-export function rowsOf<Part>(table: Table<Part>): readonly Row[] {
+export function rowsOf<Shape>(table: Table<Shape>): readonly Row[] {
   const fields: readonly [string, Field<unknown>][] = Object.entries(table);
   return fields.map(([key, one]) => ({ ...one, key, name: one.name ?? key }));
 }
@@ -81,13 +81,16 @@ export function entriesOf(rows: readonly Row[]): Readonly<Record<string, v.Gener
 }
 
 /** `checked` has come out of a schema with the table's entries. */
-export function readFields<Part>(table: Table<Part>, checked: Readonly<Record<string, unknown>>): Part {
+export function readFields<Shape>(table: Table<Shape>, checked: Readonly<Record<string, unknown>>): Shape {
   const values = rowsOf(table).map(({ key, name }) => [key, checked[name]]);
   // `Table` holds each row's schema to the type of its field; the compiler loses that on the way through a list.
-  return Object.fromEntries(values.filter(([, value]) => value !== undefined)) as Part;
+  return Object.fromEntries(values.filter(([, value]) => value !== undefined)) as Shape;
 }
 
-export function writtenFields<Part extends object>(table: Table<Part>, part: NoInfer<Part>): WrittenFields {
+export function writtenFields<Shape extends object>(
+  table: Table<Shape>,
+  part: NoInfer<Shape>,
+): WrittenFields {
   return Object.fromEntries(
     rowsOf(table).map(({ key, name, form }) => {
       const value: unknown = Reflect.get(part, key);
@@ -97,8 +100,8 @@ export function writtenFields<Part extends object>(table: Table<Part>, part: NoI
 }
 
 /** What has no row stays as it is. */
-export function canonicalFields<Part extends object, Whole extends Part>(
-  table: Table<Part>,
+export function canonicalFields<Shape extends object, Whole extends Shape>(
+  table: Table<Shape>,
   whole: Whole,
 ): Whole {
   const copy = { ...whole };

@@ -29,7 +29,7 @@ export interface PacketTracePorts {
   readonly problem: string | undefined;
 }
 
-type Question<Part extends PacketQuestion["part"]> = Extract<PacketQuestion, { readonly part: Part }>;
+type Question<Kind extends PacketQuestion["part"]> = Extract<PacketQuestion, { readonly part: Kind }>;
 
 const loopback = "lo";
 const whenLed = stepAdvice(
