@@ -58,7 +58,7 @@ export const longEntries = {
     {
       type: "list of containers",
       meaning:
-        "What a replica runs, side by side on one node: they share network, host name and IPC. Started in this order, stopped in the reverse. With one container, its fields may stand at the top instead.",
+        "The containers of a replica run on one node, and share network, host name and IPC. They start in this order and stop in the reverse. The fields of a single container may stand at the top instead.",
       example: "[{name: web, image: nginx}, {name: log, image: tail}]",
     },
   ),

@@ -14,8 +14,7 @@ const resourcesSchema = v.pipe(
     cpu: v.optional(
       field(parsedText("an amount of CPU such as 500m", parseCpu), {
         type: "amount of CPU",
-        meaning:
-          "Most cores that it gets, and what is reserved where `cpuReservation` says nothing else. 0 sets no limit.",
+        meaning: "The limit in cores, also reserved unless `cpuReservation` is set. 0 sets no limit.",
         example: "500m",
       }),
       "0",
@@ -24,7 +23,7 @@ const resourcesSchema = v.pipe(
       field(parsedText("an amount of CPU such as 100m", parseCpu), {
         type: "amount of CPU",
         meaning:
-          "Cores to reserve on the node, at most `cpu` where that is a limit (Kubernetes: requests). Where cores are short, containers share them by it. 0 reserves nothing.",
+          "Cores to reserve on the node, at most `cpu` where that is a limit (Kubernetes: requests). Containers share scarce cores in this proportion. 0 reserves nothing.",
         example: "100m",
         absent: "as much as `cpu`",
       }),
@@ -33,7 +32,7 @@ const resourcesSchema = v.pipe(
       field(parsedText("an amount of memory such as 64Mi", parseMemory), {
         type: "amount of memory",
         meaning:
-          "Most bytes that it gets, and what is reserved where `memoryReservation` says nothing else. 0 sets no limit; else at least 1Mi.",
+          "The limit in bytes, also reserved unless `memoryReservation` is set. 0 sets no limit; else at least 1Mi.",
         example: "64Mi",
       }),
       "0",

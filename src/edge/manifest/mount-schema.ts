@@ -26,14 +26,15 @@ const longMount = v.pipe(
   closedObject({
     target: field(parsedText("an absolute path", parsePath), {
       type: "absolute path",
-      meaning: "Where it is seen inside. One may lie in another, whose directory then gets a place for it.",
+      meaning:
+        "The path in the container. A mount may lie inside another mount, which then gets the mount point.",
       example: "/var/lib/data",
     }),
     volume: v.optional(
       field(parsedText("the name of a volume", parseVolumeName), {
         type: "name",
         meaning:
-          "A directory that the node keeps under this name for the deployment. It outlives replicas and the deployment, and stays on its node; `muster volume rm` removes it.",
+          "A directory that the node keeps under this name for the deployment. The volume outlives replicas and the deployment, and stays on its node until `muster volume rm`.",
         example: "data",
       }),
     ),
@@ -57,14 +58,14 @@ const longMount = v.pipe(
       field(parsedText("an amount of bytes such as 64Mi", parseSize), {
         type: "amount of bytes",
         meaning:
-          "Memory, of at most this size; it counts towards the container's. 0 leaves the limit to the kernel: half of the machine's memory.",
+          "A file system in memory of at most this size, counted towards the container's memory. 0 leaves the limit to the kernel: half of the machine's memory.",
         example: "64Mi",
       }),
     ),
     readOnly: v.optional(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
-        meaning: "The container cannot write to it; not for tmpfs.",
+        meaning: "Makes the mount read-only; not for tmpfs.",
         example: "true",
       }),
       "false",
@@ -73,7 +74,7 @@ const longMount = v.pipe(
       field(parsedText("private, slave or shared", parsePropagation), {
         type: "private, slave or shared",
         meaning:
-          "What of `bind` is mounted later, with all below: `slave` lets the container see it, `shared` lets each side see the other's. Short: `/mnt:/mnt:ro,slave`.",
+          "For later mounts anywhere below `bind`: with `slave` the container sees the machine's, with `shared` each side sees the other's. Short: `/mnt:/mnt:ro,slave`.",
         example: "slave",
         absent: "private; slave where the agent's own files are inside, as in `/`",
       }),
@@ -82,7 +83,7 @@ const longMount = v.pipe(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
         meaning:
-          "What is in the volume can be lost. Otherwise a replica that has written there starts again on that node only, and waits while it is away.",
+          "The volume's content may be lost. Otherwise a replica that has written there restarts only on that node, and waits while the node is away.",
         example: "true",
       }),
       "false",
@@ -99,7 +100,7 @@ const longMount = v.pipe(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
         meaning:
-          "The volume is that of the namespace: all deployments that mount it so see the same files, and run on the node that has it.",
+          "The volume belongs to the namespace: all deployments that mount it as `shared` see the same files, and run on its node.",
         example: "true",
       }),
       "false",
@@ -178,21 +179,21 @@ const fileSchema = v.pipe(
   closedObject({
     path: field(parsedText("an absolute path", parseTarget), {
       type: "absolute path",
-      meaning: "Where it stands inside; directories are made as needed, also in a mount.",
+      meaning: "The path in the container; directories are made as needed, also in a mount.",
       example: "/etc/app.conf",
     }),
     content: v.optional(
       field(textOf("text", contentLengthMax), {
         type: "text",
-        meaning: "What is in it, as UTF-8; 128 Ki characters at most, and 95 KiB of a secret one.",
+        meaning: "The file's content, as UTF-8; 128 Ki characters at most, and 95 KiB of a secret one.",
         example: "listen 8080",
-        absent: "required; of a secret file, what is in it now",
+        absent: "required; a secret file keeps its content",
       }),
     ),
     mode: v.optional(
       field(parsedText("a mode in octal", parseMode), {
         type: "octal number",
-        meaning: "Its permission bits.",
+        meaning: "The file's permission bits.",
         example: '"0600"',
       }),
       "0644",
@@ -200,7 +201,7 @@ const fileSchema = v.pipe(
     owner: v.optional(
       field(parsedText("a user", parseUser), {
         type: "USER[:GROUP]",
-        meaning: "Who owns it: names of the image, or numbers.",
+        meaning: "The file's owner: names from the image, or numeric ids.",
         example: "postgres",
         absent: "the container's user",
       }),
@@ -209,7 +210,7 @@ const fileSchema = v.pipe(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
         meaning:
-          "Its content is shown nowhere, such as a password's: the fleet keeps it sealed, `inspect` shows it so, and on the machine it is in memory only.",
+          "Hides the content, such as a password: the fleet keeps it sealed, `inspect` shows it sealed, and the machine holds it in memory only.",
         example: "true",
       }),
       "false",

@@ -83,7 +83,7 @@ export const placeSchema = closedObject({
     field(constraints("a list such as [disk=ssd]"), {
       type: "list of KEY=VALUE, KEY!=VALUE, KEY or !KEY",
       meaning:
-        "What each of its machines has to have, or not to have, by labels. Every machine has the labels `node` (its name), `zone`, `arch`, and `runs` for each deployment that it runs: `runs=cache` is beside that one, `runs!=db` apart from it, and with its own name there is one replica at most on a machine.",
+        "Labels that a machine must have or lack. Every machine has `node` (its name), `zone`, `arch`, and `runs` for each of its deployments. `runs=cache` places beside `cache`, `runs!=db` apart from `db`, and `runs!=` with the own name allows one replica per machine.",
       example: '[disk=ssd, zone!=b, "!gpu", runs!=db]',
     }),
     [],
@@ -92,7 +92,7 @@ export const placeSchema = closedObject({
     field(constraints("a list such as [zone=a]"), {
       type: "list of the same",
       meaning:
-        "Machines where the first of these holds are taken first, among them those where the second does; others when there is no room.",
+        "Machines that meet the first condition are taken first, and the second condition decides among them. Other machines are taken when there is no room.",
       example: "[zone=a, runs=cache]",
     }),
     [],
@@ -100,7 +100,7 @@ export const placeSchema = closedObject({
   tolerate: v.optional(
     field(listOf("a list such as [gpu]", parsedText("a taint", parseTaint), constraintsMax), {
       type: "list of taints",
-      meaning: "Machines with these taints take it, too.",
+      meaning: "Machines with these taints take the replicas, too.",
       example: "[gpu]",
     }),
     [],
@@ -126,7 +126,7 @@ export const placeSchema = closedObject({
     field(choice(priorities), {
       type: priorities.join(", "),
       meaning:
-        "Where no machine has room, less important replicas make it: the least important first, and no more than it takes. They go elsewhere, or wait. What has to stay on its machine, for its data for example, is never displaced.",
+        "When no machine has room, a replica displaces less important ones: the least important first, and no more than needed. These move or wait. A replica bound to its machine, by data for example, is never displaced.",
       example: "high",
     }),
     "normal",

@@ -23,7 +23,7 @@ const portSchema = shortOrLong(
         field(parsedText("a port number or auto", parsePublishedPort), {
           type: "port number, or auto",
           meaning:
-            "The port of every node by which it is reached from outside. With `auto` the node that runs a replica chooses a free one for it; `muster inspect` shows it.",
+            "The port for clients outside, open on every node. With `auto` a replica's node chooses a free port; `muster inspect` shows it.",
           example: "8080",
           absent: "not published",
         }),
@@ -41,7 +41,7 @@ const portSchema = shortOrLong(
         field(parsedText("an address of a machine", parseAddress), {
           type: "IPv4 or IPv6 address",
           meaning:
-            "The published port is there on this address alone, on whichever machines have it; short: `192.0.2.7:5432:5432`.",
+            "The published port is open on this address alone, on the machines that have it; short: `192.0.2.7:5432:5432`.",
           example: "192.0.2.7",
           absent: "every address of every machine",
         }),
@@ -50,7 +50,7 @@ const portSchema = shortOrLong(
         field(parsedText("true or false", parseFlag), {
           type: "true or false",
           meaning:
-            "The published port is there only on machines that run a replica, and leads to that replica; a machine has one at most (Swarm: `mode: host`).",
+            "The published port is open only on machines with a replica, and leads to that replica; a machine runs one at most (Swarm: `mode: host`).",
           example: "true",
         }),
         "false",
@@ -58,7 +58,7 @@ const portSchema = shortOrLong(
       protocol: v.optional(
         field(choice(protocols), {
           type: "tcp or udp",
-          meaning: "How it is spoken to.",
+          meaning: "The port's protocol.",
           example: "udp",
         }),
         "tcp",

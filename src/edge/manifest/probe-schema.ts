@@ -25,7 +25,7 @@ const program = v.pipe(
 
 const port = field(parsedText("a port number", parsePortNumber), {
   type: "port number",
-  meaning: "The port of the replica's own network that is asked.",
+  meaning: "The port to probe, in the replica's own network.",
   example: "8080",
 });
 
@@ -54,7 +54,7 @@ const httpSchema = shortOrLong(
       path: v.optional(
         field(v.pipe(textOf("a path"), v.regex(httpPathPattern, "expected a path such as /healthz")), {
           type: "text",
-          meaning: "What is asked for, beginning with a slash.",
+          meaning: "The path of the request, beginning with a slash.",
           example: "/healthz",
         }),
         "/",
@@ -62,7 +62,7 @@ const httpSchema = shortOrLong(
       scheme: v.optional(
         field(choice(["http", "https"]), {
           type: "http or https",
-          meaning: "With https any certificate is taken.",
+          meaning: "With https any certificate is accepted.",
           example: "https",
         }),
         "http",
@@ -100,7 +100,7 @@ const grpcSchema = shortOrLong(
       service: v.optional(
         field(textOf("text", 1_024), {
           type: "text",
-          meaning: "The service that is asked about; empty asks about the whole server.",
+          meaning: "The service to check; empty checks the whole server.",
           example: "shop.Orders",
         }),
         "",
@@ -171,7 +171,7 @@ const probeSchema = v.pipe(
     initialDelay: v.optional(
       field(spanSchema, {
         type: "span of time",
-        meaning: "How long after the container's start the first one is made.",
+        meaning: "The time from the container's start to the first check.",
         example: "5s",
       }),
       "0s",
@@ -180,7 +180,7 @@ const probeSchema = v.pipe(
       field(periodSchema, {
         type: "span of time",
         meaning:
-          "How often it is made; for a readiness probe with `exec`, the pause after each answer. Who is not ready is asked every 5s at least.",
+          "The time between checks; for a readiness probe with `exec`, the pause after each answer. An unready container is checked every 5s at least.",
         example: "5s",
       }),
       "10s",
@@ -197,7 +197,7 @@ const probeSchema = v.pipe(
     successThreshold: v.optional(
       field(parsedText("a whole number", parseThreshold), {
         type: "whole number",
-        meaning: "Successes in a row that make it well again; only readiness may have more than 1.",
+        meaning: "Successes in a row until the probe passes again; only readiness may have more than 1.",
         example: "1",
       }),
       "1",
@@ -205,7 +205,7 @@ const probeSchema = v.pipe(
     failureThreshold: v.optional(
       field(parsedText("a whole number", parseThreshold), {
         type: "whole number",
-        meaning: "Failures in a row that make it failed.",
+        meaning: "Failures in a row until the probe fails.",
         example: "5",
       }),
       "3",
@@ -235,7 +235,7 @@ export const probesSchema = v.pipe(
       field(probeSchema, {
         type: "probe",
         meaning:
-          "Asked first, until it has succeeded once; only then do the others begin. When it fails, the container is killed and started again as `restart` says.",
+          "Runs until its first success; only then do the other probes begin. When this probe fails, the container is killed and restarted as `restart` says.",
         example: "{http: 8080/healthz, failureThreshold: 30, period: 1s}",
         absent: "the others begin at once",
       }),
@@ -244,7 +244,7 @@ export const probesSchema = v.pipe(
       field(shortOrLong(v.literal(ofImage, expected("a probe, or image")), probeSchema), {
         type: "probe, or image",
         meaning:
-          "While it fails the replica does not count as running: updates wait for it. `image` asks what the image itself has for this (Docker's HEALTHCHECK); one that has nothing is ready when it runs.",
+          "While this probe fails, the replica does not count as running, and updates wait. `image` uses the image's own check (Docker's HEALTHCHECK); without one, a running container is ready.",
         example: "{http: 8080/ready, period: 2s}",
         absent: "ready when it runs",
       }),
@@ -252,7 +252,7 @@ export const probesSchema = v.pipe(
     liveness: v.optional(
       field(probeSchema, {
         type: "probe",
-        meaning: "When it fails, the container is killed and started again as `restart` says.",
+        meaning: "When this probe fails, the container is killed and restarted as `restart` says.",
         example: "{tcp: 5432}",
         absent: "well while it runs",
       }),

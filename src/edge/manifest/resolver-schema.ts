@@ -14,7 +14,7 @@ const resolversSchema = v.pipe(
     servers: v.optional(
       field(listOf("a list such as [192.0.2.53]", parsedText("an address", parseResolver), serversMax), {
         type: "list of IPv4 or IPv6 addresses",
-        meaning: "Who is asked for names that are not the fleet's, the first ones first; three at most.",
+        meaning: "The DNS servers for names outside the fleet, asked in this order; three at most.",
         example: "[192.0.2.53]",
         absent: "the machine's",
       }),
@@ -23,7 +23,7 @@ const resolversSchema = v.pipe(
     search: v.optional(
       field(listOf("a list such as [example.com]", parsedText("a domain", parseDomain)), {
         type: "list of domains",
-        meaning: "Where short names are looked for, after the fleet's. `.` alone stands for nowhere else.",
+        meaning: "Search domains for short names, tried after the fleet's. `.` alone means none.",
         example: "[example.com]",
         absent: "the machine's",
       }),
@@ -32,7 +32,7 @@ const resolversSchema = v.pipe(
     options: v.optional(
       field(listOf("a list such as [ndots:2]", parsedText("an option", parseResolverOption)), {
         type: "list of options",
-        meaning: "As resolv.conf(5) has them.",
+        meaning: "The options of resolv.conf(5).",
         example: '["ndots:2", "timeout:1"]',
         absent: "the machine's",
       }),

@@ -26,7 +26,7 @@ const updateFields = closedObject({
   parallel: v.optional(
     field(parsedText("a whole number", parseParallel), {
       type: "whole number",
-      meaning: "So many replicas are replaced at a time, once the first new one has proved itself.",
+      meaning: "The number of replicas replaced at a time, once the first new one has proved itself.",
       example: "3",
       absent: "a quarter of them, rounded down; one where they keep data",
     }),
@@ -34,7 +34,8 @@ const updateFields = closedObject({
   watch: v.optional(
     field(span, {
       type: "span of time",
-      meaning: "So long each new replica has to run and be ready before it counts, and the old one stops.",
+      meaning:
+        "Each new replica has to run and be ready for this long; then it counts, and the old one stops.",
       example: "30s",
       absent: "the first one until its probes are well, or for 10 s without any; the others not",
     }),
@@ -43,7 +44,7 @@ const updateFields = closedObject({
     field(span, {
       type: "span of time",
       meaning:
-        "A new replica that runs for longer without being ready has failed. What its startup probe allows is added.",
+        "A new replica fails when it runs for longer without being ready. The time of its startup probe is added.",
       example: "2m",
       absent: formatSpan(readyWithinMsDefault),
     }),
@@ -52,7 +53,7 @@ const updateFields = closedObject({
     field(choice(updateOrders), {
       type: "start-first or stop-first",
       meaning:
-        "Whether the next replica serves before the old one stops, also where that has to wait for room, or begins after it. With start-first both use a shared volume at a time.",
+        "`start-first`: the new replica serves before the old one stops, even if it has to wait for room; both use a shared volume at once. `stop-first`: the old one stops first.",
       example: "stop-first",
       absent:
         "start-first where there is room, and no data, folder or device of the machine that both would use",
@@ -62,7 +63,7 @@ const updateFields = closedObject({
     field(choice(failureActions), {
       type: "rollback or pause",
       meaning:
-        "What becomes of a version whose replicas end again and again, or are not ready in time: the last one that ran comes back, or everything stays as it is until somebody decides.",
+        "A version fails when its replicas keep ending or are not ready in time. `rollback` returns to the last version that ran; `pause` changes nothing until a person decides.",
       example: "pause",
     }),
     "rollback",

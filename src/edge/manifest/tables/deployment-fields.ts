@@ -58,7 +58,7 @@ export const deploymentFields: Table<DeploymentFields> = {
   replicas: {
     form: defaulted(parsedText("a whole number", parseReplicas), "1"),
     type: "whole number",
-    meaning: "How many run, 0 to 10,000.",
+    meaning: "The number of replicas, 0 to 10,000.",
     example: "3",
     flags: [
       {
@@ -75,7 +75,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: textSet(listOf("a list such as [my_db]", parsedText("a name", parseAlias), aliasesMax)),
     type: "list of host names",
     meaning:
-      "Further names by which its namespace finds it, in any case and also with `_`. One that another deployment has for its own name leads there, and one that several have leads to all of them. A change replaces no replica.",
+      "More names for the deployment within its namespace, in any case and also with `_`. Another deployment's own name wins over an alias, and a shared alias leads to all its deployments. A change replaces no replica.",
     example: "[my_db, db.example.com]",
     flags: [
       {
@@ -92,7 +92,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: textSet(listOf("a list such as [shop/web]", parsedText("a deployment", parseCaller), callersMax)),
     type: "list of NAMESPACE/NAME or NAMESPACE/*",
     meaning:
-      "Which deployments of other namespaces reach its replicas; those of its own always do, unless it is `private`. A change replaces no replica.",
+      "These deployments of other namespaces may reach the replicas. The own namespace always may, unless `private` is set. A change replaces no replica.",
     example: "[shop/web, blog/*]",
     flags: [
       {
@@ -108,7 +108,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: mark,
     type: "true or false",
     meaning:
-      "Of its own namespace, too, only those reach it whom `allow` names, and its own replicas. Published ports are everybody's. A change replaces no replica.",
+      "Closes the deployment to its own namespace, too, except for its own replicas and `allow`. Published ports stay open to all. A change replaces no replica.",
     example: "true",
     flags: [
       { usage: "--private", help: "of its own namespace, too, only those reach it whom --allow names" },
@@ -119,7 +119,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: optional(parsedText("a name", parseName)),
     type: "name",
     meaning:
-      "What it is a part of, together with others of its namespace. Whoever applies all of it, as a Compose project or with `--application`, is told what has left the files, and deletes it with `--prune`. A change replaces no replica.",
+      "Groups deployments of a namespace. Applying the whole group, as a Compose project or with `--application`, names the deployments that have left the files; `--prune` deletes them. A change replaces no replica.",
     example: "shop",
     flags: [],
     compose: undefined,
@@ -128,7 +128,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: { schema: v.optional(afterSchema, {}), write: (after) => after },
     type: "map of NAME or NAMESPACE/NAME to running, ready or ended",
     meaning:
-      "What others have to have come to once before its first replica starts: `running` has been started, `ready` has a replica that is ready, `ended` has ended well. A change replaces no replica.",
+      "The first replica waits until each of these deployments has reached its state once: `running` (started), `ready` (a replica is ready) or `ended` (ended well). A change replaces no replica.",
     example: "{db: ready, migrate: ended}",
     flags: [
       {
@@ -144,7 +144,7 @@ export const deploymentFields: Table<DeploymentFields> = {
   update: {
     form: updateForm,
     type: "map",
-    meaning: "How a new version comes out. A change replaces no replica.",
+    meaning: "How a new version is rolled out. A change replaces no replica.",
     example: "{parallel: 3, watch: 30s}",
     flags: [],
     compose: undefined,
@@ -153,7 +153,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: { schema: v.optional(placeSchema), write: writtenPlace },
     type: "map",
     meaning:
-      "On which machines its replicas go. A change replaces none that is where it may be; others serve until one does in their place elsewhere.",
+      "Chooses the machines for the replicas. A change moves only replicas on machines that no longer fit; each serves until its successor does.",
     example: "{on: [disk=ssd], prefer: [zone=a]}",
     absent: "wherever there is room",
     flags: placeFlags,
@@ -164,7 +164,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: { schema: v.optional(guaranteeSchema, "available"), write: String },
     type: "available or exclusive",
     meaning:
-      "`exclusive`: at most one instance of each replica runs at any time, whatever fails, while clocks go at most a tenth wrong. What runs on a lost machine begins elsewhere some 13 s later, and a machine that reaches no majority of the deployment's voters ends it. Changes only while nothing of the deployment may run.",
+      "`exclusive`: at most one instance of each replica runs at any time, whatever fails, while clocks go at most a tenth wrong. A lost machine's replica starts elsewhere some 13 s later, and a machine ends its replica when cut off from a majority of the voters. The field changes only while no replica may run.",
     example: "exclusive",
     flags: [
       {

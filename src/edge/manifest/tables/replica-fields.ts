@@ -34,7 +34,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: textMap({ what: "label", pattern: labelPattern }),
     type: "map, or list of NAME=value",
     meaning:
-      "What users note of the deployment. They are a part of what runs: another label is another spec.",
+      "Your own notes on the deployment. Labels are part of the template, so a change replaces the replicas.",
     example: "{team: shop}",
     flags: [
       {
@@ -50,7 +50,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: defaulted(choice(restartPolicies), "always"),
     type: "always, on-failure or never",
     meaning:
-      "When a container that ended is started again: `on-failure` after an exit code other than 0. The first time at once, then with growing pauses.",
+      "When an ended container is restarted; `on-failure` means after an exit code other than 0. The first restart comes at once, later ones after growing pauses.",
     example: "on-failure",
     // `--restart` sets this field and the next: it is the command's own.
     flags: [],
@@ -61,9 +61,9 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: optional(parsedText("a whole number", parseThreshold)),
     type: "whole number",
     meaning:
-      "How often each container is started again at most, 1 to 1,000 (Kubernetes: backoffLimit). After that it stays ended, until `muster restart`.",
+      "The most restarts of each container, 1 to 1,000 (Kubernetes: backoffLimit). The container then stays ended until `muster restart`.",
     example: "5",
-    absent: "as often as it ends",
+    absent: "no limit",
     flags: [],
     compose: undefined,
     otherNames: ["backoffLimit"],
@@ -89,7 +89,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: optional(parsedText("a runtime", parseRuntime)),
     type: "name, or absolute path",
     meaning:
-      "What runs the containers: a runtime of the node such as `runc`, the path of one, or `process` for programs of the machine itself.",
+      "The runtime of the containers: one of the node such as `runc`, the path of one, or `process` for programs of the machine itself.",
     example: "crun",
     absent: "the node's",
     flags: [
@@ -105,7 +105,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
   hostname: {
     form: optional(parsedText("a host name", parseHostname)),
     type: "host name",
-    meaning: "What the machine is called inside, the same in every container and replica.",
+    meaning: "The host name, the same in every container and replica.",
     example: "web.example.com",
     absent: "NAME-REPLICA",
     flags: [{ usage: "--hostname <name>", help: "what the machine is called inside", check: parseHostname }],
@@ -120,7 +120,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     },
     type: "amount of bytes",
     meaning:
-      "Size of `/dev/shm`, which the containers of a replica share. What is in it counts towards the memory of whichever wrote it.",
+      "Size of `/dev/shm`, which the containers of a replica share. A file there counts towards the memory of the container that wrote it.",
     example: "256Mi",
     absent: exactBytes(sharedMemoryBytesDefault),
     flags: [
@@ -170,9 +170,9 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: optional(choice(networkModes)),
     type: "host, none or internal",
     meaning:
-      "`host`: the machine's own network, with all its interfaces, ports and loopback. `none`: loopback alone. `internal`: it reaches replicas of the fleet and nothing outside; published ports lead to it as always.",
+      "`host`: the machine's own network, with all its interfaces, ports and loopback. `none`: loopback alone. `internal`: the replica reaches only replicas of the fleet; its published ports still work.",
     example: "host",
-    absent: "one of its own, with a way to everybody",
+    absent: "its own network, with a way out",
     flags: [
       {
         usage: "--network <mode>",
@@ -192,9 +192,9 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     name: "dns",
     form: resolversForm,
     type: "map",
-    meaning: "Whom its programs ask for names. Those of the fleet are found whatever stands here.",
+    meaning: "The DNS settings of the containers. The fleet's names resolve with any settings.",
     example: "{servers: [192.0.2.53], search: [example.com]}",
-    absent: "as the machine has it",
+    absent: "the machine's",
     flags: resolverFlags,
     compose: undefined,
   },
@@ -202,7 +202,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: optional(machineOnly),
     type: "host",
     meaning:
-      "It sees all processes of the machine with their arguments. Root inside may end them, and read the variables, files and memory of all that have no more privileges than it has, other containers too.",
+      "The containers see all processes of the machine with their arguments. Root inside may end them, and read the variables, files and memory of any process without higher privileges, also in other containers.",
     example: "host",
     absent: "each container sees its own",
     flags: [{ usage: "--pid <whose>", help: "it sees all processes of the machine", choices: [ofMachine] }],
@@ -213,7 +213,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: optional(machineOnly),
     type: "host",
     meaning:
-      "Shared memory, semaphores and queues are the machine's, `/dev/shm` too: it reads and changes those of other programs.",
+      "The containers use the machine's shared memory, semaphores, queues and `/dev/shm`, and can read and change those of other programs.",
     example: "host",
     absent: "the replica's own",
     flags: [
