@@ -10,7 +10,7 @@ export const attachmentFields = {
     form: mountsForm,
     type: "list of SOURCE:TARGET[:ro], or of maps",
     meaning:
-      "What is put into the file tree. A source is the name of a volume, an absolute path of the machine, or `tmpfs` for memory (`tmpfs:TARGET[:SIZE]`).",
+      "Volumes, bind mounts and tmpfs. A source is the name of a volume, an absolute path of the machine, or `tmpfs` for memory (`tmpfs:TARGET[:SIZE]`).",
     example: "[data:/var/lib/data, /srv/www:/www:ro, tmpfs:/run:16Mi]",
     flags: mountFlags,
     compose: undefined,
@@ -28,7 +28,7 @@ export const attachmentFields = {
   logs: {
     form: logsForm,
     type: "map",
-    meaning: "How much of its output is kept.",
+    meaning: "How much of the container's output is kept.",
     example: "{size: 1Mi, files: 5}",
     flags: [],
     compose: undefined,
@@ -39,7 +39,7 @@ export const attachmentFields = {
     notOfInit: true,
     type: "list of [PUBLISHED:]CONTAINER[/PROTOCOL], or of maps",
     meaning:
-      "What the program listens on. A published port is there on every node, leads to any ready replica, and is this deployment's alone; with `auto` in its place each replica's node chooses a free one, which leads to that replica.",
+      "The program's ports. A published port is open on every node, leads to any ready replica, and belongs to this deployment alone. With `auto`, each replica's node chooses a free port for that replica.",
     example: "[8080:80, 53/udp]",
     flags: portFlags,
     compose: undefined,

@@ -12,7 +12,7 @@ export const confinementFields = {
     form: resourcesForm,
     type: "map",
     meaning:
-      "What the container may use. CPU and memory are reserved on the node, so that no node promises more than it has; what is reserved may be less than the limit.",
+      "Limits and reservations. CPU and memory are reserved on the node, so that no node promises more than it has. A reservation may be less than the limit.",
     example: "{cpu: 500m, memory: 256Mi, memoryReservation: 64Mi}",
     flags: resourceFlags,
     compose: undefined,
@@ -37,7 +37,7 @@ export const confinementFields = {
     form: mark,
     type: "true or false",
     meaning:
-      "Root inside is root of the machine: all capabilities and devices, no masked paths, no filter of system calls. Whoever gets into the container has the machine.",
+      "Root inside is root of the machine: all capabilities and devices, no masked paths, no filter of system calls. An intruder in the container has the machine.",
     example: "true",
     flags: [
       { usage: "--privileged", help: "root inside is root of the machine: all capabilities and devices" },
@@ -48,7 +48,7 @@ export const confinementFields = {
     form: textSet(listOf("a list such as [/dev/ttyUSB0]", parsedText("a device", parseDevice))),
     type: "list of SOURCE[:TARGET][:ACCESS]",
     meaning:
-      "Devices of the machine, or directories of them; a machine without them runs no replica. The access is of `r`, `w` and `m` (to make nodes), all where nothing is said.",
+      "Devices of the machine, or directories of them; a machine without them runs no replica. ACCESS is any of `r`, `w` and `m` (make device nodes), by default all.",
     example: "[/dev/ttyUSB0, /dev/sdb:/dev/disk:r]",
     flags: [
       {
@@ -121,7 +121,7 @@ export const confinementFields = {
     form: mark,
     type: "true or false",
     meaning:
-      "A small init is the first process: it ends what the program's children leave behind, and passes signals on. The node needs catatonit or tini.",
+      "A small init runs as the first process, reaps orphaned children and passes signals on. The node needs catatonit or tini.",
     example: "true",
     flags: [{ usage: "--init", help: "a small init is its first process" }],
     compose: { key: "init", as: "flag" },

@@ -12,7 +12,7 @@ export const programFields = {
     form: required(parsedText("an image reference", parseImage)),
     type: "image reference",
     meaning:
-      "`[host[:port]/]path[:tag][@digest]`. Kept as it is written: another writing is another spec. `none` with the runtime `process`.",
+      "`[host[:port]/]path[:tag][@digest]`. Kept as written: another spelling is another spec. `none` with the runtime `process`.",
     example: "registry.example.com/team/web:1.2",
     // An argument of `muster run`.
     flags: [],
@@ -22,7 +22,7 @@ export const programFields = {
     form: defaulted(choice(pullPolicies), "missing"),
     type: "missing, always or never",
     meaning:
-      "When the registry is asked what the tag means: when the node has no such image, at each apply and restart, or never. All replicas of a version run one image.",
+      "When the registry resolves the tag: when the node has no such image, at each apply and restart, or never. All replicas of a version run one image.",
     example: "always",
     flags: [
       {
@@ -75,7 +75,7 @@ export const programFields = {
     name: "workingDir",
     form: optional(parsedText("an absolute path", parsePath)),
     type: "absolute path",
-    meaning: "Where the program starts.",
+    meaning: "The program's working directory.",
     example: "/srv",
     absent: "the image's",
     flags: [{ usage: "-w, --workdir <path>", help: "where the program starts", check: parsePath }],
@@ -85,7 +85,7 @@ export const programFields = {
   user: {
     form: optional(parsedText("a user", parseUser)),
     type: "USER[:GROUP]",
-    meaning: "Names of the image, or numbers.",
+    meaning: "Names from the image, or numeric ids.",
     example: "1000:1000",
     absent: "the image's",
     flags: [
@@ -98,7 +98,7 @@ export const programFields = {
     form: textSet(listOf("a list such as [video]", parsedText("a group", parseGroup))),
     type: "list of groups",
     meaning:
-      "More groups of the user, beside those that the image gives it (Kubernetes: supplementalGroups): names of the image, or numbers.",
+      "More groups of the user, beside those from the image (Kubernetes: supplementalGroups): names from the image, or numeric ids.",
     example: "[video, 44]",
     flags: [
       {
