@@ -172,3 +172,26 @@ test("a steward that waits for the guardians' word is not taken for one whose ch
   };
   for (let seed = 1; seed <= 24; seed++) await withFleet(seed, async (world) => play(world, seed), 5);
 }, 60_000);
+
+test("a node that is leaving its fleet gets no vote in a new cohort", async () => {
+  await withFleet(1, async (world) => {
+    await declared(world);
+    expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
+    const leaving = world.node(3);
+    world.leave(leaving);
+    await world.run(100);
+    const sponsor = defined(world.node(1).agent, "the sponsor's agent");
+    const declaring = sponsor.deployments.declare(
+      { ...spec, name: "late" },
+      { requestId: "r2", createOnly: true },
+    );
+    expect((await world.settle(declaring, 5_000))?.ok).toBe(true);
+    const late = () =>
+      world.live
+        .flatMap(({ agent }) => agent?.cohorts() ?? [])
+        .find(({ charter }) => charter.name === "late");
+    expect(await world.until(() => late() !== undefined, 1_000)).toBe(true);
+    // As in a fleet of two.
+    expect(late()?.charter.voters).toHaveLength(1);
+  });
+});

@@ -151,7 +151,7 @@ class Sponsor {
     const first = await firstPlaces(this.#ports, this.#request, volunteers);
     this.#volunteers = volunteers;
     this.#first = first;
-    const nodes = this.#knowing(volunteers.answered);
+    const nodes = this.#staying(this.#knowing(volunteers.answered));
     const isPlaceable = first.placeable > 0 || spec.replicas === 0 || first.mayWait;
     const votersMax = votersTarget(nodes.length, spec.replicas);
     this.#lane.feed({ kind: "volunteers", nodes, votersMax, isPlaceable });
@@ -163,6 +163,13 @@ class Sponsor {
     const version = left === undefined ? protocolOfSpec(spec) : protocolOfState(left.state);
     const behind = this.#ports.fleet().alive.filter((node) => !knows(node, version));
     return nodes.filter((node) => !behind.some(({ id }) => id === node));
+  }
+
+  /** A node that leaves its fleet may be gone before the cohort can replace a voter, and it cannot tell that a founding needs it. */
+  #staying(nodes: readonly NodeId[]): readonly NodeId[] {
+    const leaving = this.#ports.membership.everybody().filter(({ meta }) => meta.condition === "leaving");
+    const staying = nodes.filter((node) => !leaving.some(({ id }) => id === node));
+    return staying.length > 0 ? staying : nodes;
   }
 
   async #admit(): Promise<void> {
