@@ -278,5 +278,19 @@ test("F10: an elected steward waits for its witnesses, and takes its cohort back
   expect(elected().feed(witnessed(rival, "silent", "silent"))).toEqual(["abandon", "refuse rival"]);
   // The guardians decide between two that were published, and against one of an earlier epoch.
   expect(elected().feed(witnessed(rival, charter.group, "silent"))).toEqual(["search"]);
-  expect(elected(2).feed(witnessed(rival, "silent", "silent"))).toEqual(["search"]);
+  expect(elected(2).feed(witnessed(rival, "none", "silent"))).toEqual(["search"]);
+});
+
+test("F10: a cohort of an earlier epoch stands in for no silent witness, and what is founded anew waits for none", () => {
+  const sponsor = new Played(b);
+  sponsor.establish();
+  const hears = (charter: Charter): readonly string[] => {
+    const steward = new Played();
+    steward.feed({ kind: "elected", charter, isExclusive: true });
+    return steward.feed(witnessed(rival, "silent", "silent"));
+  };
+  // One node has missed a deletion. Beyond the cut the deployment may have been founded again, and run.
+  const charter = { ...sponsor.known(), epoch: 2 };
+  expect(hears(charter)).toEqual([]);
+  expect(hears({ ...charter, ancestry: { line: [{ group: rival, specVersion: 1 }] } })).toEqual(["search"]);
 });

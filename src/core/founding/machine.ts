@@ -193,15 +193,10 @@ export class FoundingMachine implements Machine<FoundingInput, FoundingEffect> {
     this.#effects.push({ kind: "ask-witnesses", deployment: charter.deployment });
   }
 
-  /**
-   * F10 of an elected steward. It waits for its witnesses, for nothing of its cohort has begun. Once some node knows another cohort, the
-   * silent ones have nothing to add.
-   */
+  /** F10 of an elected steward. It waits for the witnesses that its sponsor needed, for nothing of its cohort has begun. */
   #heard(charter: Charter, testimonies: readonly Testimony[], now: Instant): void {
-    const known = knownCohorts(testimonies);
-    if (isForestalled(charter, known)) return this.#takeBack(charter, { kind: "rival" });
-    const isAlone = known.every((group) => group === charter.group);
-    if (isAlone && missingWitnesses(testimonies, this.#options.witnesses).length > 0)
+    if (isForestalled(charter, knownCohorts(testimonies))) return this.#takeBack(charter, { kind: "rival" });
+    if (charter.ancestry === undefined && missingWitnesses(testimonies, this.#options.witnesses).length > 0)
       this.#stage = { kind: "hearing", charter, againAt: now + this.#options.askPauseMs };
     else this.#search(undefined);
   }
