@@ -4,7 +4,6 @@
  */
 
 export const guarantees = ["available", "exclusive"] as const;
-export type Guarantee = (typeof guarantees)[number];
 
 /** As a spec has it: what is so anyway is not said. */
 export function canonicalGuarantee(guarantee: string | undefined): { readonly guarantee?: "exclusive" } {

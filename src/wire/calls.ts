@@ -160,7 +160,6 @@ const remainsResponseSchema = v.object({
   ),
   held: heldSchema,
 });
-export type RemainsAnswer = v.InferOutput<typeof remainsResponseSchema>;
 
 /** The founding did not come about: forget the group. */
 const groupRequestSchema = v.object({ group: groupIdSchema });
