@@ -9,7 +9,6 @@ import { CohortMachine } from "../../core/cohort/machine.ts";
 import type { UserChange } from "../../core/cohort/commands.ts";
 import type { CohortEffect, CohortInput, Members } from "../../core/cohort/messages.ts";
 import { defaultCohortOptions } from "../../core/cohort/options.ts";
-import { foundingTerm } from "../../core/cohort/founding.ts";
 import type { PlacementPolicy } from "../../core/cohort/places/placement-policy.ts";
 import type { CohortState, WriteReceipt } from "../../core/cohort/state.ts";
 import { ConsensusMachine, defaultConsensusOptions } from "../../core/consensus/consensus-machine.ts";
@@ -18,7 +17,7 @@ import type { ConsensusEvent } from "../../core/consensus/event.ts";
 import type { StoredState } from "../../core/consensus/entry-log.ts";
 import type { ConfState, Entry } from "../../core/consensus/entry.ts";
 import { isFromLeader, type Message } from "../../core/consensus/message.ts";
-import { firstStanding, isConfirmed, standingAfter } from "../../core/founding/standing.ts";
+import { firstStanding, standingAfter } from "../../core/founding/standing.ts";
 import type { Standing, StandingNews } from "../../core/founding/standing.ts";
 import { createRng } from "../../core/rng.ts";
 import type { Charter } from "../../model/charter.ts";
@@ -32,8 +31,8 @@ import { encode } from "../../wire/codec.ts";
 import { logConflict } from "./conflict-log.ts";
 import { logConsensus } from "./consensus-log.ts";
 import { EventHub } from "./event-hub.ts";
-import { commandOf, confChangeOf, persistWrites, proposalOf, snapshotDataOf, stateOf } from "./log-form.ts";
-import { MemberProgress } from "./member-progress.ts";
+import { commandOf, confChangeOf, persistWrites, proposalOf, stateOf } from "./log-form.ts";
+import { MemberRole } from "./member-role.ts";
 import { isBeyondFounding, remainsOf, type Remains } from "./remains.ts";
 import type { LogOptions } from "../log-options.ts";
 import { Mates } from "./mates.ts";
@@ -41,6 +40,7 @@ import { MachineLane } from "../turn/machine-lane.ts";
 import type { Turn, Work } from "../turn/turn.ts";
 import { groupStatusOf, type GroupStatus } from "./group-status.ts";
 import { LeaseAsks } from "./lease-asks.ts";
+import { Snapshots } from "./snapshots.ts";
 import { WaitingRequests } from "./waiting-requests.ts";
 
 /** What the steward's wishes become outside; answers come back through the group's methods. */
@@ -87,22 +87,17 @@ export class Group {
   readonly events = new EventHub();
   #standing: Standing;
   #charter: Charter;
-  #leader: NodeId | undefined;
-  #isLeading = false;
-  #appliedSinceSnapshot = 0;
-  /** Of the last entry that was handed to the cohort, whatever its kind. */
-  #appliedIndex: number;
+  readonly #role: MemberRole;
+  readonly #snapshots: Snapshots;
   readonly mates: Mates;
   /** The newest picture of the fleet, where the cohort has yet to be told. */
   #untold: Members | undefined;
-  readonly #progress = new MemberProgress();
 
   constructor(ports: GroupPorts, options: GroupOptions, stored: StoredState) {
     this.#ports = ports;
     this.#options = options;
     this.#charter = options.charter;
     this.#standing = firstStanding({ isFounding: options.isFounding, isWritten: isBeyondFounding(stored) });
-    this.#appliedIndex = stored.applied;
     this.#consensus = new ConsensusMachine(
       {
         ...defaultConsensusOptions,
@@ -115,6 +110,11 @@ export class Group {
       createRng(options.seed),
       ports.clock.now(),
     );
+    this.#role = new MemberRole({
+      consensus: this.#consensus,
+      member: this,
+      confirm: () => ports.confirm(this),
+    });
     this.mates = new Mates({ ...ports, consensus: this.#consensus, lane: () => this.#consensusLane });
     this.#consensusLane = new MachineLane(ports, {
       machine: this.#consensus,
@@ -136,6 +136,10 @@ export class Group {
       stepped: () => ports.stepped(this),
       onFailure: (error) => this.setAside(error),
     });
+    this.#snapshots = new Snapshots(
+      { consensusLane: this.#consensusLane, cohortLane: this.#cohortLane, cohort: this.#cohort },
+      { ...options.log, appliedIndex: stored.applied },
+    );
     this.leases = new LeaseAsks(ports, {
       confirm: (context) => this.#consensusLane.feed({ kind: "read-index", context }),
       decide: (input) => this.feed(input),
@@ -156,7 +160,7 @@ export class Group {
 
   /** The steward as this member knows it. */
   get steward(): NodeId | undefined {
-    return this.#leader;
+    return this.#role.leader;
   }
 
   get standing(): Standing {
@@ -169,11 +173,11 @@ export class Group {
 
   /** Nobody leads it as far as this member knows, or who does has been silent for long. */
   get isHeadless(): boolean {
-    return this.#leader === undefined || (!this.#isLeading && this.mates.isLeaderSilent);
+    return this.#role.leader === undefined || (!this.#role.isLeading && this.mates.isLeaderSilent);
   }
 
   get isSteward(): boolean {
-    return this.#isLeading;
+    return this.#role.isLeading;
   }
 
   /**
@@ -182,7 +186,7 @@ export class Group {
    * what it says then is older than what users were told.
    */
   get isCurrentSteward(): boolean {
-    return this.#isLeading && this.#standing.kind !== "yielding" && this.#cohort.isActiveSteward;
+    return this.#role.isLeading && this.#standing.kind !== "yielding" && this.#cohort.isActiveSteward;
   }
 
   /** Undefined on a member that has yet to receive its first snapshot. */
@@ -191,7 +195,7 @@ export class Group {
   }
 
   status(): GroupStatus {
-    return groupStatusOf(this.#consensus.status(), this.#isLeading);
+    return groupStatusOf(this.#consensus.status(), this.#role.isLeading);
   }
 
   /** All that is left of the cohort here; undefined where that is nothing, or cannot be trusted. */
@@ -220,7 +224,7 @@ export class Group {
   /** Others may rest, and count on this member. */
   #end(): void {
     this.#ports.send(this.id, this.#consensus.lastWords());
-    this.#isLeading = false;
+    this.#role.end();
     this.#consensusLane.close();
     this.#cohortLane.close();
   }
@@ -239,8 +243,8 @@ export class Group {
         this.state === undefined && !isFromLeader(message) ? undefined : { kind: "message", from, message },
       );
     }
-    if (!this.#isLeading || this.#progress.isWhole) return;
-    this.#consensusLane.feedWith(() => void this.#trackProgress());
+    if (!this.#role.awaitsProgress) return;
+    this.#consensusLane.feedWith(() => void this.#role.trackProgress());
   }
 
   /** Only the steward answers; others refuse with `no-steward`. */
@@ -278,12 +282,13 @@ export class Group {
     this.#cohortLane.feed({ kind: "members", ...fleet });
     // Both are certain enough to let go of the lease: membership has waited for a refutation, or the leader says so itself.
     const cannotLead = [...fleet.dead, ...fleet.suspect.filter(({ isStalled }) => isStalled === true)];
-    if (this.#leader !== undefined && cannotLead.some(({ id }) => id === this.#leader)) this.leaderDied();
+    if (this.#role.leader !== undefined && cannotLead.some(({ id }) => id === this.#role.leader))
+      this.leaderDied();
   }
 
   /** Membership has declared the steward's node dead: no need to wait for the election timeout. */
   leaderDied(): void {
-    if (this.#isLeading) return;
+    if (this.#role.isLeading) return;
     this.#consensusLane.feed({ kind: "leader-suspected" });
     this.#consensusLane.feed({ kind: "campaign", leaderDead: true });
   }
@@ -313,21 +318,20 @@ export class Group {
     switch (effect.kind) {
       case "send":
         this.#ports.send(this.id, effect.messages);
-        this.#noteSnapshots(effect.messages);
+        this.#snapshots.sent(effect.messages);
         return;
       case "apply":
         for (const entry of effect.entries) this.#apply(entry);
-        this.#appliedIndex = effect.entries.at(-1)?.index ?? this.#appliedIndex;
-        this.#trackProgress();
-        this.#snapshotIfDue(effect.entries.length);
+        this.#role.trackProgress();
+        this.#snapshots.applied(effect.entries);
         return;
       case "restore":
         this.feed({ kind: "restored", state: stateOf(effect.snapshot) });
-        this.#appliedIndex = effect.snapshot.index;
+        this.#snapshots.restored(effect.snapshot);
         this.#configChanged(effect.snapshot.conf);
         return;
       case "soft-state":
-        this.#takeRole(effect);
+        this.#role.take(effect);
         return;
       case "proposal-dropped":
         this.feed({ kind: "dropped", proposal: proposalOf(effect.proposal), reason: effect.reason });
@@ -336,7 +340,7 @@ export class Group {
       case "read-dropped":
         return this.leases.heard(effect);
       case "snapshot-wanted":
-        this.#takeSnapshot();
+        this.#snapshots.take();
         return;
       case "event":
         return this.#takeEvent(effect.event);
@@ -353,57 +357,10 @@ export class Group {
       this.#ports.beginAnew(this, event.kind === "self-overruled");
   }
 
-  #takeRole(effect: Extract<ConsensusEffect, { kind: "soft-state" }>): void {
-    const { role, leader, term } = effect;
-    this.#leader = leader;
-    this.#isLeading = role === "leader";
-    if (!this.#isLeading) this.#progress.clear();
-    const tell = (): void => {
-      this.feed({
-        kind: "role",
-        role: this.#isLeading ? "steward" : "follower",
-        ...(leader === undefined ? {} : { steward: leader }),
-        term,
-      });
-      this.#trackProgress();
-    };
-    if (!this.#isLeading || term === foundingTerm || isConfirmed(this.#standing)) return tell();
-    void this.#ports.confirm(this).then((mayLead) => {
-      if (mayLead) this.learn("vouched-for");
-      if (mayLead && this.#isLeading && this.status().term === term) tell();
-    });
-  }
-
-  /** A post tells nothing of its arrival: counting it as sent makes the leader ask the follower what it has. */
-  #noteSnapshots(messages: readonly Message[]): void {
-    for (const { kind, to } of messages)
-      if (kind === "snapshot") this.#consensusLane.feed({ kind: "snapshot-sent", peer: to, ok: true });
-  }
-
   #apply(entry: Entry): void {
     const command = commandOf(entry);
     if (command !== undefined)
       this.feed({ kind: "committed", index: entry.index, term: entry.term, command });
-  }
-
-  /**
-   * The image is taken by the cohort's lane, after everything that was applied before this. It stands for changes
-   * of members up to here too, which leave no mark in the state: a new learner waits for an image that knows it.
-   */
-  #takeSnapshot(): void {
-    this.#appliedSinceSnapshot = 0;
-    const index = this.#appliedIndex;
-    this.#cohortLane.feedWith(() => {
-      const { state } = this;
-      if (state !== undefined)
-        this.#consensusLane.feed({ kind: "snapshot-taken", index, data: snapshotDataOf(state) });
-      return undefined;
-    });
-  }
-
-  #snapshotIfDue(applied: number): void {
-    this.#appliedSinceSnapshot += applied;
-    if (this.#appliedSinceSnapshot >= this.#options.log.entriesPerSnapshot) this.#takeSnapshot();
   }
 
   #configChanged(conf: ConfState): void {
@@ -414,14 +371,7 @@ export class Group {
       learners: [...conf.learners, ...conf.learnersNext],
       joint: conf.votersOutgoing.length > 0,
     });
-    this.#trackProgress();
-  }
-
-  /** Tells the steward when a member's log has come close enough to count on it, and when it fell behind. */
-  #trackProgress(): void {
-    if (!this.#isLeading) return;
-    for (const news of this.#progress.news(this.#consensus.status()))
-      this.feed({ kind: "peer-progress", ...news });
+    this.#role.trackProgress();
   }
 
   #cohortWork(effect: CohortEffect): Work {

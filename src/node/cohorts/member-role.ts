@@ -1,0 +1,76 @@
+/** Whether Raft has made this member the leader, and when its cohort is told to act as the steward. */
+import { foundingTerm } from "../../core/cohort/founding.ts";
+import type { CohortInput } from "../../core/cohort/messages.ts";
+import type { ConsensusMachine } from "../../core/consensus/consensus-machine.ts";
+import type { ConsensusEffect } from "../../core/consensus/effect.ts";
+import { isConfirmed, type Standing, type StandingNews } from "../../core/founding/standing.ts";
+import type { NodeId } from "../../model/ids.ts";
+import { MemberProgress } from "./member-progress.ts";
+
+export interface MemberRolePorts {
+  readonly consensus: Pick<ConsensusMachine, "status">;
+  readonly member: {
+    readonly standing: Standing;
+    learn(news: StandingNews): void;
+    feed(input: CohortInput): void;
+  };
+  /** Whether the guardians let the member lead. Never rejects. */
+  readonly confirm: () => Promise<boolean>;
+}
+
+export class MemberRole {
+  readonly #ports: MemberRolePorts;
+  readonly #progress = new MemberProgress();
+  #leader: NodeId | undefined;
+  #isLeading = false;
+
+  constructor(ports: MemberRolePorts) {
+    this.#ports = ports;
+  }
+
+  get leader(): NodeId | undefined {
+    return this.#leader;
+  }
+
+  get isLeading(): boolean {
+    return this.#isLeading;
+  }
+
+  /** It leads, and some member has yet to catch up. */
+  get awaitsProgress(): boolean {
+    return this.#isLeading && !this.#progress.isWhole;
+  }
+
+  end(): void {
+    this.#isLeading = false;
+  }
+
+  take({ role, leader, term }: Extract<ConsensusEffect, { kind: "soft-state" }>): void {
+    const { consensus, member, confirm } = this.#ports;
+    this.#leader = leader;
+    this.#isLeading = role === "leader";
+    if (!this.#isLeading) this.#progress.clear();
+    const tell = (): void => {
+      member.feed({
+        kind: "role",
+        role: this.#isLeading ? "steward" : "follower",
+        ...(leader === undefined ? {} : { steward: leader }),
+        term,
+      });
+      this.trackProgress();
+    };
+    if (!this.#isLeading || term === foundingTerm || isConfirmed(member.standing)) return tell();
+    void confirm().then((mayLead) => {
+      if (mayLead) member.learn("vouched-for");
+      if (mayLead && this.#isLeading && consensus.status().term === term) tell();
+    });
+  }
+
+  /** Tells the steward when a member's log has come close enough to count on it, and when it fell behind. */
+  trackProgress(): void {
+    const { consensus, member } = this.#ports;
+    if (!this.#isLeading) return;
+    for (const news of this.#progress.news(consensus.status()))
+      member.feed({ kind: "peer-progress", ...news });
+  }
+}
