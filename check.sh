@@ -128,9 +128,9 @@ run() {
     build) step build bun run --silent "$([ "$with_tests" = yes ] && echo package || echo build)" ;;
     # The program for the other kind of processor, run by an emulator.
     cross) step cross bun run scripts/build.ts --target "$other" ;;
-    unit) suite unit --parallel src examples ;;
+    # With the dot it is a path; without, a pattern that files elsewhere match too.
+    unit) suite unit --parallel ./src ./examples ;;
     house) suite house test/tidy.test.ts test/releases ;;
-    # With the dot it is a path; without, a pattern that files in src match too.
     simulation) suite simulation --parallel ./sim ;;
     fleets) step_beneath fleets fleets "${FLEETS:-200}" ;;
     contract | integration | e2e) real+=("test/$1") ;;
