@@ -2,12 +2,13 @@
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { seeds } from "../test/rounds.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World } from "./world/world.ts";
 
 const deployments = 12;
 
-test.each([1, 2, 3])(
+test.each(seeds(1, 3))(
   "seed %d: of two machines a third takes a third, slowly, and nobody is without a replica meanwhile",
   async (seed) => {
     const world = new World({ seed, nodes: 2, link: lanLink, runtimeFailures: 0, log: logDefaults });

@@ -5,6 +5,7 @@ import { protocolVersions } from "../src/model/protocol.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { createRng } from "../src/core/rng.ts";
 import { defined } from "../src/model/assert.ts";
+import { rounds } from "../test/rounds.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 
@@ -196,7 +197,7 @@ async function leftAfterMs(seed: number): Promise<number | undefined> {
 
 test("a node that dies has left every other node's services after a second, seldom two", async () => {
   const times: number[] = [];
-  for (let seed = 1; seed <= 20; seed += 1) times.push((await leftAfterMs(seed)) ?? 0);
+  for (let seed = 1; seed <= rounds(10, 20); seed += 1) times.push((await leftAfterMs(seed)) ?? 0);
   const [middle = Infinity, worst = Infinity] = [times.length / 2, times.length - 1].map(
     (at) => times.toSorted((a, b) => a - b)[at],
   );

@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { rounds } from "../test/rounds.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { storm } from "./workloads/storm.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
@@ -162,7 +163,7 @@ const weights = {
   majority: 0,
 };
 
-test.each([1, 2, 3, 5, 6, 7, 9, 10])(
+test.each([1, 2, 3, 5, 6, 7, 9, 10].slice(0, rounds(3, 8)))(
   "seed %d: machines are set back while users write, and nothing is lost",
   async (seed) => {
     const { problems, faults } = await storm({ seed, profile: { weights, nodes: 4, deadlyAnswers: 0 } });

@@ -2,11 +2,12 @@ import { expect, test } from "bun:test";
 import { createRng } from "../src/core/rng.ts";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { rounds } from "../test/rounds.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World } from "./world/world.ts";
 
 const key = { namespace: "default", name: "web" };
-const seeds = 10;
+const seeds = rounds(4, 10);
 
 /**
  * Writes one after the other from a node that lives, while the steward's machine loses power:

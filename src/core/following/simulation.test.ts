@@ -4,7 +4,7 @@ import { seeds } from "../../../test/rounds.ts";
 import { followingDefaults } from "./options.ts";
 import { keyOf, listingOf, SimulatedFleet, type Cohort, type Node } from "./testing/simulated-fleet.ts";
 
-const all = seeds(20, 200);
+const all = seeds(8, 200);
 
 /** A lease, what a deposed steward takes to find out, and a little for the messages. */
 const boundMs = followingDefaults.leaseMs + 2_000;
