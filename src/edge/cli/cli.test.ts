@@ -385,7 +385,7 @@ describe("explain", () => {
     const page = await muster(["explain", "spec.containers.resources"]);
     expect(page.code).toBe(0);
     expect(page.out).toStartWith("spec.containers.resources\n\ntype:     map\n");
-    expect(page.out).toContain("  cpu  (amount of CPU; default: 0)\n      Most cores");
+    expect(page.out).toContain("  cpu  (amount of CPU; default: 0)\n      The limit in cores");
     const leaf = JSON.parse((await muster(["explain", "stopTimeout", "--json"])).out);
     expect(leaf).toMatchObject({ path: "stopTimeout", type: "span of time", default: "10s", fields: [] });
     expect((await muster(["explain"])).out).toContain("  initContainers  (list of containers)\n");
