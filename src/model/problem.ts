@@ -5,6 +5,7 @@ export const problemCodes = [
   "invalid-spec",
   "invalid-request",
   "unauthorized",
+  "forbidden",
   "not-found",
   "already-exists",
   "changed",

@@ -36,6 +36,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/deployments",
+    needs: "look",
     summary: "Deployments, of one namespace or all",
     takes: query(listQuery),
     answer: json("deployments"),
@@ -47,6 +48,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/deployments/:namespace/:name",
+    needs: "look",
     summary: "One deployment",
     takes: nothing,
     answer: json("deployment", { headers: (view) => ({ etag: versionTag(view) }) }),
@@ -56,6 +58,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "PUT",
     path: "/v1/deployments/:namespace/:name",
+    needs: "change",
     summary: "Declares it: creates it, or makes it so",
     takes: body(specSchema),
     headers: [idempotent, createOnly, basis, pinsHeader],
@@ -75,6 +78,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/deployments/:namespace/:name/sealed",
+    needs: "change",
     summary:
       "The spec as a PUT would declare it: secret files sealed, those without content as they are now. Changes nothing",
     takes: body(specSchema),
@@ -87,6 +91,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "DELETE",
     path: "/v1/deployments/:namespace/:name",
+    needs: "change",
     summary: "Ends it for good",
     takes: nothing,
     headers: [idempotent],
@@ -97,6 +102,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "DELETE",
     path: "/v1/deployments/:namespace/:name/data",
+    needs: "change",
     summary: "Gives up what a node that is lost for good has of it: its replicas start elsewhere",
     takes: query(nodeQuery),
     headers: [idempotent],
@@ -109,6 +115,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/deployments/:namespace/:name/restart",
+    needs: "change",
     summary: "New replicas, one after the other; or new runs of one replica's containers, in place",
     takes: query(restartQuery),
     headers: [idempotent, pinsHeader],
@@ -129,6 +136,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/deployments/:namespace/:name/rollout",
+    needs: "change",
     summary: "Goes back to a former version, holds an update, or lets it go on",
     takes: body(rolloutSchema),
     headers: [idempotent],
@@ -139,6 +147,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/deployments/:namespace/:name/recovery",
+    needs: "change",
     summary:
       "Begins anew from what is left when most of its voters are lost; an exclusive one only with mayRunTwice",
     takes: body(recoverySchema),
@@ -148,6 +157,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "PUT",
     path: "/v1/deployments/:namespace/:name/scale",
+    needs: "change",
     summary: "Changes the number of replicas",
     takes: body(scaleSchema),
     headers: [idempotent],
@@ -160,6 +170,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/deployments/:namespace/:name/cohort",
+    needs: "look",
     summary: "The nodes that keep it, and what they can lose",
     takes: nothing,
     answer: json("cohort"),
@@ -168,6 +179,7 @@ export const deploymentEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/deployments/:namespace/:name/events",
+    needs: "look",
     summary: "Its history; with follow it goes on",
     takes: query(eventsQuery),
     headers: [resume],

@@ -4,6 +4,7 @@
  */
 import type { BunRequest } from "bun";
 import type { GenericSchema, InferOutput } from "valibot";
+import type { Caller, Need } from "../../model/caller.ts";
 import { givenUpProblem, ProblemError } from "../../model/problem.ts";
 import type { DeploymentKey, NodeApi } from "../../node/node-api.ts";
 import type { Checked } from "../../wire/template.ts";
@@ -21,6 +22,7 @@ import {
   upgraded,
   type ApiServer,
 } from "./requests.ts";
+import { refuseBelow } from "./rights/refusals.ts";
 import { bytesResponse, eventsResponse, linesResponse } from "./streams.ts";
 
 type Method = "GET" | "POST" | "PUT" | "DELETE";
@@ -152,6 +154,7 @@ export interface ApiParts {
 }
 
 interface Call<Given> extends ApiParts {
+  readonly caller: Caller;
   readonly given: Given;
   readonly headers: Headers;
   /** The deployment that the path names. */
@@ -165,6 +168,8 @@ interface Call<Given> extends ApiParts {
 interface Description<M extends Method, Path extends string, Kind extends string, Given, Result> {
   readonly method: M;
   readonly path: Path;
+  /** Callers of a lesser role are refused, and so are those who do not have the namespace that the path names. */
+  readonly needs: Need;
   /** One phrase, for the API's document. */
   readonly summary: string;
   readonly takes: Taken<Kind, Given>;
@@ -184,7 +189,11 @@ export interface Endpoint<
   Given = unknown,
   Result = unknown,
 > extends Description<M, Path, Kind, Given, Result> {
-  serve(parts: ApiParts, request: BunRequest<string>, server: ApiServer): Promise<Response | undefined>;
+  serve(
+    parts: ApiParts & { readonly caller: Caller },
+    request: BunRequest<string>,
+    server: ApiServer,
+  ): Promise<Response | undefined>;
 }
 
 export function endpoint<
@@ -204,6 +213,7 @@ export function endpoint<
   return {
     ...description,
     async serve(parts, request, server) {
+      refuseBelow(parts.caller, description.needs, request.params.namespace);
       const given = await takes.read(request);
       const abort = isLong ? abortWith(request, server) : new AbortController();
       if (description.method !== "GET" && (await isGivenUp(request))) throw new ProblemError(givenUpProblem);

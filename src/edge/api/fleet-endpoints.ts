@@ -19,6 +19,7 @@ import { metricsContentType, metricsText } from "./metrics-text.ts";
 export const metricsEndpoint = endpoint({
   method: "GET",
   path: "/metrics",
+  needs: "operate",
   summary: "Counters and measures in Prometheus' text format",
   takes: nothing,
   answer: text(metricsContentType),
@@ -30,6 +31,7 @@ export const fleetEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/openapi.json",
+    needs: "look",
     summary: "This document",
     takes: nothing,
     answer: text("application/json"),
@@ -38,6 +40,7 @@ export const fleetEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/status",
+    needs: "look",
     summary: "The answering node",
     takes: nothing,
     answer: json("status"),
@@ -46,6 +49,7 @@ export const fleetEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/nodes",
+    needs: "look",
     summary: "All nodes of the fleet",
     takes: nothing,
     answer: json("nodes"),
@@ -54,6 +58,7 @@ export const fleetEndpoints = [
   endpoint({
     method: "PUT",
     path: "/v1/nodes",
+    needs: "operate",
     summary: "Says whether a node takes replicas, and keeps those that it has",
     takes: body(availabilityBody),
     answer: json("nodeAvailability"),
@@ -63,6 +68,7 @@ export const fleetEndpoints = [
   endpoint({
     method: "DELETE",
     path: "/v1/nodes",
+    needs: "operate",
     summary: "Shuts a node out that never comes back: the fleet's keys change, and what it has is given up",
     takes: query(forgetQuery),
     headers: [idempotent],
@@ -73,6 +79,7 @@ export const fleetEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/nodes/labels",
+    needs: "operate",
     summary: "Changes labels and taints of a node; null and false take one away",
     takes: body(marksBody),
     answer: json("markedNode"),
@@ -82,6 +89,7 @@ export const fleetEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/invites",
+    needs: "operate",
     summary: "A token with which machines join; at most 30 days",
     takes: body(inviteSchema),
     answer: json("invite", { status: 201 }),
@@ -90,6 +98,7 @@ export const fleetEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/invites",
+    needs: "operate",
     summary: "Invites that still let machines in, of every node that answers",
     takes: nothing,
     answer: json("invites"),
@@ -98,6 +107,7 @@ export const fleetEndpoints = [
   endpoint({
     method: "DELETE",
     path: "/v1/invites",
+    needs: "operate",
     summary: "Takes an invite back",
     takes: query(inviteQuery),
     answer: json("inviteTakenBack"),
@@ -106,6 +116,7 @@ export const fleetEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/promises",
+    needs: "look",
     summary: "What nodes have promised, on every reachable one or this one",
     takes: query(scopeQuery),
     answer: json("promises"),
@@ -114,6 +125,7 @@ export const fleetEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/usage",
+    needs: "look",
     summary: "What machines and containers use",
     takes: query(scopeQuery),
     answer: json("usage"),
@@ -122,6 +134,7 @@ export const fleetEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/down",
+    needs: "operate",
     summary:
       "Leaves the fleet; with keep only the agent ends; with halt its containers stop too, and the node stays a member",
     takes: body(downSchema),

@@ -7,6 +7,7 @@ export const networkEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/network",
+    needs: "look",
     summary: "How nodes stand in the network between machines",
     takes: query(scopeQuery),
     answer: json("network"),
@@ -15,6 +16,7 @@ export const networkEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/namespaces",
+    needs: "look",
     summary: "Namespaces, and which of them are open to each other",
     takes: nothing,
     answer: json("namespaces"),
@@ -23,6 +25,7 @@ export const networkEndpoints = [
   endpoint({
     method: "PUT",
     path: "/v1/namespaces",
+    needs: "operate",
     summary: "Opens a namespace to all others that are open, or closes it",
     takes: body(namespaceSchema),
     answer: json("namespaceChange"),
@@ -31,6 +34,7 @@ export const networkEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/names",
+    needs: "look",
     summary: "What a replica of a namespace hears that asks for a name",
     takes: query(nameQuery),
     answer: json("name"),
@@ -39,6 +43,7 @@ export const networkEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/network/trace",
+    needs: "look",
     summary: "How far a packet gets from one replica or node to another, and what stops it",
     takes: query(traceQuery),
     answer: json("trace"),

@@ -5,6 +5,7 @@ const statuses: Readonly<Record<ProblemCode, number>> = {
   "invalid-spec": 422,
   "invalid-request": 400,
   unauthorized: 401,
+  forbidden: 403,
   "not-found": 404,
   "already-exists": 409,
   changed: 412,

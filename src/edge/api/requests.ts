@@ -2,6 +2,7 @@
 import type { BunRequest, Server } from "bun";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type * as v from "valibot";
+import type { Caller } from "../../model/caller.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import type { DeploymentKey } from "../../node/node-api.ts";
@@ -14,22 +15,20 @@ export type ApiServer = Server<ExecSocket>;
 /** Seconds a request may be quiet; streams lift it for themselves. */
 const idleTimeoutSeconds = 120;
 
-export type Allow = (request: Request) => Problem | undefined;
+/** Says who calls, or throws ProblemError. It is asked at each request, so a change of rights counts at once. */
+export type WhoCalls = (request: Request) => Caller;
 type Handle = (request: BunRequest<string>, server: ApiServer) => Promise<Response | undefined>;
 
 /** Runs a handler, and answers what it throws. */
-export function answerWith(allow: Allow) {
-  return (handle: Handle): Handle =>
-    async (request, server) => {
-      try {
-        server.timeout(request, idleTimeoutSeconds);
-        const refusal = allow(request);
-        if (refusal !== undefined) throw new ProblemError(refusal);
-        return await handle(request, server);
-      } catch (error) {
-        return problemResponse(problemOf(error));
-      }
-    };
+export function answering(handle: Handle): Handle {
+  return async (request, server) => {
+    try {
+      server.timeout(request, idleTimeoutSeconds);
+      return await handle(request, server);
+    } catch (error) {
+      return problemResponse(problemOf(error));
+    }
+  };
 }
 
 export function queryOf(request: Request): unknown {

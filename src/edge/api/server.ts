@@ -1,14 +1,16 @@
 /** The HTTP API of one node: on a unix socket that only its owner can open, and if asked for on loopback. */
 import type { Server } from "bun";
 import { chmodSync } from "node:fs";
-import { ProblemError, type Problem } from "../../model/problem.ts";
+import { rootCaller } from "../../model/caller.ts";
+import { ProblemError } from "../../model/problem.ts";
 import type { NodeApi } from "../../node/node-api.ts";
-import { refuseWithout } from "./access-token.ts";
+import { holderOf } from "./access-token.ts";
 import { frameBytesMax } from "./exec-frames.ts";
 import type { ExecSocket } from "./exec-socket.ts";
 import { metricsEndpoint } from "./fleet-endpoints.ts";
 import { problemResponse } from "./problem-status.ts";
 import { RequestMeter, type Routes } from "./request-meter.ts";
+import type { WhoCalls } from "./requests.ts";
 import { createRoutes, endpoints } from "./routes.ts";
 import { clearSocketFile } from "./socket-file.ts";
 
@@ -41,6 +43,7 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
   await clearSocketFile(options.socketPath);
   const meter = new RequestMeter();
   const parts = { api, meter };
+  const handlersFor = (whoCalls: WhoCalls) => handlers(createRoutes(endpoints, parts, whoCalls), meter);
   const servers: Server<ExecSocket>[] = [];
   // The file is made with the umask: between making it and chmod anybody could open it.
   const umask = process.umask(0o177);
@@ -48,7 +51,7 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
     servers.push(
       Bun.serve<ExecSocket, string>({
         unix: options.socketPath,
-        ...handlers(createRoutes(endpoints, parts, refuseBrowser), meter),
+        ...handlersFor(() => rootCaller),
       }),
     );
   } finally {
@@ -81,12 +84,10 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
     const { loopback, metrics } = options;
     if (loopback !== undefined) {
       const { token, ...at } = loopback;
-      const refuseStranger = refuseWithout(token);
-      const allow = (request: Request) => refuseBrowser(request) ?? refuseStranger(request);
-      port = listen(at, handlers(createRoutes(endpoints, parts, allow), meter), "--api-port");
+      port = listen(at, handlersFor(holderOf(token)), "--api-port");
     }
     if (metrics !== undefined) {
-      const routes = createRoutes([metricsEndpoint], parts, refuseBrowser);
+      const routes = createRoutes([metricsEndpoint], parts, () => rootCaller);
       metricsPort = listen(metrics, handlers(routes, meter), "--metrics-listen");
     }
   } catch (error) {
@@ -144,10 +145,4 @@ function handlers(routes: Routes, meter: RequestMeter) {
       close: (socket: Bun.ServerWebSocket<ExecSocket>) => socket.data.closed(),
     },
   };
-}
-
-/** A page that a user of this machine has open must not reach the agent: browsers name the page's origin. */
-function refuseBrowser(request: Request): Problem | undefined {
-  if (request.headers.get("origin") === null) return undefined;
-  return { code: "invalid-request", message: "requests from web pages are refused" };
 }

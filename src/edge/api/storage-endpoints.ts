@@ -16,6 +16,7 @@ export const storageEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/images",
+    needs: "operate",
     summary: "The images of this node",
     takes: nothing,
     answer: json("images"),
@@ -24,6 +25,7 @@ export const storageEndpoints = [
   endpoint({
     method: "DELETE",
     path: "/v1/images",
+    needs: "operate",
     summary: "Takes a name from an image, and with its last name the image",
     takes: query(referenceQuery),
     answer: json("prune"),
@@ -32,6 +34,7 @@ export const storageEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/images/details",
+    needs: "operate",
     summary: "One image in full",
     takes: query(referenceQuery),
     answer: json("image"),
@@ -40,6 +43,7 @@ export const storageEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/images/pull",
+    needs: "operate",
     summary: "Brings an image from its registry",
     takes: body(pullSchema),
     answer: lines("imageEvent"),
@@ -48,6 +52,7 @@ export const storageEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/images/tags",
+    needs: "change",
     summary: "What their registries say that tags mean now, within two seconds. Brings nothing",
     takes: body(tagsSchema),
     answer: json("tags"),
@@ -56,6 +61,7 @@ export const storageEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/images/load",
+    needs: "operate",
     summary: "Takes the images of an archive on this machine",
     takes: body(loadSchema),
     answer: lines("imageEvent"),
@@ -64,6 +70,7 @@ export const storageEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/images/save",
+    needs: "operate",
     summary: "An archive of images",
     takes: body(saveSchema),
     answer: archiveAnswer,
@@ -72,6 +79,7 @@ export const storageEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/images/push",
+    needs: "operate",
     summary: "Sends an image to a registry",
     takes: body(pushSchema),
     answer: lines("imageEvent"),
@@ -81,6 +89,7 @@ export const storageEndpoints = [
   endpoint({
     method: "POST",
     path: "/v1/images/prune",
+    needs: "operate",
     summary: "Removes images that no name leads to, or with all those that are not in use",
     takes: body(pruneSchema),
     answer: json("prune"),
@@ -89,6 +98,7 @@ export const storageEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/volumes",
+    needs: "look",
     summary: "The volumes that this node keeps for deployments, those that are deleted included",
     takes: nothing,
     answer: json("volumes"),
@@ -97,6 +107,7 @@ export const storageEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/volumes/all",
+    needs: "look",
     summary: "The volumes of every node that answers",
     takes: nothing,
     answer: json("allVolumes"),
@@ -105,6 +116,7 @@ export const storageEndpoints = [
   endpoint({
     method: "DELETE",
     path: "/v1/volumes",
+    needs: "change",
     summary: "Removes a volume with all that it holds",
     takes: query(volumeQuery),
     answer: json("empty"),
