@@ -56,6 +56,7 @@ export const knownSince = {
   longHealthChecks: 3,
   startFirstBesideData: 3,
   recordKinds: 3,
+  access: 3,
   advice: 3,
 } as const;
 

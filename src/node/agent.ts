@@ -32,6 +32,7 @@ export class Agent implements NodeApi {
   readonly volumes: Requests["volumes"];
   readonly images: Rooms["images"];
   readonly namespaces: Rooms["namespaces"];
+  readonly access: Rooms["access"];
   readonly following: Rooms["following"];
   readonly #rooms: Rooms;
   readonly #ports: AgentPorts;
@@ -58,6 +59,7 @@ export class Agent implements NodeApi {
     this.volumes = rooms.requests.volumes;
     this.images = rooms.images;
     this.namespaces = rooms.namespaces;
+    this.access = rooms.access;
     this.following = rooms.following;
   }
 
@@ -68,6 +70,7 @@ export class Agent implements NodeApi {
     this.#ports.keyring.listen(() => this.#keysChanged());
     await rooms.directory.start();
     await this.namespaces.start();
+    await this.access.start();
     this.images.start();
     await rooms.network?.start();
     await rooms.book.start();
@@ -103,6 +106,7 @@ export class Agent implements NodeApi {
     rooms.groups.close();
     rooms.requests.mail.close();
     this.namespaces.close();
+    this.access.close();
     rooms.directory.close();
     rooms.book.close();
     rooms.membership.close();

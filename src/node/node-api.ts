@@ -25,6 +25,7 @@ import type {
 import type { UsageView } from "../model/usage.ts";
 import type { ExecRequest, ExecSession, LogLine, TerminalSize } from "../ports/container-runtime.ts";
 import type { ImagesApi } from "./containers/node-images.ts";
+import type { AccessApi } from "./fleet/access.ts";
 import type { NamespacesApi } from "./fleet/namespaces.ts";
 import type { NetworkApi } from "./requests/network-requests.ts";
 import type { VolumesApi } from "./requests/node-volumes.ts";
@@ -267,6 +268,7 @@ export interface NodeApi {
   readonly containers: ContainersApi;
   readonly network: NetworkApi;
   readonly namespaces: NamespacesApi;
+  readonly access: AccessApi;
   /** Of the node that answers. */
   readonly images: ImagesApi;
   /** Of the node that answers. */

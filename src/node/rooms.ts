@@ -13,6 +13,7 @@ import type { GroupId } from "../model/ids.ts";
 import type { Address } from "../ports/transport.ts";
 import { leaseQuestions } from "./promises/lease-questions.ts";
 import { Book, type BookPorts } from "./promises/book.ts";
+import { Access } from "./fleet/access.ts";
 import { Detours } from "./peers/detours.ts";
 import { Directory, type DirectoryPorts } from "./fleet/directory.ts";
 import { runErrand } from "./cohorts/errands.ts";
@@ -66,6 +67,7 @@ export class Rooms {
   readonly reporter: Reporter;
   readonly following: Following;
   readonly namespaces: Namespaces;
+  readonly access: Access;
   /** Undefined: this machine has no part in the network between machines. */
   readonly network: Network | undefined;
   readonly groups: Groups;
@@ -125,6 +127,7 @@ export class Rooms {
     const known = { groups, charterOf, membership: this.membership };
     this.following = new Following({ ...ports, ...known, peers }, { self: options.id, seed: seed() });
     this.namespaces = new Namespaces({ ...ports, ...known, peers, directory });
+    this.access = new Access({ ...ports, ...known, peers, directory });
     this.network = this.#createNetwork();
     this.groups = this.#createGroups({ policy, fleet });
     const parts = {

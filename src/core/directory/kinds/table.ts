@@ -1,5 +1,6 @@
 /** The kinds of record that the directory keeps. CONTRIBUTING.md says how one is added. */
 import type * as v from "valibot";
+import { access } from "./access.ts";
 import { charter } from "./charter.ts";
 import { dataPlaces } from "./data-places.ts";
 import { deploymentIndex } from "./deployment-index.ts";
@@ -13,6 +14,7 @@ const table = {
   namespaces,
   "data-places": dataPlaces,
   "volume-home": volumeHome,
+  access,
 };
 
 export type RecordKind = keyof typeof table;

@@ -1,0 +1,212 @@
+/** Who may do what: one record that every node holds, so that the node that is asked decides alone. */
+import { changedAccess, grantOf, type Given } from "../../core/directory/kinds/access.ts";
+import {
+  accessNamesMax,
+  accountFault,
+  grantNamespacesMax,
+  isSameRight,
+  peopleMax,
+  rightWords,
+  type AccessChange,
+  type Grant,
+} from "../../model/access.ts";
+import type { Caller } from "../../model/caller.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import type { Problem } from "../../model/problem.ts";
+import { knownSince } from "../../model/protocol.ts";
+import type { Entropy } from "../../ports/entropy.ts";
+import { caughtUpWithinMs, FleetRecord, type FleetRecordPorts } from "./fleet-record.ts";
+
+export interface GrantOptions {
+  /** The caller's name. */
+  readonly by: string;
+  /** Refuse with `already-exists` a name that has access, or whose access was taken back: so a backup undoes nothing. */
+  readonly createOnly?: boolean;
+}
+
+export interface AccessApi {
+  /** By name, as the guardians and this node know them. */
+  list(): Promise<readonly Grant[]>;
+  /** Replaces what the person had. */
+  add(wanted: Caller, options: GrantOptions): Promise<Outcome<AccessChange, Problem>>;
+  remove(name: string): Promise<Outcome<AccessChange, Problem>>;
+  /** What this node goes by, by name. None after its start, until it has asked the others or found nobody to ask. */
+  current(): readonly Grant[];
+  /** Called when `current` may have changed; a change is confirmed only after the listeners have returned. */
+  listen(listener: () => void): void;
+}
+
+export interface AccessPorts extends FleetRecordPorts {
+  readonly entropy: Entropy;
+}
+
+const searching: Problem = {
+  code: "unreachable",
+  message: "this node has just started, and is still looking for its fleet",
+  next: "run the command again in a few seconds",
+};
+
+export class Access implements AccessApi {
+  readonly #ports: AccessPorts;
+  readonly #record: FleetRecord<"access">;
+  #grants: readonly Grant[] = [];
+  #writer: string | undefined;
+
+  constructor(ports: AccessPorts) {
+    this.#ports = ports;
+    this.#record = new FleetRecord(ports, {
+      kind: "access",
+      since: knownSince.access,
+      subject: "who has access",
+    });
+    this.#record.listen(() => {
+      this.#grants = this.#record.entries.flatMap((entry) => grantOf(entry) ?? []);
+    });
+  }
+
+  async start(): Promise<void> {
+    await this.#record.start();
+  }
+
+  close(): void {
+    this.#record.close();
+  }
+
+  current(): readonly Grant[] {
+    return this.#record.hasCaughtUp ? this.#grants : [];
+  }
+
+  listen(listener: () => void): void {
+    this.#record.listen(listener);
+  }
+
+  async list(): Promise<readonly Grant[]> {
+    await this.#record.read();
+    return this.#grants;
+  }
+
+  async add(given: Caller, options: GrantOptions): Promise<Outcome<AccessChange, Problem>> {
+    const { name, role } = given;
+    const namespaces = given.namespaces && [...new Set(given.namespaces)].toSorted();
+    const right = { role, ...(namespaces === undefined ? {} : { namespaces }) };
+    const wanted = { name, ...right };
+    const fault = nameProblem(name) ?? rightProblem(wanted) ?? this.#unsettled() ?? this.#record.behind();
+    if (fault !== undefined) return refused(fault);
+    await this.#record.read();
+    const before = this.#grantOf(name);
+    const obstacle = (options.createOnly === true ? this.#taken(name) : undefined) ?? this.#full(name);
+    if (obstacle !== undefined) return refused(obstacle);
+    const isSame = before !== undefined && isSameRight(before, wanted);
+    const fresh = { ...right, sinceMs: Math.floor(this.#ports.clock.wallMs()), by: options.by };
+    const change = await this.#change(
+      name,
+      isSame ? { ...fresh, sinceMs: before.sinceMs, by: before.by } : fresh,
+    );
+    if (change.grant !== undefined && isSameRight(change.grant, wanted))
+      return ok({ ...change, changed: !isSame });
+    return refused({
+      code: "conflict",
+      message: `the access of ${name} was changed on another machine too, and the lesser right wins: ${name} ${change.grant === undefined ? "has no access" : `is ${rightWords(change.grant)}`}`,
+      next: "run the command again to replace that",
+    });
+  }
+
+  /** Also while a machine is behind: nothing may stand in the way of taking back. */
+  async remove(name: string): Promise<Outcome<AccessChange, Problem>> {
+    const fault = nameProblem(name) ?? this.#unsettled();
+    if (fault !== undefined) return refused(fault);
+    await this.#record.read();
+    if (this.#record.get(name) === undefined) {
+      // A machine that does not answer may know a grant that nobody here has heard of.
+      const silent = await this.#record.enter([]);
+      const mayHave = silent.length > 0 && this.#record.behind() === undefined;
+      if (this.#record.get(name) === undefined && !(mayHave && this.#record.entries.length < accessNamesMax))
+        return refused(this.#unknown(name));
+    }
+    const change = await this.#change(name, "taken-back");
+    return ok({ ...change, changed: change.before !== undefined });
+  }
+
+  async #change(name: string, says: Given | "taken-back"): Promise<Omit<AccessChange, "changed">> {
+    this.#writer ??= this.#ports.entropy.bytes(6).toHex();
+    const before = this.#grantOf(name);
+    const known = this.#record.get(name) ?? { name, changes: [] };
+    const unreachable = await this.#record.enter([changedAccess(known, this.#writer, says)]);
+    const grant = this.#grantOf(name);
+    return {
+      name,
+      ...(grant && { grant }),
+      ...(before && { before }),
+      unreachable,
+      withinMs: caughtUpWithinMs,
+    };
+  }
+
+  #grantOf(name: string): Grant | undefined {
+    return this.#grants.find((grant) => grant.name === name);
+  }
+
+  /** It could not name the machines that it does not reach. */
+  #unsettled(): Problem | undefined {
+    return this.#ports.membership.isSettled ? undefined : searching;
+  }
+
+  #taken(name: string): Problem | undefined {
+    if (this.#record.get(name) === undefined) return undefined;
+    const grant = this.#grantOf(name);
+    const message = grant ? `${name} is ${rightWords(grant)}` : `the access of ${name} was taken back`;
+    return { code: "already-exists", message };
+  }
+
+  #full(name: string): Problem | undefined {
+    if (this.#grantOf(name) === undefined && this.#grants.length >= peopleMax)
+      return {
+        code: "conflict",
+        message: `${peopleMax} people have access, and a fleet has room for no more`,
+        next: "take back the access of somebody else first",
+      };
+    if (this.#record.get(name) === undefined && this.#record.entries.length >= accessNamesMax)
+      return {
+        code: "conflict",
+        message: `${accessNamesMax} names have had access, and a fleet remembers no more`,
+        next: "use the name of an account that had access before",
+      };
+    return undefined;
+  }
+
+  #unknown(name: string): Problem {
+    const names = this.#grants.map((grant) => grant.name);
+    const some = `${names.slice(0, 5).join(", ")}${names.length > 5 ? " and others" : ""}`;
+    return {
+      code: "not-found",
+      message: `${name} has never had access`,
+      next: names.length === 0 ? "nobody but root has any" : `these have: ${some}`,
+    };
+  }
+}
+
+function nameProblem(name: string): Problem | undefined {
+  const fault = accountFault(name);
+  if (fault === undefined) return undefined;
+  return {
+    code: "invalid-request",
+    message: `${JSON.stringify(name.slice(0, 64))} cannot be named: ${fault}`,
+  };
+}
+
+function rightProblem({ role, namespaces }: Caller): Problem | undefined {
+  if (namespaces === undefined) return undefined;
+  const code = "invalid-request";
+  if (role === "operator")
+    return {
+      code,
+      message: "an operator is always one of the whole fleet",
+      next: "leave the namespaces out, or give the role editor",
+    };
+  if (namespaces.length > 0 && namespaces.length <= grantNamespacesMax) return undefined;
+  return {
+    code,
+    message: `a grant names 1 to ${grantNamespacesMax} namespaces, not ${namespaces.length}`,
+    next: "a grant without a list is for all namespaces",
+  };
+}
