@@ -118,7 +118,7 @@ export class FleetRecord<K extends RecordKind> {
   /** Compares with all guardians. Never rejects: what nobody says stays as it is known here. */
   async read(): Promise<void> {
     const { isSettled } = this.#ports.membership;
-    const guardians = this.#guardians();
+    const guardians = this.#guardians().filter((id) => id !== this.#ports.peers.self);
     const answers = await Promise.all(guardians.map((guardian) => this.#compare(guardian)));
     if (this.hasCaughtUp || !isSettled) return;
     this.#firstLooksLeft = answers.includes(true) || guardians.length === 0 ? 0 : this.#firstLooksLeft - 1;
@@ -145,11 +145,10 @@ export class FleetRecord<K extends RecordKind> {
     return membership.everybody().filter(({ meta }) => meta.protocolVersions[1] >= this.#options.since);
   }
 
-  /** The nearest first, and without this node. */
+  /** Of the live nodes that know the kind, the nearest first. */
   #guardians(): readonly NodeId[] {
     const live = this.#members().filter(({ status }) => status === "alive" || status === "suspect");
-    const others = live.map(({ id }) => id).filter((id) => id !== this.#ports.peers.self);
-    return nearestIds(this.#ref.key, others.toSorted(), directoryDefaults.guardians);
+    return nearestIds(this.#ref.key, live.map(({ id }) => id).toSorted(), directoryDefaults.guardians);
   }
 
   /** Resolves with the other's entries, where they differ from those here. */
@@ -189,7 +188,10 @@ export class FleetRecord<K extends RecordKind> {
     const { membership, peers } = this.#ports;
     if (!membership.isSettled) return eagerLookMs;
     const guardians = this.#guardians();
-    const guardian = guardians[Number.parseInt(peers.self.slice(0, 8), 16) % guardians.length];
+    // Guardians all ask the first of them, so no two groups of nodes only ever ask each other.
+    const guardian = guardians.includes(peers.self)
+      ? guardians.find((id) => id !== peers.self)
+      : guardians[Number.parseInt(peers.self.slice(0, 8), 16) % guardians.length];
     if (!this.hasCaughtUp || guardian === undefined || !(await this.#compare(guardian))) await this.read();
     const isCutOff = guardian === undefined && this.#members().some(({ status }) => status === "dead");
     return this.hasCaughtUp && !isCutOff ? lookMs : eagerLookMs;
