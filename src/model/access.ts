@@ -9,6 +9,13 @@ export interface Grant extends Caller {
   readonly by: string;
 }
 
+/** All that a fleet knows of access; a backup has the same. */
+export interface AccessView {
+  readonly access: readonly Grant[];
+  /** Names that have no access any more. */
+  readonly takenBack: readonly string[];
+}
+
 /** What holds after a change. */
 export interface AccessChange {
   readonly name: string;

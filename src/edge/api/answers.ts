@@ -16,6 +16,8 @@ import {
   union,
   type GenericSchema,
 } from "valibot";
+import type { AccessChange, AccessView } from "../../model/access.ts";
+import { roles } from "../../model/caller.ts";
 import { historyKinds, type HistoryEvent } from "../../model/event.ts";
 import { availabilities, memberConditions, memberStatuses } from "../../model/member.ts";
 import type { NamespaceChange, NamespaceView, NetworkView } from "../../model/network-views.ts";
@@ -95,6 +97,14 @@ const problem: Checked<Problem> = strictObject({
   next: exactOptional(string()),
   helps: exactOptional(helps),
   isUnknownRoute: exactOptional(described(literal(true), "What was not found is the request's own path.")),
+});
+
+const grant = strictObject({
+  name: string(),
+  role: picklist(roles),
+  namespaces: exactOptional(described(texts, "Absent: all of them.")),
+  sinceMs: count,
+  by: string(),
 });
 
 const empty = strictObject({});
@@ -308,6 +318,22 @@ export const answers = {
         described(texts, "Namespaces whose packets cannot be told from its own: they come in all the same."),
       ),
       withinMs: described(count, "After this every machine that is reached goes by it."),
+    }),
+  ),
+  access: of<AccessView>(
+    strictObject({
+      access: array(grant),
+      takenBack: described(texts, "Names that have no access any more."),
+    }),
+  ),
+  accessChange: of<AccessChange>(
+    strictObject({
+      name: string(),
+      grant: exactOptional(described(grant, "What holds now; absent for no access.")),
+      before: exactOptional(grant),
+      changed: described(boolean(), "False when it was so already."),
+      unreachable: described(texts, "Machines that have not confirmed it; all others go by it already."),
+      withinMs: described(count, "Those go by it this long after they can be reached again."),
     }),
   ),
   name: nameViewOf(rules),

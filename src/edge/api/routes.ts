@@ -1,5 +1,6 @@
 /** All endpoints, and the table of routes that the server takes. Routing between nodes is the node's own business. */
 import { ProblemError } from "../../model/problem.ts";
+import { accessEndpoints } from "./access-endpoints.ts";
 import { containerEndpoints } from "./container-endpoints.ts";
 import { deploymentEndpoints } from "./deployment-endpoints.ts";
 import type { ApiParts, Endpoint } from "./endpoint.ts";
@@ -11,6 +12,7 @@ import { storageEndpoints } from "./storage-endpoints.ts";
 
 export const endpoints = [
   ...fleetEndpoints,
+  ...accessEndpoints,
   ...networkEndpoints,
   ...storageEndpoints,
   ...deploymentEndpoints,

@@ -23,6 +23,7 @@ import { registerScale } from "./deployments/scale.ts";
 import { registerStop } from "./deployments/stop.ts";
 import { registerImage } from "./images/image.ts";
 import { registerVolume } from "./images/volume.ts";
+import { registerAccess } from "./machine/access.ts";
 import { registerBackup } from "./machine/backup.ts";
 import { registerDoctor } from "./machine/doctor.ts";
 import { registerDown } from "./machine/down.ts";
@@ -265,6 +266,12 @@ export const commands: readonly CommandEntry[] = [
     group: groups.machines,
     description: "make a token with which machines join",
     register: registerInvite,
+  },
+  {
+    name: "access",
+    group: groups.machines,
+    description: "give people a role, list them, or take their access back",
+    register: registerAccess,
   },
   {
     name: "node",

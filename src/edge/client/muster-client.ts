@@ -4,6 +4,7 @@
  */
 import type { Availability } from "../../model/member.ts";
 import type { MarksChange } from "../../model/node-marks.ts";
+import type { Caller } from "../../model/caller.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { Pin } from "../../model/pin.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
@@ -270,6 +271,20 @@ export class MusterClient {
 
   setNamespace(name: string, isOpen: boolean) {
     return this.#json("PUT /v1/namespaces", { body: { name, isOpen } });
+  }
+
+  access() {
+    return this.#json("GET /v1/access", {});
+  }
+
+  giveAccess({ name, role, namespaces }: Caller) {
+    return this.#json("POST /v1/access", {
+      body: { name, role, ...(namespaces && { namespaces: [...namespaces] }) },
+    });
+  }
+
+  takeAccessBack(name: string) {
+    return this.#json("DELETE /v1/access", { query: { name } });
   }
 
   /** What a replica of the namespace hears that asks for the name. */

@@ -1,5 +1,5 @@
 /** Who may do what: one record that every node holds, so that the node that is asked decides alone. */
-import { changedAccess, grantOf, type Given } from "../../core/directory/kinds/access.ts";
+import { changedAccess, grantOf, type AccessEntry, type Given } from "../../core/directory/kinds/access.ts";
 import {
   accessNamesMax,
   accountFault,
@@ -8,6 +8,7 @@ import {
   peopleMax,
   rightWords,
   type AccessChange,
+  type AccessView,
   type Grant,
 } from "../../model/access.ts";
 import type { Caller } from "../../model/caller.ts";
@@ -17,18 +18,13 @@ import { knownSince } from "../../model/protocol.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { caughtUpWithinMs, FleetRecord, type FleetRecordPorts } from "./fleet-record.ts";
 
-export interface GrantOptions {
-  /** The caller's name. */
-  readonly by: string;
-  /** Refuse with `already-exists` a name that has access, or whose access was taken back: so a backup undoes nothing. */
-  readonly createOnly?: boolean;
-}
-
 export interface AccessApi {
   /** By name, as the guardians and this node know them. */
   list(): Promise<readonly Grant[]>;
-  /** Replaces what the person had. */
-  add(wanted: Caller, options: GrantOptions): Promise<Outcome<AccessChange, Problem>>;
+  /** Names that have no access any more, as this node knows them. */
+  takenBack(): readonly string[];
+  /** Replaces what the person had. `by` is the caller's name. */
+  add(wanted: Caller, options: { readonly by: string }): Promise<Outcome<AccessChange, Problem>>;
   remove(name: string): Promise<Outcome<AccessChange, Problem>>;
   /** What this node goes by, by name. None after its start, until it has asked the others or found nobody to ask. */
   current(): readonly Grant[];
@@ -85,7 +81,24 @@ export class Access implements AccessApi {
     return this.#grants;
   }
 
-  async add(given: Caller, options: GrantOptions): Promise<Outcome<AccessChange, Problem>> {
+  takenBack(): readonly string[] {
+    return this.#record.entries.filter((entry) => grantOf(entry) === undefined).map(({ name }) => name);
+  }
+
+  /**
+   * Enters what a backup has, for names that are not known here. It replaces nothing: where a machine of the old fleet turns up with
+   * another word on a person, the lesser right wins. Resolves when it is on this node's disk.
+   */
+  async restore({ access, takenBack }: AccessView): Promise<void> {
+    const saved = [
+      ...access.map(({ name, ...given }) => this.#entryWith(name, given)),
+      ...takenBack.map((name) => this.#entryWith(name, "taken-back")),
+    ];
+    await this.#record.enter(saved.filter(({ name }) => this.#record.get(name) === undefined));
+    await this.#record.save();
+  }
+
+  async add(given: Caller, options: { readonly by: string }): Promise<Outcome<AccessChange, Problem>> {
     const { name, role } = given;
     const namespaces = given.namespaces && [...new Set(given.namespaces)].toSorted();
     const right = { role, ...(namespaces === undefined ? {} : { namespaces }) };
@@ -94,7 +107,7 @@ export class Access implements AccessApi {
     if (fault !== undefined) return refused(fault);
     await this.#record.read();
     const before = this.#grantOf(name);
-    const obstacle = (options.createOnly === true ? this.#taken(name) : undefined) ?? this.#full(name);
+    const obstacle = this.#full(name);
     if (obstacle !== undefined) return refused(obstacle);
     const isSame = before !== undefined && isSameRight(before, wanted);
     const fresh = { ...right, sinceMs: Math.floor(this.#ports.clock.wallMs()), by: options.by };
@@ -128,10 +141,8 @@ export class Access implements AccessApi {
   }
 
   async #change(name: string, says: Given | "taken-back"): Promise<Omit<AccessChange, "changed">> {
-    this.#writer ??= this.#ports.entropy.bytes(6).toHex();
     const before = this.#grantOf(name);
-    const known = this.#record.get(name) ?? { name, changes: [] };
-    const unreachable = await this.#record.enter([changedAccess(known, this.#writer, says)]);
+    const unreachable = await this.#record.enter([this.#entryWith(name, says)]);
     const grant = this.#grantOf(name);
     return {
       name,
@@ -142,6 +153,11 @@ export class Access implements AccessApi {
     };
   }
 
+  #entryWith(name: string, says: Given | "taken-back"): AccessEntry {
+    this.#writer ??= this.#ports.entropy.bytes(6).toHex();
+    return changedAccess(this.#record.get(name) ?? { name, changes: [] }, this.#writer, says);
+  }
+
   #grantOf(name: string): Grant | undefined {
     return this.#grants.find((grant) => grant.name === name);
   }
@@ -149,13 +165,6 @@ export class Access implements AccessApi {
   /** It could not name the machines that it does not reach. */
   #unsettled(): Problem | undefined {
     return this.#ports.membership.isSettled ? undefined : searching;
-  }
-
-  #taken(name: string): Problem | undefined {
-    if (this.#record.get(name) === undefined) return undefined;
-    const grant = this.#grantOf(name);
-    const message = grant ? `${name} is ${rightWords(grant)}` : `the access of ${name} was taken back`;
-    return { code: "already-exists", message };
   }
 
   #full(name: string): Problem | undefined {

@@ -72,7 +72,7 @@ export class FleetRecord<K extends RecordKind> {
     this.#method = copyMethodOf(kind, schema);
     ports.peers.handle(this.#method, async (_from, { hash, entries }) => {
       this.#learn(entries);
-      if (entries.length > 0) await this.#disk.save(this.entries);
+      if (entries.length > 0) await this.save();
       return hash === this.#ownHash() ? {} : { entries: this.entries };
     });
   }
@@ -138,6 +138,11 @@ export class FleetRecord<K extends RecordKind> {
       });
     const told = await askMembers(this.#members(), ({ id }) => this.#ask(id, entries, tellTimeoutMs));
     return told.unreachable;
+  }
+
+  /** Resolves when all that is known here is on this node's disk, or rejects. */
+  async save(): Promise<void> {
+    await this.#disk.save(this.entries);
   }
 
   #members(): readonly MemberRecord[] {

@@ -6,8 +6,10 @@
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
+import type { AccessView } from "../../model/access.ts";
 import type { Pin } from "../../model/pin.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
+import { accountSchema, givenSchema } from "../../wire/access.ts";
 import { pinsSchema, specSchema } from "../../wire/nouns.ts";
 import { countSchema } from "../../wire/scalars.ts";
 import { identityDirectory } from "./identity.ts";
@@ -27,9 +29,16 @@ export interface Restored {
   readonly missing: readonly string[];
   /** Where the machines of the backup were. */
   readonly addresses: readonly string[];
+  readonly people?: AccessView;
 }
 
 const fileName = "restored.json";
+
+/** A field that is not known may narrow a grant, so it is not dropped. */
+export const peopleSchema = v.strictObject({
+  access: v.array(v.strictObject({ name: accountSchema, ...givenSchema.entries })),
+  takenBack: v.array(accountSchema),
+});
 
 const restoredSchema = v.object({
   deployments: v.array(
@@ -42,6 +51,7 @@ const restoredSchema = v.object({
   ),
   missing: v.array(v.string()),
   addresses: v.optional(v.array(v.string()), []),
+  people: v.exactOptional(peopleSchema),
 });
 
 /** For `saveIdentity`. */

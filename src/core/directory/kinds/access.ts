@@ -5,8 +5,9 @@
  * force only where they were made without knowing of each other, and then the person has what all of them allow. No clock takes part.
  */
 import * as v from "valibot";
-import { accountFault, type Grant } from "../../../model/access.ts";
+import type { Grant } from "../../../model/access.ts";
 import { roles } from "../../../model/caller.ts";
+import { accountSchema, givenSchema } from "../../../wire/access.ts";
 import { countSchema, nameSchema } from "../../../wire/scalars.ts";
 import { compareText, type Kind } from "./kind.ts";
 
@@ -26,13 +27,6 @@ export interface AccessEntry {
   readonly changes: readonly Change[];
 }
 
-const givenSchema = v.object({
-  role: v.picklist(roles),
-  namespaces: v.exactOptional(v.pipe(v.array(nameSchema), v.minLength(1))),
-  sinceMs: countSchema,
-  by: v.pipe(v.string(), v.maxLength(256)),
-});
-
 const changeSchema = v.object({
   writer: nameSchema,
   count: countSchema,
@@ -40,13 +34,7 @@ const changeSchema = v.object({
 });
 
 export const access: Kind<AccessEntry> = {
-  schema: v.object({
-    name: v.pipe(
-      v.string(),
-      v.check((name) => accountFault(name) === undefined, "expected the name of an account"),
-    ),
-    changes: v.array(changeSchema),
-  }),
+  schema: v.object({ name: accountSchema, changes: v.array(changeSchema) }),
   name: ({ name }) => name,
   merge(a, b) {
     const changes = lastOfEach([...a.changes, ...b.changes]);

@@ -10,6 +10,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, resolve } from "node:path";
+import type { AccessView } from "../../../model/access.ts";
 import { pinsField } from "../../../model/pin.ts";
 import { ProblemError, type Problem } from "../../../model/problem.ts";
 import type { DeploymentView } from "../../../model/views.ts";
@@ -31,6 +32,8 @@ export interface BackupAnswer {
   readonly path: string;
   readonly bytes: number;
   readonly deployments: number;
+  /** How many have access; absent where nobody has ever had any. */
+  readonly people?: number;
   readonly encrypted: boolean;
   /** Declared as a member knew them last. */
   readonly stale: readonly string[];
@@ -49,7 +52,7 @@ export function registerBackup(program: Program, context: CliContext): void {
     )
     .addHelpText(
       "after",
-      "\nIn it: the keys of the fleet, and the declarations of all deployments of all namespaces.\nNot in it: what is in volumes and images, logs, and events.\n",
+      "\nIn it: the keys of the fleet, who has access, and the declarations of all deployments of all namespaces.\nNot in it: what is in volumes and images, logs, and events.\n",
     )
     .action(async (file, options, command) => {
       const flags = command.optsWithGlobals();
@@ -67,13 +70,19 @@ export function registerBackup(program: Program, context: CliContext): void {
       const members = (await client.nodes())
         .filter(({ status }) => status !== "left")
         .map(({ name, addresses }) => ({ name, addresses }));
-      const bytes = writeBackup({ fleet, members, ...told }, passphrase, Date.now());
+      const people = await peopleOf(client);
+      const bytes = writeBackup(
+        { fleet, members, ...told, ...(people && { people }) },
+        passphrase,
+        Date.now(),
+      );
       if (isStream) await context.console.write(bytes);
       else writeWhole(file, bytes);
       const answer: BackupAnswer = {
         path: isStream ? file : resolve(file),
         bytes: bytes.byteLength,
         deployments: told.deployments.length,
+        ...(people && { people: people.access.length }),
         encrypted: passphrase !== undefined,
         stale: told.stale,
         missing: told.missing,
@@ -83,10 +92,11 @@ export function registerBackup(program: Program, context: CliContext): void {
     });
 }
 
-function answerWords({ path, deployments, encrypted, stale, missing }: BackupAnswer): string {
+function answerWords({ path, deployments, people = 0, encrypted, stale, missing }: BackupAnswer): string {
   const count = deployments === 1 ? "1 deployment" : `${deployments} deployments`;
   const lines = [
     `${path === "-" ? "standard output" : path}: ${count} and the keys of the fleet`,
+    ...(people === 0 ? [] : [`with the access of ${people === 1 ? "1 person" : `${people} people`}`]),
     ...stale.map((name) => `as a member knew it last: ${name}`),
     ...missing.map((name) => `not in it: ${name}`),
     ...(encrypted ? [] : ["whoever has this file has the fleet: keep it secret, or use --passphrase-file"]),
@@ -144,6 +154,18 @@ async function closedNamespaces(client: MusterClient): Promise<ReadonlySet<strin
   } catch (error) {
     // An agent of the release before knows only open ones.
     if (error instanceof ProblemError && error.problem.code === "not-found") return new Set();
+    throw error;
+  }
+}
+
+/** Also those from whom it was taken back: a machine with an older disk may join the restored fleet. */
+async function peopleOf(client: MusterClient): Promise<AccessView | undefined> {
+  try {
+    const people = await client.access();
+    return people.access.length + people.takenBack.length === 0 ? undefined : people;
+  } catch (error) {
+    // An agent of the release before knows no access.
+    if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
     throw error;
   }
 }

@@ -35,6 +35,12 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster resolve _5432._tcp.db",
     "muster resolve -n shop 2.web --json",
   ],
+  access: [
+    "muster access add ann --role viewer",
+    "muster access add bob --role editor -n shop -n blog",
+    "muster access ls",
+    "muster access rm ann",
+  ],
   backup: [
     "muster backup fleet.backup",
     "muster backup fleet.backup --passphrase-file /root/passphrase --force",
