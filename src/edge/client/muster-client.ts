@@ -4,7 +4,6 @@
  */
 import type { Availability } from "../../model/member.ts";
 import type { MarksChange } from "../../model/node-marks.ts";
-import type { Caller } from "../../model/caller.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { Pin } from "../../model/pin.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
@@ -277,10 +276,8 @@ export class MusterClient {
     return this.#json("GET /v1/access", {});
   }
 
-  giveAccess({ name, role, namespaces }: Caller) {
-    return this.#json("POST /v1/access", {
-      body: { name, role, ...(namespaces && { namespaces: [...namespaces] }) },
-    });
+  giveAccess(body: Sent<"POST /v1/access">["body"]) {
+    return this.#json("POST /v1/access", { body });
   }
 
   takeAccessBack(name: string) {

@@ -134,6 +134,11 @@ export class Directory {
     return entriesIn(ref.kind, await this.#put(recordOf<RecordKind>(ref, [entry])));
   }
 
+  /** The same for a whole record's worth of entries, at the cost of one. */
+  async putAll(record: DirectoryRecord): Promise<void> {
+    await this.#put(record);
+  }
+
   /** Asks the guardians who may publish the first entry of an epoch. Undefined when it took too long to say. */
   async claimEntry<K extends RecordKind>(
     ref: RecordRef<K>,

@@ -21,12 +21,13 @@ import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 import type { Directory } from "./directory.ts";
 import { membersBehind } from "./fleet-picture.ts";
 import { KnownEntries } from "./known-entries.ts";
+import { LongLost, type LongLostMembership } from "./long-lost.ts";
 import type { Membership } from "./membership.ts";
 
 export interface FleetRecordPorts extends RememberedPorts {
   readonly peers: Pick<Peers, "self" | "handle" | "call">;
-  readonly directory: Pick<Directory, "put" | "heldEntries" | "listen">;
-  readonly membership: Pick<Membership, "isSettled" | "everybody">;
+  readonly directory: Pick<Directory, "putAll" | "heldEntries" | "listen">;
+  readonly membership: LongLostMembership & Pick<Membership, "isSettled">;
 }
 
 export interface FleetRecordOptions<K extends RecordKind> {
@@ -55,6 +56,7 @@ export class FleetRecord<K extends RecordKind> {
   readonly #method: ReturnType<typeof copyMethodOf<Entries[K]>>;
   readonly #known: KnownEntries<Entries[K]>;
   readonly #disk: Remembered<readonly Entries[K][]>;
+  readonly #longLost: LongLost;
   readonly #listeners: (() => void)[] = [];
   #hash: string | undefined;
   #firstLooksLeft = firstLooksMax;
@@ -67,6 +69,7 @@ export class FleetRecord<K extends RecordKind> {
     this.#options = options;
     this.#ref = { kind, key: sha256Hex(`fleet-record\0${kind}`).slice(0, 32) };
     this.#known = new KnownEntries(kinds[kind]);
+    this.#longLost = new LongLost(ports.membership);
     const schema = v.pipe(v.array(kinds[kind].schema), v.maxLength(entriesMax));
     this.#disk = new Remembered<readonly Entries[K][]>(ports, { key: `known-${kind}`, schema, subject });
     this.#method = copyMethodOf(kind, schema);
@@ -131,13 +134,16 @@ export class FleetRecord<K extends RecordKind> {
    */
   async enter(entries: readonly Entries[K][]): Promise<readonly string[]> {
     const { directory, logger } = this.#ports;
+    const { kind } = this.#options;
     this.#learn(entries);
-    for (const entry of entries)
-      directory.put(this.#ref, entry).catch((error: unknown) => {
-        logger.debug("an entry was not put", { subject: this.#options.subject, error: String(error) });
+    const names = new Set(entries.map(kinds[kind].name));
+    const merged = this.entries.filter((entry) => names.has(kinds[kind].name(entry)));
+    if (merged.length > 0)
+      directory.putAll(recordOf<RecordKind>(this.#ref, merged)).catch((error: unknown) => {
+        logger.debug("entries were not put", { kind, error: String(error) });
       });
     const told = await askMembers(this.#members(), ({ id }) => this.#ask(id, entries, tellTimeoutMs));
-    return told.unreachable;
+    return [...told.unreachable, ...this.#longLost.names()].toSorted();
   }
 
   /** Resolves when all that is known here is on this node's disk, or rejects. */
