@@ -54,6 +54,8 @@ export interface HistoryEvent {
   readonly promise?: PromiseId;
   /** Why, in words for people. */
   readonly cause: string;
+  /** Of `broken` by a machine's death: when the steward last heard that machine, by the clock of `atMs`. */
+  readonly heardMs?: number;
   /** The commands that `cause` names, as data. Absent where a machine of version 2 was in the fleet at the time. */
   readonly helps?: readonly Advice[];
 }

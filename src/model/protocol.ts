@@ -58,6 +58,7 @@ export const knownSince = {
   recordKinds: 3,
   access: 3,
   advice: 3,
+  lastHeard: 3,
 } as const;
 
 /** The newest version that a field of `part` came with. */

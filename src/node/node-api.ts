@@ -75,6 +75,8 @@ export interface HistoryQuery {
   readonly follow: boolean;
   /** The log index to begin at. */
   readonly sinceIndex: number;
+  /** Of the events that there are from there on, only the last so many. */
+  readonly tail?: number | undefined;
   readonly signal: AbortSignal;
 }
 

@@ -168,7 +168,8 @@ export class Rooms {
   fleetSnapshot(): Members {
     const { willed: condition, marks } = this.condition;
     const { forgotten } = this.ports.keyring;
-    const picture = { self: this.#options.id, condition, marks: marks.current, forgotten };
+    const lastHeardMs = (id: string): number | undefined => this.membership.deaths.of(id).heardMs;
+    const picture = { self: this.#options.id, condition, marks: marks.current, forgotten, lastHeardMs };
     return fleetSnapshot(this.membership.members(), picture);
   }
 

@@ -139,7 +139,13 @@ export const cohortCommandSchema = v.variant("kind", [
     kind: v.literal("report"),
     batches: v.array(v.object({ node: idSchema, reports: v.array(reportSchema) })),
   }),
-  v.object({ ...stamp, kind: v.literal("break"), promises: promiseIdsSchema, reason: textSchema }),
+  v.object({
+    ...stamp,
+    kind: v.literal("break"),
+    promises: promiseIdsSchema,
+    reason: textSchema,
+    heardMs: v.exactOptional(millisSchema),
+  }),
   v.object({ ...stamp, kind: v.literal("gone-on"), node: idSchema, reports: v.array(reportSchema) }),
   v.object({ ...stamp, kind: v.literal("release"), promises: promiseIdsSchema, reason: textSchema }),
   v.object({ ...stamp, kind: v.literal("replace"), replicas: slotsSchema, reason: textSchema }),
@@ -167,6 +173,7 @@ export const historyEventSchema = v.object({
   replica: v.exactOptional(countSchema),
   promise: v.exactOptional(promiseIdSchema),
   cause: textSchema,
+  heardMs: v.exactOptional(millisSchema),
   helps: v.exactOptional(helpsSchema),
 });
 

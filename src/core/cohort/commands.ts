@@ -119,6 +119,8 @@ export type StewardChange =
       readonly kind: "break";
       readonly promises: readonly PromiseId[];
       readonly reason: string;
+      /** When their dead node was last heard. Logged only where all know it. */
+      readonly heardMs?: number;
     }
   /** Their node is back with these broken promises, and nobody has taken their slots. Logged only where all know it. */
   | { readonly kind: "gone-on"; readonly node: NodeId; readonly reports: readonly InstanceReport[] }

@@ -89,6 +89,7 @@ export function note(
     readonly kind: HistoryKind;
     readonly cause: string;
     readonly node?: NodeId;
+    readonly heardMs?: number | undefined;
     readonly helps?: readonly Advice[] | undefined;
   },
   about?: PromiseRecord,
@@ -104,6 +105,7 @@ export function note(
     ...(node === undefined ? {} : { node }),
     ...(about === undefined ? {} : { replica: about.replica, promise: about.id }),
     cause: line.cause.slice(0, causeMax),
+    ...(line.heardMs === undefined ? {} : { heardMs: line.heardMs }),
     ...helpsField(line.helps),
   });
 }

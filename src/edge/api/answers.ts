@@ -192,6 +192,11 @@ export const answers = {
         labels: record(string(), string()),
         taints: exactOptional(described(texts, "Words that keep away replicas which do not tolerate them.")),
         protocol: exactOptional(described(count, "The newest version of the protocol that it knows.")),
+        heardMs: exactOptional(described(count, "Of a dead one: when the answering node last heard it.")),
+        returnedMs: exactOptional(
+          described(count, "When the answering agent last saw it come back from a death."),
+        ),
+        life: exactOptional(described(count, "Another number after each start of its agent.")),
         hasFirewall: exactOptional(
           described(literal(true), "A firewall of its machine drops what is forwarded for replicas."),
         ),
@@ -266,6 +271,9 @@ export const answers = {
       replica: exactOptional(count),
       promise: exactOptional(string()),
       cause: string(),
+      heardMs: exactOptional(
+        described(count, "Of `broken` by a machine's death: when the steward last heard it."),
+      ),
       helps: exactOptional(helps),
     }),
   ),

@@ -210,6 +210,7 @@ export const traceQuery = closedObject({
 export const eventsQuery = closedObject({
   follow: v.optional(queryFlag, "false"),
   since: v.exactOptional(queryCount),
+  tail: v.exactOptional(queryCount),
 });
 
 const choice = { replica: v.exactOptional(queryCount), container: v.exactOptional(nameSchema) };

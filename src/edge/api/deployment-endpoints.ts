@@ -185,10 +185,11 @@ export const deploymentEndpoints = [
     headers: [resume],
     // One entry may hold several events: whoever resumes at the id sees the last entry again, whole.
     answer: events("event", ({ index }) => `${index}`),
-    async handle({ api, key, given: { follow, since }, headers, signal }) {
+    async handle({ api, key, given: { follow, since, tail }, headers, signal }) {
       // Whoever reconnects asks for the same address again, and says in the header how far it came.
-      const sinceIndex = lastEventId(headers) ?? since ?? 0;
-      return valueOf(await api.deployments.events(key, { follow, sinceIndex, signal }));
+      const last = lastEventId(headers);
+      const begin = last === undefined ? { sinceIndex: since ?? 0, tail } : { sinceIndex: last };
+      return valueOf(await api.deployments.events(key, { follow, ...begin, signal }));
     },
   }),
 ] as const;

@@ -181,9 +181,9 @@ export class MusterClient {
 
   async *events(
     key: DeploymentKey,
-    { follow, sinceIndex, signal }: HistoryQuery,
+    { follow, sinceIndex, tail, signal }: HistoryQuery,
   ): AsyncGenerator<HistoryEvent> {
-    const sent = { key, query: { follow, since: sinceIndex } };
+    const sent = { key, query: { follow, since: sinceIndex, ...(tail === undefined ? {} : { tail }) } };
     let kind = "message";
     for await (const line of this.#lines("GET /v1/deployments/:namespace/:name/events", sent, signal)) {
       if (line === "") kind = "message";

@@ -29,7 +29,7 @@ import type { OwnMarks } from "../fleet/own-marks.ts";
 export interface FleetRequestsPorts {
   readonly membership: Pick<
     Membership,
-    "everybody" | "members" | "acquaintances" | "listen" | "refusal" | "former"
+    "everybody" | "members" | "acquaintances" | "listen" | "refusal" | "former" | "deaths"
   >;
   readonly peers: Peers;
   readonly clock: Clock;
@@ -120,13 +120,14 @@ export class FleetRequests implements FleetApi {
 
   nodes(): readonly NodeView[] {
     const { id } = this.#options;
-    const { marks } = this.#ports;
+    const { marks, membership } = this.#ports;
     return this.#members()
       .map((member) => {
         const { condition, hasFirewall } = member.meta;
         const view = {
           ...nodeView(judged(member, id), id, marks.current),
           ...(hasFirewall && { hasFirewall }),
+          ...membership.deaths.of(member.id),
         };
         // What it said last is no news of one that answers no more.
         return condition === undefined || member.status !== "alive" ? view : { ...view, condition };

@@ -172,14 +172,14 @@ async function serveEvents(
 ): Promise<void> {
   const abort = new AbortController();
   try {
-    const { group, follow, sinceIndex } = decodeAs(eventsHeaderSchema, header);
+    const { group, ...query } = decodeAs(eventsHeaderSchema, header);
     const member = await groups.joined(group);
     if (member === undefined) {
       duplex.abort();
       return;
     }
     const stream = new MessageStream(duplex);
-    for await (const event of followHistory(member, { follow, sinceIndex, signal: abort.signal }))
+    for await (const event of followHistory(member, { ...query, signal: abort.signal }))
       await stream.send(event);
     await stream.finish();
   } catch (error) {
