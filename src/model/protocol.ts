@@ -59,6 +59,7 @@ export const knownSince = {
   access: 3,
   advice: 3,
   lastHeard: 3,
+  callerNames: 3,
 } as const;
 
 /** The newest version that a field of `part` came with. */

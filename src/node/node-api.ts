@@ -55,6 +55,8 @@ export interface WriteAnswer {
 export interface WriteOptions {
   /** Repeating a request with the same id changes nothing twice; 1 to 64 characters. */
   readonly requestId: string;
+  /** The caller's name, for the history; without one it says "user". */
+  readonly by?: string;
   /** Whether the caller has stopped waiting, and may have asked for something else since: then no change begins. */
   readonly isGivenUp?: () => Promise<boolean>;
 }

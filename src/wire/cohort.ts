@@ -36,7 +36,14 @@ const promiseIdsSchema = v.array(promiseIdSchema);
 const slotsSchema = v.array(countSchema);
 
 const stamp = { atMs: millisSchema, actor: v.union([idSchema, v.literal("user")]), proposal: countSchema };
-const request = { ...stamp, requestId: requestIdSchema, keepsAdvice: v.exactOptional(v.literal(true)) };
+/** Of a caller: a person's, and room for a deployment's. */
+export const bySchema = v.exactOptional(v.pipe(v.string(), v.minLength(1), v.maxLength(256)));
+const request = {
+  ...stamp,
+  requestId: requestIdSchema,
+  by: bySchema,
+  keepsAdvice: v.exactOptional(v.literal(true)),
+};
 
 const unplaced = {
   key: textSchema,
@@ -169,6 +176,7 @@ export const historyEventSchema = v.object({
   atMs: millisSchema,
   kind: toldSchema(historyKinds),
   actor: v.union([idSchema, v.literal("user")]),
+  by: bySchema,
   node: v.exactOptional(idSchema),
   replica: v.exactOptional(countSchema),
   promise: v.exactOptional(promiseIdSchema),

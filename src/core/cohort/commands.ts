@@ -169,6 +169,8 @@ export type StewardChange =
 /** On what a user has asked for. */
 export interface RequestStamp {
   readonly requestId: string;
+  /** The caller's name, for the history. Logged only where all know it. */
+  readonly by?: string;
   /** The steward's to add, where all know it: answer and history keep their advice as data, beside its words. */
   readonly keepsAdvice?: true;
 }

@@ -105,6 +105,8 @@ export type CohortInput =
       readonly kind: "request";
       readonly requestId: string;
       readonly change: UserChange;
+      /** The caller's name, for the history. */
+      readonly by?: string;
     }
   /** Every call is answered: the driver makes a refusal `unreachable` of a failed connection. */
   | {

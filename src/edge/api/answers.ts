@@ -267,6 +267,7 @@ export const answers = {
       atMs: count,
       kind: picklist(historyKinds),
       actor: described(string(), 'A node\'s id, or "user".'),
+      by: exactOptional(described(string(), 'The caller behind "user", unless that was root.')),
       node: exactOptional(string()),
       replica: exactOptional(count),
       promise: exactOptional(string()),

@@ -6,7 +6,7 @@ import type { UserChange } from "../../core/cohort/commands.ts";
 import { spreadOver } from "../../core/cohort/places/everywhere.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Charter } from "../../model/charter.ts";
-import type { HistoryEvent } from "../../model/event.ts";
+import { byField, type HistoryEvent } from "../../model/event.ts";
 import { refused, ok, type Outcome } from "../../model/outcome.ts";
 import type { TagAnswer } from "../../model/pin.ts";
 import { givenUpProblem, type Problem } from "../../model/problem.ts";
@@ -121,7 +121,11 @@ export class DeploymentRequests implements DeploymentsApi {
         if (options.isGivenUp !== undefined && (await options.isGivenUp()))
           return { answer: refused(givenUpProblem) };
         return {
-          answer: await found(this.#ports, { ...founding, ...firstPins(this.#ports, spec, options) }),
+          answer: await found(this.#ports, {
+            ...founding,
+            ...firstPins(this.#ports, spec, options),
+            ...this.#named(options),
+          }),
         };
       });
       const outcome =
@@ -299,8 +303,8 @@ export class DeploymentRequests implements DeploymentsApi {
     return this.givingUp.forgetData(key, node, options);
   }
 
-  giveUpNode(node: NodeId, requestId: string): Promise<readonly string[]> {
-    return this.givingUp.giveUpNode(node, requestId);
+  giveUpNode(node: NodeId, options: WriteOptions): Promise<readonly string[]> {
+    return this.givingUp.giveUpNode(node, options);
   }
 
   async list(namespace: string | undefined): Promise<readonly DeploymentView[]> {
@@ -379,16 +383,24 @@ export class DeploymentRequests implements DeploymentsApi {
 
   async #change(
     charter: Charter,
-    { requestId, isGivenUp }: WriteOptions,
+    options: WriteOptions,
     change: UserChange,
   ): Promise<Outcome<WriteAnswer, Problem>> {
+    const { requestId, isGivenUp } = options;
     if (isGivenUp !== undefined && (await isGivenUp())) return refused(givenUpProblem);
+    const request = { group: charter.group, requestId, change, ...this.#named(options) };
     const deadline = this.#ports.clock.now() + writeDeadlineMs;
     const answer = await askSteward(this.#ports, charter, deadline, (node, timeoutMs) =>
-      askForChange(this.#ports.peers, node, { group: charter.group, requestId, change }, timeoutMs),
+      askForChange(this.#ports.peers, node, request, timeoutMs),
     );
     if (answer.ok) return answer.value;
     return refused(noSteward(charter, this.#ports.view, answer.error.tried, answer.error));
+  }
+
+  /** The caller's name, where all machines know of such names. */
+  #named({ by }: WriteOptions): { readonly by?: string } {
+    const behind = membersBehind(this.#ports.membership.everybody(), knownSince.callerNames);
+    return behind.length === 0 ? byField(by) : {};
   }
 
   /** Only what the steward says. */

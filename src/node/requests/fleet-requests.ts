@@ -68,7 +68,7 @@ export class FleetRequests implements FleetApi {
     this.availabilities = new NodeAvailabilities(ports);
     this.marks = new AllMarks(ports);
     this.down = ports.down;
-    const giveUp: ForgottenNodesPorts["giveUp"] = (node, id) => ports.deployments.giveUpNode(node, id);
+    const giveUp: ForgottenNodesPorts["giveUp"] = (...of) => ports.deployments.giveUpNode(...of);
     this.#forgottenNodes = new ForgottenNodes({ ...ports, giveUp });
   }
 

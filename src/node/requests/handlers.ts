@@ -104,13 +104,13 @@ function installCohortHandlers(ports: HandlerPorts): void {
     return { kind: "granted", promises: [...(await member.leases.ask(from, promises))] } as const;
   });
   peers.handle(methods.change, async (_from, request) => {
-    const { group, requestId, change } = request;
+    const { group, requestId, change, by } = request;
     const member = await groups.joined(group);
     // What a lineage takes while it yields would end with it.
     if (member === undefined || member.standing.kind === "yielding")
       return { kind: "unknown-group" } as const;
     if (!member.isSteward) return relayed(ports, member, request);
-    const outcome = await turn.unlessRefused(() => member.change(requestId, change));
+    const outcome = await turn.unlessRefused(() => member.change(requestId, change, by));
     if (outcome.ok) {
       const isUp = (node: NodeId): boolean => ports.view.member(node)?.status === "alive";
       await untilCopied({ clock: ports.clock, isUp }, member, outcome.value.index);

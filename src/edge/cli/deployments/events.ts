@@ -70,7 +70,7 @@ function formatEvent(event: HistoryEvent, names: NodeNames, isNamed: boolean): s
     event.replica === undefined ? "" : `replica ${event.replica}`,
     event.node === undefined ? "" : `on ${names(event.node)}`,
   ].filter((part) => part !== "");
-  const actor = event.actor === "user" ? "user" : names(event.actor);
+  const actor = event.actor === "user" ? (event.by ?? "user") : names(event.actor);
   const columns = [
     new Date(event.atMs).toISOString(),
     ...(isNamed ? [event.deployment.padEnd(16)] : []),
