@@ -63,6 +63,8 @@ import { startProblem } from "./start-problem.ts";
 
 export interface RunningNode {
   readonly api: NodeApi;
+  /** The agent's log, for its edges. */
+  readonly logger: Logger;
   /** Resolves when the agent has ended by itself, as after `down`. */
   readonly closed: Promise<void>;
   /** Ends the agent; containers go on. Harmless when it has ended. */
@@ -137,7 +139,7 @@ export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Pr
       groups.close();
       logger.info("agent ended");
     };
-    return { api: agent, closed: agent.closed, close, undo: () => close().then(forgetFleet) };
+    return { api: agent, logger, closed: agent.closed, close, undo: () => close().then(forgetFleet) };
   } catch (error) {
     await store.close();
     throw startProblem(error, options);

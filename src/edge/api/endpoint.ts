@@ -24,6 +24,7 @@ import {
 } from "./requests.ts";
 import { refuseBelow } from "./rights/refusals.ts";
 import { bytesResponse, eventsResponse, linesResponse } from "./streams.ts";
+import type { Witness } from "./witness.ts";
 
 type Method = "GET" | "POST" | "PUT" | "DELETE";
 
@@ -87,6 +88,7 @@ interface Connection {
   readonly request: Request;
   readonly server: ApiServer;
   readonly abort: AbortController;
+  readonly witness: Witness;
 }
 
 export interface Answer<Result> {
@@ -143,7 +145,10 @@ export function text(type: string): Answer<string> {
 
 export const session: Answer<ExecSocket> = {
   doc: { kind: "websocket" },
-  respond: (socket, { request, server }) => upgraded(server, request, socket),
+  respond(socket, { request, server, witness }) {
+    void socket.begun.then((problem) => witness.ended(problem));
+    return upgraded(server, request, socket);
+  },
 };
 
 /** What all endpoints work with. */
@@ -190,7 +195,7 @@ export interface Endpoint<
   Result = unknown,
 > extends Description<M, Path, Kind, Given, Result> {
   serve(
-    parts: ApiParts & { readonly caller: Caller },
+    parts: ApiParts & { readonly caller: Caller; readonly witness: Witness },
     request: BunRequest<string>,
     server: ApiServer,
   ): Promise<Response | undefined>;
@@ -215,6 +220,7 @@ export function endpoint<
     async serve(parts, request, server) {
       refuseBelow(parts.caller, description.needs, request.params.namespace);
       const given = await takes.read(request);
+      parts.witness.read(given);
       const abort = isLong ? abortWith(request, server) : new AbortController();
       if (description.method !== "GET" && (await isGivenUp(request))) throw new ProblemError(givenUpProblem);
       const call = {
@@ -227,7 +233,7 @@ export function endpoint<
         signal: abort.signal,
         isGivenUp: () => isGivenUp(request),
       };
-      return answer.respond(await handle(call), { request, server, abort });
+      return answer.respond(await handle(call), { request, server, abort, witness: parts.witness });
     },
   };
 }

@@ -23,6 +23,7 @@ type Phase =
 
 export class ExecSocket {
   readonly #begin: BeginSession;
+  readonly #begun = Promise.withResolvers<Problem | undefined>();
   #phase: Phase = { kind: "waiting" };
   #input: Promise<void> = Promise.resolve();
   #inputBytes = 0;
@@ -30,6 +31,11 @@ export class ExecSocket {
 
   constructor(begin: BeginSession) {
     this.#begin = begin;
+  }
+
+  /** Resolves when the session has begun, or with the reason that it has not. Never, when no first message comes. */
+  get begun(): Promise<Problem | undefined> {
+    return this.#begun.promise;
   }
 
   async message(peer: ExecPeer, data: string | Uint8Array): Promise<void> {
@@ -68,6 +74,7 @@ export class ExecSocket {
     try {
       const started = await this.#begin(json);
       if (!started.ok) throw new ProblemError(started.error);
+      this.#begun.resolve(undefined);
       // The peer may be gone by the time the process has begun.
       if (this.#isClosed()) {
         started.value.kill();
@@ -77,6 +84,7 @@ export class ExecSocket {
       peer.send(JSON.stringify({ started: true }));
       await this.#pump(peer, started.value);
     } catch (error) {
+      this.#begun.resolve(problemOf(error));
       this.#refuse(peer, error);
     }
   }

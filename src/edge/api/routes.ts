@@ -5,10 +5,12 @@ import { containerEndpoints } from "./container-endpoints.ts";
 import { deploymentEndpoints } from "./deployment-endpoints.ts";
 import type { ApiParts, Endpoint } from "./endpoint.ts";
 import { fleetEndpoints } from "./fleet-endpoints.ts";
+import { problemOf } from "./problem-status.ts";
 import { meteredRoutes, type Routes } from "./request-meter.ts";
 import { answering, type WhoCalls } from "./requests.ts";
 import { networkEndpoints } from "./network-endpoints.ts";
 import { storageEndpoints } from "./storage-endpoints.ts";
+import { noWitness } from "./witness.ts";
 
 export const endpoints = [
   ...fleetEndpoints,
@@ -24,12 +26,23 @@ export function createRoutes(
   served: readonly Endpoint[],
   parts: Omit<ApiParts, "endpoints">,
   whoCalls: WhoCalls,
+  witnessOf = noWitness,
 ): Routes {
   const routes: Record<string, Routes[string]> = {};
   for (const one of served) {
-    const serve = answering((request, server) => {
+    const serve = answering(async (request, server) => {
       refuseBrowser(request);
-      return one.serve({ ...parts, endpoints: served, caller: whoCalls(request) }, request, server);
+      const caller = whoCalls(request);
+      const witness = witnessOf(one, request);
+      try {
+        const response = await one.serve({ ...parts, endpoints: served, caller, witness }, request, server);
+        // Without a response it has become a session, which tells the witness itself.
+        if (response !== undefined) witness.ended();
+        return response;
+      } catch (error) {
+        witness.ended(problemOf(error));
+        throw error;
+      }
     });
     routes[one.path] = { ...routes[one.path], [one.method]: serve };
   }

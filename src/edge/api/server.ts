@@ -1,4 +1,4 @@
-/** The HTTP API of one node: on a unix socket that only its owner can open, and if asked for on loopback. */
+/** The HTTP API of one node: on a unix socket that only its owner can open, on those of people, and if asked for on loopback. */
 import type { Server } from "bun";
 import { chmodSync } from "node:fs";
 import { rootCaller } from "../../model/caller.ts";
@@ -8,11 +8,13 @@ import { holderOf } from "./access-token.ts";
 import { frameBytesMax } from "./exec-frames.ts";
 import type { ExecSocket } from "./exec-socket.ts";
 import { metricsEndpoint } from "./fleet-endpoints.ts";
+import { servePeople, type PeopleOptions } from "./people/people-sockets.ts";
 import { problemResponse } from "./problem-status.ts";
 import { RequestMeter, type Routes } from "./request-meter.ts";
 import type { WhoCalls } from "./requests.ts";
 import { createRoutes, endpoints } from "./routes.ts";
 import { clearSocketFile } from "./socket-file.ts";
+import type { WitnessOf } from "./witness.ts";
 
 export interface ApiOptions {
   readonly socketPath: string;
@@ -27,6 +29,8 @@ export interface ApiOptions {
   };
   /** Also serve `/metrics` on this address, and nothing else: whoever can connect may read them. */
   readonly metrics?: { readonly hostname: string; readonly port: number };
+  /** Also serve each person who has access, on a socket of their own. */
+  readonly people?: PeopleOptions;
 }
 
 export interface Api {
@@ -43,7 +47,8 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
   await clearSocketFile(options.socketPath);
   const meter = new RequestMeter();
   const parts = { api, meter };
-  const handlersFor = (whoCalls: WhoCalls) => handlers(createRoutes(endpoints, parts, whoCalls), meter);
+  const handlersFor = (whoCalls: WhoCalls, witnessOf?: WitnessOf) =>
+    handlers(createRoutes(endpoints, parts, whoCalls, witnessOf), meter);
   const servers: Server<ExecSocket>[] = [];
   // The file is made with the umask: between making it and chmod anybody could open it.
   const umask = process.umask(0o177);
@@ -94,6 +99,13 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
     await Promise.all(servers.map((server) => server.stop(true)));
     throw error;
   }
+  const people =
+    options.people &&
+    (await servePeople(
+      api.access,
+      (unix, ...who) => Bun.serve<ExecSocket, string>({ unix, ...handlersFor(...who) }),
+      options.people,
+    ));
   return {
     port,
     metricsPort,
@@ -102,7 +114,7 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
       const cut = setTimeout(() => {
         for (const server of servers) void server.stop(true);
       }, graceMs);
-      await stopped;
+      await Promise.all([stopped, people?.close(graceMs)]);
       clearTimeout(cut);
     },
   };

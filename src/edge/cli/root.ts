@@ -5,6 +5,7 @@ import { join, resolve } from "node:path";
 import { namespaceDefault } from "../../model/declaration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { MusterClient } from "../client/muster-client.ts";
+import { socketForUser } from "../client/own-socket.ts";
 import { withEscapes, withoutUnseen } from "../manifest/plain-text.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { formatSpan } from "../manifest/quantity.ts";
@@ -100,8 +101,16 @@ export function socketOf(flags: AgentFlags, context: CliContext): string {
   return flags.socket ?? inherited ?? join(dataDirectoryOf(flags, context), "muster.sock");
 }
 
+/** The same, but where nothing names an agent, a person who is not root has a socket of their own. */
+export function callersSocket(flags: AgentFlags, context: CliContext): string {
+  const { env } = context;
+  const isNamed = Boolean(flags.socket ?? flags.dataDir ?? (env["MUSTER_SOCKET"] || env["MUSTER_DATA_DIR"]));
+  const usual = socketOf(flags, context);
+  return isNamed ? usual : socketForUser(usual, env);
+}
+
 export function connect(flags: AgentFlags, context: CliContext): MusterClient {
-  return new MusterClient(socketOf(flags, context), context.console.interrupted);
+  return new MusterClient(callersSocket(flags, context), context.console.interrupted);
 }
 
 /** Prints the value as JSON, or as the text that `format` makes of it. */

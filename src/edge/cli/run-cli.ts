@@ -2,6 +2,7 @@
 import { CommanderError } from "commander";
 import { saysUnknownRoute } from "../../model/earlier-words.ts";
 import type { CliContext } from "./terminal/console.ts";
+import { withOwnSocket } from "../client/own-socket.ts";
 import { withEscapes } from "../manifest/plain-text.ts";
 import type { ReportedProblem } from "../client/failures.ts";
 import { exitCodeOf, exitCodes, formatProblem, reportsOf, usageFailure } from "./terminal/failure.ts";
@@ -16,7 +17,7 @@ import { withElsewhere } from "./words/elsewhere.ts";
 import { separated } from "./words/own-words.ts";
 import { commands, createProgram } from "./program.ts";
 import { withOtherBuild } from "./machine/other-build.ts";
-import { connect, type Program } from "./root.ts";
+import { callersSocket, connect, type Program } from "./root.ts";
 
 export async function runCli(argv: readonly string[], context: CliContext): Promise<number> {
   try {
@@ -70,7 +71,7 @@ async function explained(
   if (program === undefined) return problem;
   const client = connect(program.opts(), context);
   if (problem.code === "invalid-request" || isUnknownRoute) return withOtherBuild(problem, client);
-  return withElsewhere(problem, client);
+  return withElsewhere(withOwnSocket(problem, callersSocket(program.opts(), context), context.env), client);
 }
 
 /** `words` begin with the command. Commander prints its help in place of an error when one is missing. */

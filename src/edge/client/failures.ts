@@ -44,7 +44,7 @@ export class CommandFailure extends Error {
 }
 
 /** The failure to connect itself does not say why. */
-function isForbidden(path: string): boolean {
+export function isForbidden(path: string): boolean {
   try {
     accessSync(path, constants.W_OK);
     return false;
