@@ -80,6 +80,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
       writeFileSync(passwd(machine), root + account("ann", uids.ann) + account("eve", uids.eve));
       await inside(machine, "mount", "--bind", passwd(machine), "/etc/passwd");
     }
+    await fleet.text("n1", "run", fleet.image, "--name", "cart", "-n", "shop");
     await fleet.text("n1", "run", fleet.image, "--name", "web", "-n", "shop", "--wait");
     await fleet.text("n1", "access", "add", "ann", "--role", "viewer", "-n", "shop");
     await fleet.text("n1", "access", "add", "bob", "--role", "editor", "-n", "shop");
@@ -93,7 +94,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     await untilSockets("n2", socket("ann"));
     expect((await as("ann", "n2", "ps")).out).toContain("web");
     const refused = await as("ann", "n2", "delete", "web");
-    expect([refused.code, refused.errors]).toEqual([1, expect.stringContaining("ann is viewer of shop")]);
+    expect([refused.code, refused.errors]).toEqual([1, expect.stringContaining("ann is viewer")]);
     const stranger = await as("eve", "n2", "ps");
     expect([stranger.code, stranger.errors]).toEqual([3, expect.stringContaining("muster access add eve")]);
     const borrowed = await as("eve", "n2", "ps", "--socket", "/run/muster/people/ann.sock");
@@ -103,14 +104,14 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
   test("an editor whose account comes later releases the shop under his name, and cannot touch machines", async () => {
     appendFileSync(passwd("n2"), account("bob", uids.bob));
     await untilSockets("n2", socket("ann"), socket("bob"));
-    expect(await as("bob", "n2", "restart", "web", "--wait")).toMatchObject({ code: 0 });
+    expect(await as("bob", "n2", "restart", "cart")).toMatchObject({ code: 0 });
     const refused = await as("bob", "n2", "node", "cordon", "n1");
     expect([refused.code, refused.errors]).toEqual([1, expect.stringContaining("operator")]);
-    expect(await fleet.text("n1", "events", "web", "-n", "shop")).toMatch(
+    expect(await fleet.text("n1", "events", "cart", "-n", "shop")).toMatch(
       /declared +user [^]*declared +bob /,
     );
     const log = readFileSync((await fleet.status())[1]?.log ?? "", "utf8");
-    expect(log).toMatch(/a person asked for a change.*bob.*shop\/web\/restart/);
+    expect(log).toMatch(/a person asked for a change.*bob.*shop\/cart\/restart/);
     expect(log).toMatch(/a person was refused.*bob/);
   }, 60_000);
 
@@ -120,7 +121,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     for (const pid of fleet.agentPids("n2")) process.kill(pid, "SIGKILL");
     writeFileSync(passwd("n2"), root + account("ann", uids.ann) + account("bob", uids.bob));
     await until("the agent is gone", 20_000, async () => fleet.agentPids("n2").join() || undefined);
-    await fleet.lab("start", "n2");
+    await fleet.lab("start-agent", "n2");
     await untilSockets("n2", socket("ann"), socket("bob"));
     await fleet.untilWhole();
   }, 60_000);

@@ -14,7 +14,7 @@ import {
   specSchema,
 } from "./bodies.ts";
 import { body, endpoint, events, json, nothing, query, type HeaderDoc } from "./endpoint.ts";
-import { idempotent, requestIdOf } from "./idempotent.ts";
+import { idempotent, writeOptions } from "./idempotent.ts";
 import { pinsHeader, pinsOf } from "./pins-header.ts";
 import { valueOf } from "./requests.ts";
 
@@ -63,11 +63,10 @@ export const deploymentEndpoints = [
     takes: body(specSchema),
     headers: [idempotent, createOnly, basis, pinsHeader],
     answer: json("write"),
-    async handle({ api, key, given: spec, headers, isGivenUp }) {
+    async handle({ api, caller, key, given: spec, headers, isGivenUp }) {
       refuseOther(spec, key);
       const options = {
-        requestId: requestIdOf(headers),
-        isGivenUp,
+        ...writeOptions({ caller, headers, isGivenUp }),
         createOnly: headers.get("if-none-match") === "*",
         ...pinsOf(headers),
         ...(await basisOf(api, key, headers)),
@@ -96,8 +95,8 @@ export const deploymentEndpoints = [
     takes: nothing,
     headers: [idempotent],
     answer: json("write"),
-    handle: async ({ api, key, headers, isGivenUp }) =>
-      valueOf(await api.deployments.delete(key, { requestId: requestIdOf(headers), isGivenUp })),
+    handle: async ({ api, caller, key, headers, isGivenUp }) =>
+      valueOf(await api.deployments.delete(key, writeOptions({ caller, headers, isGivenUp }))),
   }),
   endpoint({
     method: "DELETE",
@@ -107,8 +106,8 @@ export const deploymentEndpoints = [
     takes: query(nodeQuery),
     headers: [idempotent],
     answer: json("empty"),
-    async handle({ api, key, given: { node }, headers, isGivenUp }) {
-      valueOf(await api.deployments.forgetData(key, node, { requestId: requestIdOf(headers), isGivenUp }));
+    async handle({ api, caller, key, given: { node }, headers, isGivenUp }) {
+      valueOf(await api.deployments.forgetData(key, node, writeOptions({ caller, headers, isGivenUp })));
       return {};
     },
   }),
@@ -120,12 +119,11 @@ export const deploymentEndpoints = [
     takes: query(restartQuery),
     headers: [idempotent, pinsHeader],
     answer: json("restart"),
-    async handle({ api, key, given: { replica, container }, headers, isGivenUp }) {
+    async handle({ api, caller, key, given: { replica, container }, headers, isGivenUp }) {
       if (replica === undefined)
         return valueOf(
           await api.deployments.restart(key, {
-            requestId: requestIdOf(headers),
-            isGivenUp,
+            ...writeOptions({ caller, headers, isGivenUp }),
             ...pinsOf(headers),
           }),
         );
@@ -141,8 +139,8 @@ export const deploymentEndpoints = [
     takes: body(rolloutSchema),
     headers: [idempotent],
     answer: json("write"),
-    handle: async ({ api, key, given, headers, isGivenUp }) =>
-      valueOf(await api.deployments.steer(key, given, { requestId: requestIdOf(headers), isGivenUp })),
+    handle: async ({ api, caller, key, given, headers, isGivenUp }) =>
+      valueOf(await api.deployments.steer(key, given, writeOptions({ caller, headers, isGivenUp }))),
   }),
   endpoint({
     method: "POST",
@@ -162,10 +160,8 @@ export const deploymentEndpoints = [
     takes: body(scaleSchema),
     headers: [idempotent],
     answer: json("write"),
-    handle: async ({ api, key, given, headers, isGivenUp }) =>
-      valueOf(
-        await api.deployments.scale(key, given.replicas, { requestId: requestIdOf(headers), isGivenUp }),
-      ),
+    handle: async ({ api, caller, key, given, headers, isGivenUp }) =>
+      valueOf(await api.deployments.scale(key, given.replicas, writeOptions({ caller, headers, isGivenUp }))),
   }),
   endpoint({
     method: "GET",

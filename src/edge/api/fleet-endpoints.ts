@@ -10,7 +10,7 @@ import {
   scopeQuery,
 } from "./bodies.ts";
 import { body, endpoint, json, nothing, query, text } from "./endpoint.ts";
-import { idempotent, requestIdOf } from "./idempotent.ts";
+import { idempotent, writeOptions } from "./idempotent.ts";
 import { valueOf } from "./requests.ts";
 import { openApiDocument } from "./openapi.ts";
 import { metricsContentType, metricsText } from "./metrics-text.ts";
@@ -73,8 +73,8 @@ export const fleetEndpoints = [
     takes: query(forgetQuery),
     headers: [idempotent],
     answer: json("nodeForgotten"),
-    handle: async ({ api, given: { node, force }, headers }) =>
-      valueOf(await api.fleet.forget(node, { force, requestId: requestIdOf(headers) })),
+    handle: async ({ api, caller, given: { node, force }, headers, isGivenUp }) =>
+      valueOf(await api.fleet.forget(node, { force, ...writeOptions({ caller, headers, isGivenUp }) })),
   }),
   endpoint({
     method: "POST",
