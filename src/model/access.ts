@@ -57,3 +57,8 @@ export function rightWords({ role, namespaces }: Omit<Caller, "name">): string {
   if (role === "operator") return "operator of the whole fleet";
   return `${role} of ${namespaces?.join(", ") ?? "all namespaces"}`;
 }
+
+/** Such as `ann is viewer of shop`. */
+export function callerWords(caller: Caller): string {
+  return `${caller.name} is ${rightWords(caller)}`;
+}

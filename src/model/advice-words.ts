@@ -44,6 +44,7 @@ export const adviceCommands: Readonly<Record<Advice["kind"], string>> = {
   "list-deployments": "ps",
   "find-deployment": "ps",
   "open-namespace": "namespace open",
+  "grant-access": "access add",
   "load-image": "image load",
   "read-logs": "logs",
   scale: "scale",
@@ -124,6 +125,10 @@ function argumentsOf(advice: Advice): readonly string[] {
       return [advice.nodeName];
     case "list-deployments":
       return advice.namespace === undefined ? ["-A"] : ["-n", advice.namespace];
+    case "grant-access": {
+      const { name, role, namespaces } = advice;
+      return [name, "--role", role, ...(namespaces ?? []).flatMap((namespace) => ["-n", namespace])];
+    }
     case "find-deployment":
       return ["-A"];
     case "open-namespace":

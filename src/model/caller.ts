@@ -35,3 +35,14 @@ export function hasRole({ role }: Caller, least: Role): boolean {
 export function hasNamespace({ namespaces }: Caller, namespace: string): boolean {
   return namespaces === undefined || namespaces.includes(namespace);
 }
+
+/** The caller, as the API tells it to that caller. */
+export interface SelfView {
+  /** The caller's name. */
+  readonly caller: string;
+  readonly role: Role;
+  /** Absent: all. */
+  readonly namespaces?: readonly string[];
+  /** The name of the node that answers. */
+  readonly node: string;
+}

@@ -48,6 +48,7 @@ export const knownSince = {
   obstacles: 3,
   endsFailure: 3,
   pins: 3,
+  confinement: 3,
   portWait: 3,
   limitHits: 3,
   lastWords: 3,

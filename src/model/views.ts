@@ -1,6 +1,7 @@
 /** What the API answers and the CLI prints: one set of types for both ends. */
 import type { Advice } from "./advice.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "./ids.ts";
+import type { MachineAccess } from "./machine-access.ts";
 import type { MemberCondition, MemberStatus } from "./member.ts";
 import type { Pin } from "./pin.ts";
 import type { ContainerPhase, ContainerReport, InstancePhase } from "./promise.ts";
@@ -164,6 +165,8 @@ export interface FormerVersionView {
   readonly declaredMs: number;
   readonly templateHash: string;
   readonly images: string;
+  /** How it reaches the machine; absent when it does not. */
+  readonly machineAccess?: readonly Told<MachineAccess>[];
   readonly pins?: readonly Pin[];
   readonly outcome: Told<VersionOutcome>;
   readonly cause?: string;

@@ -52,8 +52,10 @@ const unplaced = {
   helps: v.exactOptional(helpsSchema),
 };
 
+const confinement = { isConfined: v.exactOptional(v.literal(true)) };
 const declareChange = {
   kind: v.literal("declare"),
+  ...confinement,
   spec: specSchema,
   templateHash: hashSchema,
   pins: v.exactOptional(pinsSchema),
@@ -73,15 +75,16 @@ const declareChange = {
 };
 const scaleChange = {
   kind: v.literal("scale"),
+  ...confinement,
   replicas: countSchema,
   keepsRunning: v.exactOptional(v.literal(true)),
 };
-const restartChange = { kind: v.literal("restart"), pins: v.exactOptional(pinsSchema) };
-const forgetDataChange = { kind: v.literal("forget-data"), node: idSchema };
-const undoChange = { kind: v.literal("undo"), to: v.exactOptional(countSchema) };
-const pauseChange = { kind: v.literal("pause") };
-const resumeChange = { kind: v.literal("resume") };
-const deleteChange = { kind: v.literal("delete") };
+const restartChange = { kind: v.literal("restart"), ...confinement, pins: v.exactOptional(pinsSchema) };
+const forgetDataChange = { kind: v.literal("forget-data"), ...confinement, node: idSchema };
+const undoChange = { kind: v.literal("undo"), ...confinement, to: v.exactOptional(countSchema) };
+const pauseChange = { kind: v.literal("pause"), ...confinement };
+const resumeChange = { kind: v.literal("resume"), ...confinement };
+const deleteChange = { kind: v.literal("delete"), ...confinement };
 /** Replicas that run on one node. */
 export const heldSchema = v.array(
   v.object({ replica: countSchema, templateHash: hashSchema, report: reportSchema }),

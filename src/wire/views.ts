@@ -4,6 +4,7 @@
  */
 import * as v from "valibot";
 import type { Advice } from "../model/advice.ts";
+import { machineAccesses } from "../model/machine-access.ts";
 import { memberStatuses } from "../model/member.ts";
 import { pinOrigins, type Pin } from "../model/pin.ts";
 import { containerPhases, instancePhases } from "../model/promise.ts";
@@ -138,6 +139,7 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
         ...version,
         templateHash: text,
         images: text,
+        machineAccess: optional(described(v.array(is.word(machineAccesses)), "How it reaches the machine.")),
         pins: optional(v.array(pinOf(is))),
         outcome: described(
           is.word(versionOutcomes),

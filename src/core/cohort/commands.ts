@@ -4,6 +4,7 @@
  * All are plain data without Maps, undefined values or class instances: any codec can carry them.
  */
 import type { Advice } from "../../model/advice.ts";
+import type { Confinement } from "../../model/confinement.ts";
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import type { Obstacle } from "../../model/obstacle.ts";
 import type { Prerequisites } from "../../model/order.ts";
@@ -26,8 +27,10 @@ export interface CommandStamp {
   readonly proposal: number;
 }
 
-/** What a user may ask of a deployment that exists. */
-export type UserChange =
+/** What a user may ask of a deployment that exists. `isConfined` is logged only where all know it. */
+export type UserChange = AskedChange & Confinement;
+
+type AskedChange =
   | {
       readonly kind: "declare";
       readonly spec: DeploymentSpec;
@@ -77,6 +80,7 @@ export type UserChange =
 export function protocolOfChange(change: UserChange): number {
   return Math.max(
     change.kind === "declare" ? protocolOfSpec(change.spec) : oldestProtocol,
+    change.isConfined === true ? knownSince.confinement : oldestProtocol,
     "pins" in change ? knownSince.pins : oldestProtocol,
   );
 }

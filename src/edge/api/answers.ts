@@ -17,7 +17,7 @@ import {
   type GenericSchema,
 } from "valibot";
 import type { AccessChange, AccessView } from "../../model/access.ts";
-import { roles } from "../../model/caller.ts";
+import { roles, type SelfView } from "../../model/caller.ts";
 import { historyKinds, type HistoryEvent } from "../../model/event.ts";
 import { availabilities, memberConditions, memberStatuses } from "../../model/member.ts";
 import type { NamespaceChange, NamespaceView, NetworkView } from "../../model/network-views.ts";
@@ -169,6 +169,14 @@ export const answers = {
       promises: count,
       groups: count,
       rssBytes: count,
+    }),
+  ),
+  self: of<SelfView>(
+    strictObject({
+      caller: string(),
+      role: picklist(roles),
+      namespaces: exactOptional(described(texts, "Absent: all of them.")),
+      node: described(string(), "The name of the node that answers."),
     }),
   ),
   nodes: of<readonly NodeView[]>(

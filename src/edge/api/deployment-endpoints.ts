@@ -1,5 +1,7 @@
 /** What users declare, and what becomes of it. */
 import { ProblemError } from "../../model/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { hasWithheld, withheld } from "../../model/withheld.ts";
 import { parseVersionTag, versionTag, type SpecVersion } from "../../model/spec-version.ts";
 import { withTroubles } from "../../model/trouble.ts";
 import type { DeploymentKey, NodeApi } from "../../node/node-api.ts";
@@ -65,6 +67,7 @@ export const deploymentEndpoints = [
     answer: json("write"),
     async handle({ api, caller, key, given: spec, headers, isGivenUp }) {
       refuseOther(spec, key);
+      refuseWithheld(spec);
       const options = {
         ...writeOptions({ caller, headers, isGivenUp }),
         createOnly: headers.get("if-none-match") === "*",
@@ -84,6 +87,7 @@ export const deploymentEndpoints = [
     answer: json("spec"),
     async handle({ api, key, given: spec }) {
       refuseOther(spec, key);
+      refuseWithheld(spec);
       return valueOf(await api.deployments.sealed(spec));
     },
   }),
@@ -195,6 +199,15 @@ function refuseOther(spec: DeploymentKey, key: DeploymentKey): void {
   throw new ProblemError({
     code: "invalid-request",
     message: `the body declares ${spec.namespace}/${spec.name}, the path names ${key.namespace}/${key.name}`,
+  });
+}
+
+function refuseWithheld(spec: DeploymentSpec): void {
+  if (!hasWithheld(spec.template)) return;
+  throw new ProblemError({
+    code: "invalid-spec",
+    message: `${deploymentName(spec)} has ${withheld} in place of values: a viewer has read this spec; nothing was changed`,
+    next: "put the values in, or read the spec again as an editor",
   });
 }
 

@@ -22,6 +22,7 @@ import {
   upgraded,
   type ApiServer,
 } from "./requests.ts";
+import { apiFor } from "./rights/api-for.ts";
 import { refuseBelow } from "./rights/refusals.ts";
 import { bytesResponse, eventsResponse, linesResponse } from "./streams.ts";
 import type { Witness } from "./witness.ts";
@@ -225,6 +226,7 @@ export function endpoint<
       if (description.method !== "GET" && (await isGivenUp(request))) throw new ProblemError(givenUpProblem);
       const call = {
         ...parts,
+        api: apiFor(parts.api, parts.caller),
         given,
         headers: request.headers,
         get key() {

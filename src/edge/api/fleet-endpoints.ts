@@ -19,7 +19,7 @@ import { metricsContentType, metricsText } from "./metrics-text.ts";
 export const metricsEndpoint = endpoint({
   method: "GET",
   path: "/metrics",
-  needs: "operate",
+  needs: "look",
   summary: "Counters and measures in Prometheus' text format",
   takes: nothing,
   answer: text(metricsContentType),
@@ -45,6 +45,20 @@ export const fleetEndpoints = [
     takes: nothing,
     answer: json("status"),
     handle: ({ api }) => api.fleet.status(),
+  }),
+  endpoint({
+    method: "GET",
+    path: "/v1/self",
+    needs: "look",
+    summary: "Who the caller is, and what it may do",
+    takes: nothing,
+    answer: json("self"),
+    handle: ({ api, caller: { name, role, namespaces } }) => ({
+      caller: name,
+      role,
+      ...(namespaces === undefined ? {} : { namespaces }),
+      node: api.fleet.status().name,
+    }),
   }),
   endpoint({
     method: "GET",

@@ -123,7 +123,8 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
 /** The path is there, and takes other methods (RFC 9110, 15.5.6). */
 const methodNotAllowed = 405;
 
-function handlers(routes: Routes, meter: RequestMeter) {
+/** What Bun.serve takes, beside where it listens. */
+export function handlers(routes: Routes, meter: RequestMeter) {
   const known = Object.entries(routes).map(([path, methods]) => ({
     pattern: new RegExp(`^${path.replaceAll(/:[^/]+/g, "[^/]+")}$`),
     methods: Object.keys(methods),

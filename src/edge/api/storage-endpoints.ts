@@ -16,7 +16,7 @@ export const storageEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/images",
-    needs: "operate",
+    needs: "look",
     summary: "The images of this node",
     takes: nothing,
     answer: json("images"),
@@ -34,7 +34,7 @@ export const storageEndpoints = [
   endpoint({
     method: "GET",
     path: "/v1/images/details",
-    needs: "operate",
+    needs: "look",
     summary: "One image in full",
     takes: query(referenceQuery),
     answer: json("image"),

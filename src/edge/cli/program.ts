@@ -34,6 +34,7 @@ import { registerNodes } from "./machine/nodes.ts";
 import { registerStatus } from "./machine/status.ts";
 import { registerTop } from "./machine/top.ts";
 import { registerUp } from "./machine/up.ts";
+import { registerWhoami } from "./machine/whoami.ts";
 import { registerNamespace } from "./network/namespace.ts";
 import { registerNet } from "./network/net.ts";
 import { registerPortForward } from "./network/port-forward.ts";
@@ -260,6 +261,12 @@ export const commands: readonly CommandEntry[] = [
     group: groups.machines,
     description: "show the agent that answers",
     register: registerStatus,
+  },
+  {
+    name: "whoami",
+    group: groups.machines,
+    description: "show your role and namespaces",
+    register: registerWhoami,
   },
   {
     name: "invite",

@@ -54,6 +54,10 @@ export class MusterClient {
     return this.#json("GET /v1/status", {});
   }
 
+  self() {
+    return this.#json("GET /v1/self", {});
+  }
+
   nodes() {
     return this.#json("GET /v1/nodes", {});
   }
@@ -370,8 +374,15 @@ export class MusterClient {
     });
   }
 
-  #session<const R extends Route>(route: R, sent: Sent<R>, request: object): Promise<ExecSession> {
-    return openSession(this.socketPath, targetOf(route, sent).address, request);
+  async #session<const R extends Route>(route: R, sent: Sent<R>, request: object): Promise<ExecSession> {
+    try {
+      return await openSession(this.socketPath, targetOf(route, sent).address, request);
+    } catch (error) {
+      if (!(error instanceof AgentUnreachable)) throw error;
+      // A WebSocket does not tell why it was refused. The same request without the upgrade does, and opens nothing.
+      const refusal = await this.#text(route, sent).catch((cause: unknown) => cause);
+      throw refusal instanceof ProblemError && refusal.problem.code === "forbidden" ? refusal : error;
+    }
   }
 
   /** One JSON value a line; a problem on the way is thrown. */

@@ -1,5 +1,6 @@
 /** Turns what a cohort member knows into what people are shown. Pure functions. */
 import { advise } from "../../model/advice-words.ts";
+import { machineAccessOf } from "../../model/machine-access.ts";
 import { helpsField, type Advice } from "../../model/advice.ts";
 import { pinsField } from "../../model/pin.ts";
 import type { GroupStatus } from "./group-status.ts";
@@ -188,6 +189,7 @@ function rolloutView({ rollout, declaredMs, pins }: CohortState): RolloutView {
     former: former.map(({ template, ...one }) => ({
       ...one,
       images: imageWords(template),
+      ...(machineAccessOf(template).length === 0 ? {} : { machineAccess: machineAccessOf(template) }),
       ...pinsField(pins.get(one.templateHash)),
     })),
   };

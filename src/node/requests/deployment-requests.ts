@@ -5,6 +5,12 @@
 import type { UserChange } from "../../core/cohort/commands.ts";
 import { spreadOver } from "../../core/cohort/places/everywhere.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import {
+  declarationProblem,
+  specProblem,
+  unknownReachProblem,
+  type Confinement,
+} from "../../model/confinement.ts";
 import type { Charter } from "../../model/charter.ts";
 import { byField, type HistoryEvent } from "../../model/event.ts";
 import { refused, ok, type Outcome } from "../../model/outcome.ts";
@@ -12,7 +18,7 @@ import type { TagAnswer } from "../../model/pin.ts";
 import { givenUpProblem, type Problem } from "../../model/problem.ts";
 import { namesInOtherCase } from "../../model/place.ts";
 import { behindProblem, knownSince, oldestProtocol, protocolOfSpec } from "../../model/protocol.ts";
-import { replicasMax, type DeploymentSpec } from "../../model/spec.ts";
+import { deploymentName, replicasMax, type DeploymentSpec } from "../../model/spec.ts";
 import { isSameVersion } from "../../model/spec-version.ts";
 import type { CohortView, DeploymentView } from "../../model/views.ts";
 import { deploymentIdOf, sha256Hex, templateHashOf } from "../../wire/digest.ts";
@@ -111,9 +117,11 @@ export class DeploymentRequests implements DeploymentsApi {
         const known = lookedUp.charter;
         if (known !== undefined && !known.deleted) return { known };
         if (basis !== undefined) return { answer: refused(absence(this.#ports, spec, lookedUp)) };
+        const barred = declarationProblem(options, spec, undefined);
+        if (barred !== undefined) return { answer: refused(barred) };
         const { requestId } = options;
         const epoch = (known?.epoch ?? 0) + 1;
-        const sealed = sealedSpec(spec, undefined, this.#ports.seal);
+        const sealed = sealedSpec(spec, undefined, this.#ports.seal, options);
         if (!sealed.ok) return { answer: sealed };
         await shareData(this.#ports, { deployment, spec });
         const templateHash = templateHashOf(sealed.value.template);
@@ -146,7 +154,10 @@ export class DeploymentRequests implements DeploymentsApi {
     const { createOnly, basis } = options;
     if (!createOnly && leavesContent(declared)) return this.#declareUpon(charter, declared, options);
     const held = createOnly ? undefined : await this.#heldBy(charter);
-    const sealed = sealedSpec(declared, undefined, this.#ports.seal);
+    // Before its data is shared. The cohort judges once more, when it applies the entry.
+    const barred = held && declarationProblem(options, declared, held.spec);
+    if (barred !== undefined) return refused(barred);
+    const sealed = sealedSpec(declared, undefined, this.#ports.seal, options);
     if (!sealed.ok) return sealed;
     const spec = held === undefined ? sealed.value : keepingRestart(sealed.value, held);
     const problem =
@@ -174,7 +185,9 @@ export class DeploymentRequests implements DeploymentsApi {
     for (let attempt = 1; ; attempt += 1) {
       const held = await this.#view(charter, "deployment");
       if (held === undefined) return refused(noSteward(charter, this.#ports.view, new Map()));
-      const sealed = sealedSpec(declared, held.spec, this.#ports.seal);
+      const barred = declarationProblem(options, declared, held.spec);
+      if (barred !== undefined) return refused(barred);
+      const sealed = sealedSpec(declared, held.spec, this.#ports.seal, options);
       if (!sealed.ok) return sealed;
       const spec = keepingRestart(sealed.value, held);
       const problem = await shareData(this.#ports, { ...charter, spec, before: held.spec.template });
@@ -197,9 +210,15 @@ export class DeploymentRequests implements DeploymentsApi {
     }
   }
 
-  async sealed(spec: DeploymentSpec): Promise<Outcome<DeploymentSpec, Problem>> {
-    const held = leavesContent(spec) ? await this.inspect(spec) : undefined;
-    return sealedSpec(spec, held?.ok === true ? held.value.spec : undefined, this.#ports.seal);
+  async sealed(
+    spec: DeploymentSpec,
+    confinement: Confinement = {},
+  ): Promise<Outcome<DeploymentSpec, Problem>> {
+    const found =
+      leavesContent(spec) || confinement.isConfined === true ? await this.inspect(spec) : undefined;
+    const held = found?.ok === true ? found.value.spec : undefined;
+    const barred = declarationProblem(confinement, spec, held);
+    return barred === undefined ? sealedSpec(spec, held, this.#ports.seal, confinement) : refused(barred);
   }
 
   /** What is declared, as a member here or else the steward knows it. */
@@ -244,10 +263,19 @@ export class DeploymentRequests implements DeploymentsApi {
     });
   }
 
-  async recover(key: DeploymentKey, mayRunTwice: boolean): Promise<Outcome<WriteAnswer, Problem>> {
+  async recover(
+    key: DeploymentKey,
+    mayRunTwice: boolean,
+    { isConfined }: Confinement = {},
+  ): Promise<Outcome<WriteAnswer, Problem>> {
     const living = await livingCharter(this.#ports, key);
     if (!living.ok) return living;
     const charter = living.value;
+    if (isConfined === true) {
+      const spec = (await this.#heldBy(charter))?.spec ?? charter.declaration?.spec;
+      const barred = spec === undefined ? unknownReachProblem(deploymentName(key)) : specProblem(spec);
+      if (barred !== undefined) return refused(barred);
+    }
     return this.#oneByOne(charter.deployment, async () => this.#ports.recover(charter, mayRunTwice));
   }
 
@@ -384,9 +412,14 @@ export class DeploymentRequests implements DeploymentsApi {
   async #change(
     charter: Charter,
     options: WriteOptions,
-    change: UserChange,
+    asked: UserChange,
   ): Promise<Outcome<WriteAnswer, Problem>> {
-    const { requestId, isGivenUp } = options;
+    const { requestId, isGivenUp, isConfined } = options;
+    const change = isConfined === true ? { ...asked, isConfined } : asked;
+    // A steward of version 2 would drop the word, and do all that is asked.
+    const behind =
+      isConfined === true ? membersBehind(this.#ports.membership.everybody(), knownSince.confinement) : [];
+    if (behind.length > 0) return refused(behindProblem(behind));
     if (isGivenUp !== undefined && (await isGivenUp())) return refused(givenUpProblem);
     const request = { group: charter.group, requestId, change, ...this.#named(options) };
     const deadline = this.#ports.clock.now() + writeDeadlineMs;

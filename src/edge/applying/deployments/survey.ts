@@ -5,6 +5,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import type { Declared } from "../declared.ts";
 import type { ApplyOptions } from "../kind.ts";
 import type { Note } from "../note.ts";
+import { refuseForbidden } from "./forbidden.ts";
 import { gatherings } from "./gathered.ts";
 import { specsForFleet } from "./held-back.ts";
 import { leftOver } from "./left-over.ts";
@@ -30,6 +31,7 @@ export async function survey(
   const { specs, notesOf: heldBack } = await specsForFleet(client, declared);
   const network = await networkFor(client, specs);
   const left = await leftOver(client, declared);
+  await refuseForbidden(client, [...specs, ...(options.prune === true ? left.map(({ spec }) => spec) : [])]);
   const there = await thereAlready(client, specs);
   const tagsOf = await tagsOfSpecs(client, specs, options);
   const gathered = gatherings(specs, there, options.prune === true ? left : []);

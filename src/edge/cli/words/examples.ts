@@ -12,6 +12,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   ],
   down: ["muster down", "muster down --keep", "muster down --forget"],
   status: ["muster status", "muster status --json"],
+  whoami: ["muster whoami", "muster whoami --json"],
   invite: [
     "muster invite",
     "muster invite --ttl 10m --token > invite",
