@@ -25,6 +25,7 @@ import { targetOf, type Answered, type Item, type Route, type Sent } from "./cal
 import { openSession } from "./exec-client.ts";
 import { AgentUnreachable, Interrupted } from "./failures.ts";
 import { unlessHung } from "./hung-agent.ts";
+import { brokenCopy, isReset, problemIn, throwCut, valueIn, wholeOf } from "./responses.ts";
 import { textLines } from "./text-lines.ts";
 
 /** For callers that may not import the agent. */
@@ -450,65 +451,6 @@ export class MusterClient {
     if (response.ok) return response;
     throw new ProblemError(await problemIn(response));
   }
-}
-
-function valueIn<T>(line: string): T {
-  const value: T & { readonly problem?: Problem } = JSON.parse(line);
-  if (value.problem !== undefined) throw new ProblemError(value.problem);
-  return value;
-}
-
-async function problemIn(response: Response): Promise<Problem> {
-  const text = await response.text();
-  try {
-    const answer: { problem?: Problem } = JSON.parse(text);
-    if (answer.problem !== undefined) return answer.problem;
-  } catch {
-    // Not the agent's own words: say what came.
-  }
-  return {
-    code: "internal",
-    message: `the agent answered ${response.status} without a problem: ${text.slice(0, 200)}`,
-  };
-}
-
-/** A body that breaks off says so in our words: `fail` throws them. */
-async function* wholeOf(
-  body: AsyncIterable<Uint8Array>,
-  fail: (cause: unknown) => never,
-): AsyncGenerator<Uint8Array> {
-  try {
-    yield* body;
-  } catch (error) {
-    fail(error);
-  }
-}
-
-function throwCut(cause: unknown): never {
-  throw new ProblemError(
-    {
-      code: "unreachable",
-      message: "the agent ended before its answer did",
-      next: "muster status says whether it is back; then ask again",
-    },
-    { cause },
-  );
-}
-
-function brokenCopy(cause: unknown): ProblemError {
-  return new ProblemError(
-    {
-      code: "unreachable",
-      message: "the copy broke off before all of it had come",
-      next: "run it again; the log of the agent that holds the replica may say why",
-    },
-    { cause },
-  );
-}
-
-function isReset(error: unknown): boolean {
-  const cause = error instanceof AgentUnreachable ? error.cause : undefined;
-  return cause instanceof Error && "code" in cause && cause.code === "ECONNRESET";
 }
 
 function pinsHeaders(pins: readonly Pin[] = []): Readonly<Record<string, string>> {
