@@ -16,9 +16,8 @@ import { byField, type HistoryEvent } from "../../model/event.ts";
 import { refused, ok, type Outcome } from "../../model/outcome.ts";
 import type { TagAnswer } from "../../model/pin.ts";
 import { givenUpProblem, type Problem } from "../../model/problem.ts";
-import { namesInOtherCase } from "../../model/place.ts";
-import { behindProblem, knownSince, oldestProtocol, protocolOfSpec } from "../../model/protocol.ts";
-import { deploymentName, replicasMax, type DeploymentSpec } from "../../model/spec.ts";
+import { behindProblem, knownSince } from "../../model/protocol.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { isSameVersion } from "../../model/spec-version.ts";
 import type { CohortView, DeploymentView } from "../../model/views.ts";
 import { deploymentIdOf, sha256Hex, templateHashOf } from "../../wire/digest.ts";
@@ -28,6 +27,7 @@ import { membersBehind } from "../fleet/fleet-picture.ts";
 import { found, type FoundingPorts } from "../founding/founding.ts";
 import { leavesContent, nobodysVersion, sealedSpec, versionOf } from "../cohorts/sealed-spec.ts";
 import { openHistory } from "../cohorts/history-stream.ts";
+import { undeclarable } from "./declarable.ts";
 import { GivingUp } from "./giving-up.ts";
 import { absence, livingCharter, lookUp, notFound } from "./look-up.ts";
 import { bareView, noSteward } from "../cohorts/no-steward.ts";
@@ -86,21 +86,8 @@ export class DeploymentRequests implements DeploymentsApi {
 
   async declare(declared: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteAnswer, Problem>> {
     const spec = spreadOver(declared, this.#ports.fleet().alive);
-    if (!Number.isSafeInteger(spec.replicas) || spec.replicas < 0 || spec.replicas > replicasMax) {
-      return refused({
-        code: "invalid-spec",
-        message: `replicas: expected 0 to ${replicasMax}, got ${spec.replicas}`,
-      });
-    }
-    // A steward that minds the case would move the replica away again and again.
-    const forNames = namesInOtherCase(spec.place, this.#ports.membership.everybody())
-      ? knownSince.namesInAnyCase
-      : oldestProtocol;
-    const behind = membersBehind(
-      this.#ports.membership.everybody(),
-      Math.max(protocolOfSpec(spec), forNames),
-    );
-    if (behind.length > 0) return refused(behindProblem(behind));
+    const unfit = undeclarable(spec, this.#ports.membership.everybody());
+    if (unfit !== undefined) return refused(unfit);
     const deployment = deploymentIdOf(spec.namespace, spec.name);
     const { createOnly, basis } = options;
     for (let attempt = 0; ; attempt++) {
