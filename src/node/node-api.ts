@@ -24,6 +24,7 @@ import type {
   StatusView,
 } from "../model/views.ts";
 import type { UsageView } from "../model/usage.ts";
+import type { WatchLine, WatchRequest } from "../model/watch.ts";
 import type { ExecRequest, ExecSession, LogLine, TerminalSize } from "../ports/container-runtime.ts";
 import type { ImagesApi } from "./containers/node-images.ts";
 import type { AccessApi } from "./fleet/access.ts";
@@ -281,7 +282,19 @@ export interface FleetApi {
   down(options: { readonly keep: boolean; readonly force: boolean; readonly halt?: boolean }): Promise<void>;
 }
 
+export interface WatchQuery extends WatchRequest {
+  /** The namespaces that the caller may see; absent: all. Of the others the stream says nothing, whatever `have` names. */
+  readonly within?: readonly string[];
+  readonly signal: AbortSignal;
+}
+
+export interface WatchApi {
+  /** Lines, several at a time, until the signal aborts or the agent ends. Refused with `too-many-requests`. */
+  open(query: WatchQuery): Outcome<AsyncIterable<readonly WatchLine[]>, Problem>;
+}
+
 export interface NodeApi {
+  readonly watch: WatchApi;
   readonly deployments: DeploymentsApi;
   readonly fleet: FleetApi;
   readonly containers: ContainersApi;
