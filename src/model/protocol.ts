@@ -61,6 +61,7 @@ export const knownSince = {
   advice: 3,
   lastHeard: 3,
   callerNames: 3,
+  watch: 3,
 } as const;
 
 /** The newest version that a field of `part` came with. */

@@ -34,6 +34,7 @@ export class Agent implements NodeApi {
   readonly namespaces: Rooms["namespaces"];
   readonly access: Rooms["access"];
   readonly following: Rooms["following"];
+  readonly watch: Rooms["watching"];
   readonly #rooms: Rooms;
   readonly #ports: AgentPorts;
   readonly #options: AgentOptions;
@@ -61,6 +62,7 @@ export class Agent implements NodeApi {
     this.namespaces = rooms.namespaces;
     this.access = rooms.access;
     this.following = rooms.following;
+    this.watch = rooms.watching;
   }
 
   /** Reads what is on disk, takes up what runs, and joins the fleet. */
@@ -98,6 +100,7 @@ export class Agent implements NodeApi {
     if (this.#isClosed) return;
     const rooms = this.#rooms;
     this.#isClosed = true;
+    rooms.watching.close();
     rooms.metaGossip.close();
     this.fleet.close();
     const networkClosed = rooms.network?.close();
@@ -223,7 +226,9 @@ export class Agent implements NodeApi {
     const { directory, following, groups, metaGossip, recovery, requests } = this.#rooms;
     const snapshot = this.#rooms.fleetSnapshot();
     requests.mail.fleetChanged();
-    if (groups.news.isOfWork(snapshot)) return groups.news.workChanged(snapshot);
+    const isOfWork = groups.news.isOfWork(snapshot);
+    this.watch.fleetChanged(isOfWork);
+    if (isOfWork) return groups.news.workChanged(snapshot);
     metaGossip.changed();
     following.fleetChanged(snapshot);
     directory.liveChanged([...snapshot.alive, ...snapshot.suspect].map(({ id }) => id));

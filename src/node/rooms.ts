@@ -38,6 +38,7 @@ import { Meters } from "./metrics/meters.ts";
 import { Peers } from "./peers/peers.ts";
 import { Reporter } from "./promises/reporter.ts";
 import { Turn } from "./turn/turn.ts";
+import { Watching } from "./watch/watching.ts";
 import type { FleetView } from "./cohorts/views.ts";
 
 /** What the rooms tell the agent, or ask of it. */
@@ -73,6 +74,7 @@ export class Rooms {
   readonly groups: Groups;
   readonly recovery: Recovery;
   readonly requests: Requests;
+  readonly watching: Watching;
   readonly #options: AgentOptions;
   readonly #agent: RoomEvents;
   readonly #meters: Meters;
@@ -160,6 +162,7 @@ export class Rooms {
       },
       options,
     );
+    this.watching = this.#createWatching(view);
     peers.handleRaw(twinMethod, async (from, payload) => this.twins.answer(from, payload));
     peers.handleRaw(pushPullMethod, async (_from, payload) => this.membership.receivePushPull(payload));
   }
@@ -217,7 +220,10 @@ export class Rooms {
         publishCharter: (charter) => directory.announce(charter),
         retire: (group) => void this.groups.drop(group.id),
         overruled: (known) => this.recovery.overruled(known),
-        stepped: (group) => this.following.stepped(group),
+        stepped: (group) => {
+          this.following.stepped(group);
+          this.watching.stepped(group);
+        },
         confirm: async (group) => this.recovery.confirm(group),
       },
       { self: this.#options.id, log: this.#options.log },
@@ -250,6 +256,19 @@ export class Rooms {
       gossip: this.metaGossip,
     };
     return new Network({ ...this.ports, ...parts, overlay }, this.#options);
+  }
+
+  #createWatching(view: FleetView): Watching {
+    const { peers, groups, directory, membership, namespaces, requests } = this;
+    const watching = new Watching({
+      ...this.ports,
+      ...{ peers, groups, directory, membership, view },
+      nodes: () => requests.fleet.nodes(),
+      namespaceViews: async () => namespaces.list(),
+      usage: async () => requests.containers.usage("fleet"),
+    });
+    namespaces.listen(() => watching.namespacesChanged());
+    return watching;
   }
 
   #createTwins(): Twins {

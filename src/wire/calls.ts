@@ -31,6 +31,7 @@ import {
   textSchema,
 } from "./scalars.ts";
 import { templateSchema } from "./template.ts";
+import { excerptRequestSchema, excerptResponseSchema } from "./watch.ts";
 
 /** A call for volunteers. */
 const callRequestSchema = placementRequestSchema;
@@ -241,6 +242,7 @@ export const methods = {
   remains: { name: "cohort.remains", request: remainsRequestSchema, response: remainsResponseSchema },
   lead: { name: "cohort.lead", request: groupRequestSchema, response: emptySchema },
   view: { name: "cohort.view", request: viewRequestSchema, response: viewResponseSchema },
+  excerpt: { name: "cohort.excerpt", request: excerptRequestSchema, response: excerptResponseSchema },
   promises: { name: "node.promises", request: emptySchema, response: jsonResponseSchema },
   lastWords: { name: "node.last-words", request: lastWordsQuestionSchema, response: lastWordsAnswerSchema },
   usage: { name: "node.usage", request: emptySchema, response: jsonResponseSchema },

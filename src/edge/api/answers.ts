@@ -48,9 +48,11 @@ import {
   promiseViewOf,
   type ViewRules,
 } from "../../wire/views.ts";
+import { watchedDeploymentOf } from "../../wire/watch.ts";
 import { prerequisitesSchema, specSchema } from "./bodies.ts";
 import { portSchema } from "./template-body.ts";
 import { troubleSchema } from "./trouble-answer.ts";
+import { watchLineOf } from "./watch-answer.ts";
 
 /** A schema whose values are of the type. */
 function of<T>(schema: Checked<T>): Checked<T> {
@@ -145,6 +147,63 @@ const image = {
 
 const stored = { ...image, pulledAtMs: count, isInUse: boolean(), isReplaced: boolean() };
 
+const node: Checked<NodeView> = strictObject({
+  id: string(),
+  name: string(),
+  status: picklist(memberStatuses),
+  condition: exactOptional(
+    described(
+      picklist(memberConditions),
+      "What the node says of itself: it is about to leave, its store takes no writes, or has taken none for long.",
+    ),
+  ),
+  addresses: texts,
+  version: string(),
+  architecture: string(),
+  capacity: resources,
+  free: resources,
+  zone: exactOptional(string()),
+  labels: record(string(), string()),
+  taints: exactOptional(described(texts, "Words that keep away replicas which do not tolerate them.")),
+  protocol: exactOptional(described(count, "The newest version of the protocol that it knows.")),
+  heardMs: exactOptional(described(count, "Of a dead one: when the answering node last heard it.")),
+  returnedMs: exactOptional(described(count, "When the answering agent last saw it come back from a death.")),
+  life: exactOptional(described(count, "Another number after each start of its agent.")),
+  hasFirewall: exactOptional(
+    described(literal(true), "A firewall of its machine drops what is forwarded for replicas."),
+  ),
+  self: described(boolean(), "This is the node that answers."),
+});
+
+const namespace: Checked<NamespaceView> = strictObject({
+  name: string(),
+  isOpen: boolean(),
+  deployments: count,
+});
+
+const event: Checked<HistoryEvent> = strictObject({
+  deployment: string(),
+  index: count,
+  epoch: count,
+  atMs: count,
+  kind: picklist(historyKinds),
+  actor: described(string(), 'A node\'s id, or "user".'),
+  by: exactOptional(described(string(), 'The caller behind "user", unless that was root.')),
+  node: exactOptional(string()),
+  replica: exactOptional(count),
+  promise: exactOptional(string()),
+  cause: string(),
+  heardMs: exactOptional(
+    described(count, "Of `broken` by a machine's death: when the steward last heard it."),
+  ),
+  helps: exactOptional(helps),
+});
+
+const usage: Checked<UsageView> = strictObject({
+  nodes: array(nodeUsageViewOf(rules)),
+  unreachable: texts,
+});
+
 export const answers = {
   advice,
   problem: strictObject({ problem }),
@@ -179,39 +238,7 @@ export const answers = {
       node: described(string(), "The name of the node that answers."),
     }),
   ),
-  nodes: of<readonly NodeView[]>(
-    array(
-      strictObject({
-        id: string(),
-        name: string(),
-        status: picklist(memberStatuses),
-        condition: exactOptional(
-          described(
-            picklist(memberConditions),
-            "What the node says of itself: it is about to leave, its store takes no writes, or has taken none for long.",
-          ),
-        ),
-        addresses: texts,
-        version: string(),
-        architecture: string(),
-        capacity: resources,
-        free: resources,
-        zone: exactOptional(string()),
-        labels: record(string(), string()),
-        taints: exactOptional(described(texts, "Words that keep away replicas which do not tolerate them.")),
-        protocol: exactOptional(described(count, "The newest version of the protocol that it knows.")),
-        heardMs: exactOptional(described(count, "Of a dead one: when the answering node last heard it.")),
-        returnedMs: exactOptional(
-          described(count, "When the answering agent last saw it come back from a death."),
-        ),
-        life: exactOptional(described(count, "Another number after each start of its agent.")),
-        hasFirewall: exactOptional(
-          described(literal(true), "A firewall of its machine drops what is forwarded for replicas."),
-        ),
-        self: described(boolean(), "This is the node that answers."),
-      }),
-    ),
-  ),
+  nodes: of<readonly NodeView[]>(array(node)),
   invite: of<Awaited<ReturnType<FleetApi["invite"]>>>(
     strictObject({
       token: string(),
@@ -267,31 +294,9 @@ export const answers = {
   deployment,
   deployments: of<readonly JudgedDeployment[]>(array(deployment)),
   cohort: cohortViewOf(rules),
-  event: of<HistoryEvent>(
-    strictObject({
-      deployment: string(),
-      index: count,
-      epoch: count,
-      atMs: count,
-      kind: picklist(historyKinds),
-      actor: described(string(), 'A node\'s id, or "user".'),
-      by: exactOptional(described(string(), 'The caller behind "user", unless that was root.')),
-      node: exactOptional(string()),
-      replica: exactOptional(count),
-      promise: exactOptional(string()),
-      cause: string(),
-      heardMs: exactOptional(
-        described(count, "Of `broken` by a machine's death: when the steward last heard it."),
-      ),
-      helps: exactOptional(helps),
-    }),
-  ),
-  usage: of<UsageView>(
-    strictObject({
-      nodes: array(nodeUsageViewOf(rules)),
-      unreachable: texts,
-    }),
-  ),
+  event,
+  usage,
+  watchLine: watchLineOf({ deployment: watchedDeploymentOf(rules), node, namespace, event, usage }),
   logLine: of<ReplicaLogLine>(
     strictObject({
       replica: count,
@@ -323,9 +328,7 @@ export const answers = {
       ),
     }),
   ),
-  namespaces: of<readonly NamespaceView[]>(
-    array(strictObject({ name: string(), isOpen: boolean(), deployments: count })),
-  ),
+  namespaces: of<readonly NamespaceView[]>(array(namespace)),
   namespaceChange: of<NamespaceChange>(
     strictObject({
       name: string(),

@@ -151,7 +151,11 @@ export const forwardSchema = closedObject({});
 /** The first message of an attached session. */
 export const attachSchema = closedObject({ terminal });
 
-const queryCount = v.pipe(v.string(), v.regex(/^\d{1,15}$/, expected("a whole number")), v.transform(Number));
+export const queryCount = v.pipe(
+  v.string(),
+  v.regex(/^\d{1,15}$/, expected("a whole number")),
+  v.transform(Number),
+);
 const queryFlag = v.pipe(
   v.picklist(["true", "false"], expected("true or false")),
   v.transform((value) => value === "true"),

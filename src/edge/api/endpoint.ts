@@ -51,8 +51,8 @@ export function query<T>(schema: Checked<T>): Taken<"query", T> {
   return { kind: "query", query: schema, read: (request) => checked(schema, queryOf(request), "query") };
 }
 
-export function body<T>(schema: Checked<T>): Taken<"body", T> {
-  return { kind: "body", body: schema, read: (request) => jsonOfBody(request, schema) };
+export function body<T>(schema: Checked<T>, bytesMax?: number): Taken<"body", T> {
+  return { kind: "body", body: schema, read: (request) => jsonOfBody(request, schema, bytesMax) };
 }
 
 export const archiveType = "application/x-tar";

@@ -46,21 +46,22 @@ export function refuseQuery(request: Request): void {
 export async function jsonOfBody<T extends v.GenericSchema>(
   request: Request,
   schema: T,
+  bytesMax = bodyBytesMax,
 ): Promise<v.InferOutput<T>> {
   refuseQuery(request);
-  return checkedJson(schema, await bodyOf(request));
+  return checkedJson(schema, await bodyOf(request, bytesMax));
 }
 
 /** Read piece by piece, so that nobody fills the agent's memory by saying nothing of the length. */
-async function bodyOf(request: Request): Promise<string> {
+async function bodyOf(request: Request, bytesMax: number): Promise<string> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
   for await (const chunk of request.body ?? []) {
     bytes += chunk.length;
-    if (bytes > bodyBytesMax)
+    if (bytes > bytesMax)
       throw new ProblemError({
         code: "invalid-request",
-        message: `the body is larger than ${bodyBytesMax / 1024} KiB`,
+        message: `the body is larger than ${bytesMax / 1024} KiB`,
       });
     chunks.push(chunk);
   }

@@ -11,6 +11,7 @@ import { answering, type WhoCalls } from "./requests.ts";
 import { networkEndpoints } from "./network-endpoints.ts";
 import { storageEndpoints } from "./storage-endpoints.ts";
 import { noWitness } from "./witness.ts";
+import { watchEndpoints } from "./watch-endpoints.ts";
 
 export const endpoints = [
   ...fleetEndpoints,
@@ -19,6 +20,7 @@ export const endpoints = [
   ...storageEndpoints,
   ...deploymentEndpoints,
   ...containerEndpoints,
+  ...watchEndpoints,
 ] as const;
 
 /** The paths as Bun.serve takes them. */

@@ -9,8 +9,9 @@ import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { constraintParts } from "../../../model/place.ts";
 import { ProblemError, type Problem } from "../../../model/problem.ts";
 import type { DeploymentSpec } from "../../../model/spec.ts";
+import type { WatchLine } from "../../../model/watch.ts";
 import { namespacesOfTrace } from "../../../node/network/traces.ts";
-import type { ContainersApi, DeploymentsApi, FleetApi, NodeApi } from "../../../node/node-api.ts";
+import type { ContainersApi, DeploymentsApi, FleetApi, NodeApi, WatchApi } from "../../../node/node-api.ts";
 import { refusalFor, refuseBelow } from "./refusals.ts";
 import {
   isImageOf,
@@ -41,6 +42,21 @@ export function apiFor(api: NodeApi, caller: Caller): NodeApi {
     },
     images: imagesFor(api.images, deployments, caller),
     volumes: volumesFor(api.volumes, deployments, caller),
+    watch: watchFor(api.watch, caller),
+  };
+}
+
+function watchFor(api: WatchApi, caller: Caller): WatchApi {
+  async function* shown(batches: AsyncIterable<readonly WatchLine[]>): AsyncGenerator<readonly WatchLine[]> {
+    for await (const lines of batches) yield shownTexts(caller, lines);
+  }
+  return {
+    open(query) {
+      refuseBelow(caller, "look", query.namespace);
+      const { namespaces: within } = caller;
+      const opened = api.open(within === undefined ? query : { ...query, within });
+      return opened.ok ? ok(shown(opened.value)) : opened;
+    },
   };
 }
 

@@ -93,6 +93,8 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "POST /v1/images/prune": { body: {} },
     "DELETE /v1/volumes": { query: `namespace=${namespace}&name=web&volume=data` },
     "GET /v1/deployments": { query: `namespace=${namespace}` },
+    "GET /v1/watch": { query: `namespace=${namespace}&kinds=deployment,node,namespace,event,usage` },
+    "POST /v1/watch": { body: { namespace, kinds: ["deployment", "event"] } },
     "PUT …": { body: spec },
     "POST …/sealed": { body: spec },
     "DELETE …": { name: "absent" },

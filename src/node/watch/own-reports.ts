@@ -1,0 +1,189 @@
+/**
+ * What this node tells the nodes on which somebody watches: the cohorts that it leads, those that nobody leads, and those
+ * that are deleted. While no node listens, nothing here runs.
+ */
+import { excerptOf } from "../../core/watch/bookmark.ts";
+import type { GroupId, NodeId } from "../../model/ids.ts";
+import type { CohortReport } from "../../model/watch-reports.ts";
+import { pause, type Clock } from "../../ports/clock.ts";
+import type { Logger } from "../../ports/logger.ts";
+import type { Duplex } from "../../ports/transport.ts";
+import { methods } from "../../wire/calls.ts";
+import { reportsMethod } from "../../wire/watch.ts";
+import type { Group } from "../cohorts/group.ts";
+import type { Groups } from "../cohorts/groups.ts";
+import type { FleetView } from "../cohorts/views.ts";
+import { MessageStream } from "../peers/message-stream.ts";
+import type { Peers } from "../peers/peers.ts";
+import { Bell } from "./bell.ts";
+import { keptHistoryOf, reportOf } from "./cohort-report.ts";
+
+/** Changes of so long go together. */
+const gatherMs = 50;
+/** A frame at least this often. */
+export const frameMs = 2_000;
+/** A frame has about so many replicas at most, and each report counts as one more. */
+const frameWeightMax = 200;
+
+export interface OwnReportsPorts {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly peers: Peers;
+  readonly groups: Pick<Groups, "all" | "get">;
+  readonly view: FleetView;
+}
+
+export interface Frame {
+  readonly reports: readonly CohortReport[];
+  readonly withdrawn: readonly GroupId[];
+  readonly isWhole: boolean;
+}
+
+interface Listener {
+  readonly node: NodeId;
+  readonly abort: AbortController;
+  /** All that a slow listener costs. */
+  readonly due: Set<GroupId>;
+  readonly told: Map<GroupId, CohortReport>;
+  /** Without a steward at the last look. */
+  headless: ReadonlySet<GroupId>;
+  readonly bell: Bell;
+}
+
+export class OwnReports {
+  readonly #ports: OwnReportsPorts;
+  readonly #listeners = new Set<Listener>();
+  /** Made once for all listeners, of a state and of the fleet as it was. */
+  #made = new WeakMap<object, CohortReport>();
+
+  constructor(ports: OwnReportsPorts) {
+    this.#ports = ports;
+    const { peers, groups } = ports;
+    peers.handleStream(reportsMethod, (from, _header, duplex) => void this.#serve(from, duplex));
+    peers.handle(methods.excerpt, (_from, { group, bookmark, tail }) => {
+      const state = groups.get(group)?.state;
+      return state === undefined ? {} : { excerpt: excerptOf(keptHistoryOf(state), bookmark, tail) };
+    });
+  }
+
+  stepped({ id }: Group): void {
+    for (const { due, bell } of this.#listeners) {
+      due.add(id);
+      bell.ring();
+    }
+  }
+
+  /** Views name machines, and show the replicas of dead ones as broken. */
+  fleetChanged(): void {
+    this.#made = new WeakMap();
+    for (const { node, abort, due, told, bell } of this.#listeners) {
+      const status = this.#ports.view.member(node)?.status;
+      if (status === "dead" || status === "left") abort.abort();
+      for (const group of told.keys()) due.add(group);
+      bell.ring();
+    }
+  }
+
+  close(): void {
+    for (const { abort } of this.#listeners) abort.abort();
+  }
+
+  /** All cohorts once, then their changes, until `abort`. */
+  async *frames(node: NodeId, abort: AbortController): AsyncGenerator<Frame> {
+    const { clock, groups } = this.#ports;
+    const { signal } = abort;
+    const due = new Set(groups.all().map(({ id }) => id));
+    const bell = new Bell(signal);
+    const listener: Listener = { node, abort, due, bell, told: new Map(), headless: this.#headless() };
+    this.#listeners.add(listener);
+    try {
+      yield { reports: [], withdrawn: [], isWhole: false };
+      for (let isWhole = false; !isWhole && !signal.aborted;) {
+        const news = this.#news(listener);
+        isWhole = due.size === 0;
+        yield { ...news, isWhole };
+      }
+      let lookAt = clock.now() + frameMs;
+      while (!signal.aborted) {
+        if (due.size === 0) {
+          const cancel = clock.at(lookAt, () => bell.ring());
+          await bell.rung();
+          cancel();
+          if (due.size > 0) await pause(clock, gatherMs, signal);
+        }
+        const isLook = clock.now() >= lookAt;
+        if (isLook) {
+          lookAt = clock.now() + frameMs;
+          // A member is not stepped when its steward falls silent. Most elections are over before the next look.
+          const [before, now] = [listener.headless, this.#headless()];
+          for (const group of before.symmetricDifference(now)) due.add(group);
+          listener.headless = now;
+        }
+        const news = this.#news(listener);
+        const isDue = isLook || news.reports.length + news.withdrawn.length > 0;
+        if (isDue && !signal.aborted) yield { ...news, isWhole: true };
+      }
+    } finally {
+      this.#listeners.delete(listener);
+      if (this.#listeners.size === 0) this.#made = new WeakMap();
+    }
+  }
+
+  #headless(): Set<GroupId> {
+    const groups = this.#ports.groups.all().filter((group) => group.isHeadless && group.state !== undefined);
+    return new Set(groups.map(({ id }) => id));
+  }
+
+  #news({ due, told, headless }: Listener): Omit<Frame, "isWhole"> {
+    const reports: CohortReport[] = [];
+    const withdrawn: GroupId[] = [];
+    let weight = 0;
+    for (const id of due) {
+      if (weight >= frameWeightMax) break;
+      due.delete(id);
+      const report = this.#reportOn(id, headless.has(id));
+      if (report === undefined) {
+        if (told.delete(id)) withdrawn.push(id);
+      } else if (!isSame(report, told.get(id))) {
+        told.set(id, report);
+        reports.push(report);
+        weight += 1 + report.is.replicas.length;
+      }
+    }
+    return { reports, withdrawn };
+  }
+
+  #reportOn(id: GroupId, wasHeadless: boolean): CohortReport | undefined {
+    const { groups, view, peers } = this.#ports;
+    const group = groups.get(id);
+    const state = group?.state;
+    if (group === undefined || state === undefined || group.standing.kind === "set-aside") return undefined;
+    const isDeleted = state.status === "deleted";
+    const isSteward = group.isCurrentSteward && !isDeleted;
+    if (!isSteward && !isDeleted && !(wasHeadless && group.isHeadless)) return undefined;
+    const made = this.#made.get(state);
+    const report =
+      made?.isSteward === isSteward ? made : reportOf(state, view, { node: peers.self, isSteward });
+    this.#made.set(state, report);
+    return report;
+  }
+
+  async #serve(from: NodeId, duplex: Duplex): Promise<void> {
+    const abort = new AbortController();
+    abort.signal.addEventListener("abort", () => duplex.abort(), { once: true });
+    const stream = new MessageStream(duplex);
+    // The listener sends nothing: whatever comes is its end.
+    const end = (): void => abort.abort();
+    stream.messages().next().then(end, end);
+    try {
+      for await (const frame of this.frames(from, abort)) await stream.send(JSON.stringify(frame));
+    } catch (error) {
+      this.#ports.logger.debug("reports break off", { to: from, error: String(error) });
+    }
+    end();
+  }
+}
+
+function isSame(a: CohortReport, b: CohortReport | undefined): boolean {
+  return a.index === b?.index && a.digest === b.digest && a.isSteward === b.isSteward;
+}
