@@ -221,8 +221,8 @@ export function endpoint<
     async serve(parts, request, server) {
       refuseBelow(parts.caller, description.needs, request.params.namespace);
       const given = await takes.read(request);
-      parts.witness.read(given);
       const abort = isLong ? abortWith(request, server) : new AbortController();
+      parts.witness.read(given, abort.signal);
       if (description.method !== "GET" && (await isGivenUp(request))) throw new ProblemError(givenUpProblem);
       const call = {
         ...parts,

@@ -1,8 +1,14 @@
 /** The socket of the person who runs a command, and what that person is told when it fails. */
 import { accessSync, constants, lstatSync, readdirSync, type Stats } from "node:fs";
 import { basename, dirname, join } from "node:path";
+import { accountFault } from "../../model/access.ts";
 import { rootCaller } from "../../model/caller.ts";
-import { peopleDirectoryDefault, personSocket, socketEnding } from "../api/people/socket-names.ts";
+import {
+  peopleDirectoryDefault,
+  personSocket,
+  privateName,
+  socketEnding,
+} from "../api/people/socket-names.ts";
 import { isForbidden, type ReportedProblem } from "./failures.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -10,7 +16,7 @@ type Environment = Readonly<Record<string, string | undefined>>;
 /** The usual socket for root, and for whoever can open it. For everybody else their own, where an agent serves people. */
 export function socketForUser(usual: string, env: Environment): string {
   const directory = directoryOf(env);
-  if (process.geteuid?.() === 0 || canOpen(usual) || rootSocketIn(directory) === undefined) return usual;
+  if (process.geteuid?.() === 0 || canOpen(usual) || !found(join(directory, privateName))) return usual;
   return ownSocket(env) ?? personSocket(directory, accountName());
 }
 
@@ -27,11 +33,15 @@ export function withOwnSocket(problem: ReportedProblem, path: string, env: Envir
   if (root === undefined) return problem;
   const name = basename(path, socketEnding);
   const socket = found(path);
+  const help =
+    accountFault(name) === undefined
+      ? `an operator may say: muster access add ${name} --role viewer`
+      : "ask an operator for an account that can be given access";
   if (socket === undefined)
     return {
       code: "unreachable",
       message: `${name} has no access on this machine: there is no socket ${path}`,
-      next: `an operator may say: muster access add ${name} --role viewer; or run this as root, such as with sudo`,
+      next: `${help}; or run this as root, such as with sudo`,
     };
   // The agent is older than this command, and the socket is younger.
   const startedMs = performance.timeOrigin;

@@ -6,10 +6,9 @@
  */
 import { chmodSync, lchownSync, lstatSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { tryLock } from "../../../linux/file-lock.ts";
-import { personSocket } from "./socket-names.ts";
+import { tryLock, type FileLock } from "../../../linux/file-lock.ts";
+import { personSocket, privateName } from "./socket-names.ts";
 
-const privateName = ".agent";
 const lockName = "lock";
 const socketMode = 0o600;
 const writableByOthers = 0o022;
@@ -21,29 +20,23 @@ const pathBytesMax = 107;
 export class PeopleDirectory {
   readonly #path: string;
   readonly #private: string;
-  readonly #unlock: () => void;
+  #lock: FileLock;
   #count = 0;
 
   /** Makes it, and clears what a killed agent has left. Throws when another agent has it, or when it is no safe place. */
   constructor(path: string) {
     this.#path = path;
     this.#private = join(path, privateName);
-    makeSafe(path, { isShared: false });
-    const entries = readdirSync(path);
-    // Its sockets are about to be removed, and must not be those of other programs.
-    if (entries.length > 0 && !entries.includes(privateName))
-      throw new Error(`${path} has other files in it`);
-    mkdirSync(this.#private, { recursive: true, mode: 0o700 });
-    makeSafe(this.#private, { isShared: false });
-    chmodSync(this.#private, 0o700);
-    const unlock = tryLock(join(this.#private, lockName));
-    if (unlock === undefined) throw new Error(`another agent has ${path}`);
-    this.#unlock = unlock;
-    this.#clear();
+    this.#lock = this.#take();
   }
 
-  /** A new path for a socket that only the agent can open. */
+  /** A new path for a socket that only the agent can open. A directory that somebody has removed is made again. */
   privatePath(): string {
+    if (!this.#lock.isHeld()) {
+      const lost = this.#lock;
+      this.#lock = this.#take();
+      lost.release();
+    }
     return join(this.#private, `${++this.#count}`);
   }
 
@@ -61,7 +54,9 @@ export class PeopleDirectory {
   isIntact(name: string, uid: number): boolean {
     try {
       const found = lstatSync(this.#socketOf(name));
-      return found.isSocket() && found.uid === uid && (found.mode & 0o777) === socketMode;
+      return (
+        this.#lock.isHeld() && found.isSocket() && found.uid === uid && (found.mode & 0o777) === socketMode
+      );
     } catch {
       return false;
     }
@@ -70,7 +65,7 @@ export class PeopleDirectory {
   /** Never throws: the person's connections are cut after it, and a file that stays leads nowhere. */
   withdraw(name: string): void {
     try {
-      rmSync(this.#socketOf(name));
+      if (this.#lock.isHeld()) rmSync(this.#socketOf(name));
     } catch {
       // Somebody has removed it, or put something else there.
     }
@@ -78,7 +73,23 @@ export class PeopleDirectory {
 
   /** The next agent may have it. */
   close(): void {
-    this.#unlock();
+    this.#lock.release();
+  }
+
+  #take(): FileLock {
+    const path = this.#path;
+    makeSafe(path, { isShared: false });
+    const entries = readdirSync(path);
+    // Its sockets are about to be removed, and must not be those of other programs.
+    if (entries.length > 0 && !entries.includes(privateName))
+      throw new Error(`${path} has other files in it`);
+    mkdirSync(this.#private, { recursive: true, mode: 0o700 });
+    makeSafe(this.#private, { isShared: false });
+    chmodSync(this.#private, 0o700);
+    const lock = tryLock(join(this.#private, lockName));
+    if (lock === undefined) throw new Error(`another agent has ${path}`);
+    this.#clear();
+    return lock;
   }
 
   #socketOf(name: string): string {

@@ -23,7 +23,7 @@ import { runAgainst } from "../../cli/cli-bench.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { createApi } from "../server.ts";
 import { accountsIn, lookUpAccounts } from "./accounts.ts";
-import { connectionsMax } from "./person-socket.ts";
+import { connectionsMax, watchesMax } from "./person-socket.ts";
 
 const uid = process.geteuid?.() ?? 0;
 const top = mkdtempSync(join(tmpdir(), "muster-people-"));
@@ -147,6 +147,32 @@ describe("a person's socket", () => {
   });
 });
 
+test("one person does not get all the watches of a node, and one that ends makes room", async () => {
+  await grant({ name: "keen", role: "viewer" });
+  const ends = new AbortController();
+  const watch = (name: string, query = "") =>
+    fetch(`http://muster/v1/watch${query}`, { unix: socketOf(name), signal: ends.signal });
+  expect((await watch("keen", "?kinds=none")).status).toBe(400);
+  const held = [];
+  for (let count = 0; count <= watchesMax; count += 1) held.push(await watch("keen"));
+  expect(held.map(({ status }) => status)).toEqual([...Array(watchesMax).fill(200), 429]);
+  expect((await watch("root")).status).toBe(200);
+  await held[0]?.body?.cancel();
+  await eventually("there is room", async () => (await watch("keen")).ok || undefined);
+  ends.abort();
+});
+
+test("an operator who gives up their own access still hears that it is done", async () => {
+  await grant({ name: "olga", role: "operator" });
+  expect(await as("olga", "access rm olga")).toMatchObject({ code: 0 });
+  expect(lines.at(-1)).toMatchObject({
+    person: "olga",
+    request: "DELETE /v1/access",
+    name: "olga",
+    outcome: "ok",
+  });
+});
+
 describe("what people do", () => {
   test("the history names them, and root is the user", async () => {
     await grant({ name: "bob", role: "editor", namespaces: ["shop"] });
@@ -201,6 +227,12 @@ describe("the directory", () => {
   test("stays with the agent that has it", async () => {
     expect(await refusalOf(directory)).toBe(`another agent has ${directory}`);
     expect((await as("root", "status")).code).toBe(0);
+  });
+
+  test("is made again when somebody removes it", async () => {
+    rmSync(directory, { recursive: true });
+    await holds("root's socket is back", () => existsSync(socketOf("root")));
+    expect(await refusalOf(directory)).toBe(`another agent has ${directory}`);
   });
 
   test("is not taken behind a link, where others write, or among other files", async () => {

@@ -10,6 +10,8 @@ import { Relay } from "./relay.ts";
 
 /** One command has 256 requests under way at most. */
 export const connectionsMax = 300;
+/** A share of the readers that a node takes. */
+export const watchesMax = 20;
 /** For an answer that is written to pass the relay. */
 const lastAnswerMs = 100;
 
@@ -30,6 +32,7 @@ export class PersonSocket {
   readonly #relay: Relay;
   /** The person's own changes of access, which may be the reason that the socket closes: they still get their answer. */
   readonly #accessChanges = new Set<Promise<void>>();
+  readonly #watches = new Set<Request>();
   #stage: "opening" | "open" | "closed" = "opening";
 
   constructor({ directory, logger, serve }: PersonSocketParts, caller: Caller, uid: number) {
@@ -43,7 +46,7 @@ export class PersonSocket {
     this.#relay = new Relay({
       target,
       connectionsMax: isRoot ? Infinity : connectionsMax,
-      tooMany: () => this.#tooMany(),
+      tooMany: () => this.#tooMany(`${connectionsMax} connections to`),
     });
   }
 
@@ -89,14 +92,20 @@ export class PersonSocket {
   }
 
   readonly #witnessOf: WitnessOf = (route, request) => {
+    if (route.path === "/v1/watch") {
+      if (this.#watches.size >= watchesMax) throw new ProblemError(this.#tooMany(`${watchesMax} watches at`));
+      this.#watches.add(request);
+    }
     const { promise: answered, resolve } = Promise.withResolvers<void>();
     let given: unknown;
     return {
-      read: (read) => {
+      read: (read, over) => {
         given = read;
+        over.addEventListener("abort", () => this.#watches.delete(request));
         if (route.path === "/v1/access" && route.method !== "GET") this.#accessChanges.add(answered);
       },
       ended: (problem) => {
+        if (problem !== undefined || request.signal.aborted) this.#watches.delete(request);
         this.#accessChanges.delete(answered);
         resolve();
         this.#log.served({ route, request, given, problem });
@@ -104,10 +113,10 @@ export class PersonSocket {
     };
   };
 
-  #tooMany(): Problem {
+  #tooMany(words: string): Problem {
     const problem: Problem = {
       code: "too-many-requests",
-      message: `${this.caller.name} has ${connectionsMax} connections to this agent, and no person gets more`,
+      message: `${this.caller.name} has ${words} this agent, and no person gets more`,
       next: "end some of the commands that run, then ask again",
     };
     this.#log.refused(problem);
