@@ -382,7 +382,10 @@ export class MusterClient {
       if (!(error instanceof AgentUnreachable)) throw error;
       // A WebSocket does not tell why it was refused. The same request without the upgrade does, and opens nothing.
       const refusal = await this.#text(route, sent).catch((cause: unknown) => cause);
-      throw refusal instanceof ProblemError && refusal.problem.code === "forbidden" ? refusal : error;
+      throw refusal instanceof ProblemError &&
+        ["forbidden", "too-many-requests"].includes(refusal.problem.code)
+        ? refusal
+        : error;
     }
   }
 

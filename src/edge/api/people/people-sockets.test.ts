@@ -141,6 +141,7 @@ describe("a person's socket", () => {
       await once(socket, "connect");
     }
     expect((await as("many", "ps")).errors).toContain(`many has ${connectionsMax} connections`);
+    expect((await as("many", "exec -n shop web -- cat")).errors).toContain("connections to this agent");
     expect((await as("other", "ps")).code).toBe(0);
     for (const socket of held) socket.destroy();
     await eventually("there is room again", async () => (await as("many", "ps")).code === 0 || undefined);
@@ -197,7 +198,7 @@ describe("what people do", () => {
     await as("eve", "exec -n shop none -- exit 0");
     await as("eve", "scale db 0 -n shop");
     await as("eve", "ps -n shop");
-    await as("eve", "exec -n blog db -- exit 0");
+    await fetch("http://muster/v1/deployments/blog/db/exec", { unix: socketOf("eve") });
     for (let count = 0; count < 29; count += 1)
       await fetch("http://muster/v1/deployments/blog/db", { unix: socketOf("eve"), method: "DELETE" });
     await node.agent.access.remove("eve");
