@@ -137,6 +137,10 @@ test("machines of version 2 hold back grants and no revocation, and take nothing
   await world.startAgent(late);
   await world.run(2_000);
   expect(inForce([world.node(1), world.node(2), late])).toEqual(["ann editor of blog, shop"]);
+  const { traffic } = world.node(2);
+  const before = traffic.posts;
+  await world.run(10_000);
+  expect(traffic.posts - before).toBeLessThan(10);
 });
 
 test("a backup brings back no access that was taken back, before it or after it", async () => {
