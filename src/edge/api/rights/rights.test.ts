@@ -83,6 +83,7 @@ test("a viewer reads, is told what is withheld, and cannot have it applied", asy
   expect(read.errors).toContain("cannot be applied");
   const applied = await root.muster("apply -f -", read.out);
   expect([applied.code, applied.errors]).toEqual([1, expect.stringContaining("a viewer has read this spec")]);
+  expect((await viewer.muster("port-forward shop/keyed :80")).errors).toContain("takes an editor");
   const entered = await viewer.muster("exec shop/keyed exit 0");
   expect(entered.errors).toContain("ann is viewer of shop, and entering a container takes an editor");
   expect(entered.errors).toContain("muster access add ann --role editor -n shop");

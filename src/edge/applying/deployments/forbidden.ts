@@ -2,14 +2,10 @@
 import { ProblemError } from "../../../model/problem.ts";
 import type { DeploymentSpec } from "../../../model/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
+import { roleAt } from "../../client/own-role.ts";
 
 export async function refuseForbidden(client: MusterClient, specs: readonly DeploymentSpec[]): Promise<void> {
-  const self = await client.self().catch((error: unknown) => {
-    // An agent of the release before knows root alone.
-    if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
-    throw error;
-  });
-  if (self === undefined || self.role === "operator") return;
+  if ((await roleAt(client)) === "operator") return;
   for (const spec of specs)
     // Sealing judges a spec as a declaration does, and changes nothing. Other faults are told where root hears of them.
     await client.sealed(spec).catch((error: unknown) => {
