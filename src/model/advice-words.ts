@@ -45,6 +45,7 @@ export const adviceCommands: Readonly<Record<Advice["kind"], string>> = {
   "find-deployment": "ps",
   "open-namespace": "namespace open",
   "grant-access": "access add",
+  "show-quota": "namespace quota",
   "load-image": "image load",
   "read-logs": "logs",
   scale: "scale",
@@ -132,6 +133,7 @@ function argumentsOf(advice: Advice): readonly string[] {
     case "find-deployment":
       return ["-A"];
     case "open-namespace":
+    case "show-quota":
       return [advice.namespace];
     default:
       return [];

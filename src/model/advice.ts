@@ -55,7 +55,7 @@ export type Advice =
   | { readonly kind: "list-deployments"; readonly namespace?: string }
   /** No deployment has this name where it was looked for; one in another namespace may. */
   | { readonly kind: "find-deployment"; readonly name: string }
-  | { readonly kind: "open-namespace"; readonly namespace: string }
+  | { readonly kind: "open-namespace" | "show-quota"; readonly namespace: string }
   /** For an operator to say. Without `namespaces`: all. */
   | {
       readonly kind: "grant-access";

@@ -10,6 +10,7 @@ export const problemCodes = [
   "already-exists",
   "changed",
   "unplaceable",
+  "over-quota",
   "no-quorum",
   "no-steward",
   "unreachable",

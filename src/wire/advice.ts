@@ -16,7 +16,7 @@ export function adviceOf(object: TemplateRules["object"]): Checked<Advice> {
     object({ kind: v.picklist(["forget-node", "uncordon"]), nodeName: textSchema }),
     object({ kind: v.literal("list-deployments"), namespace: optional(textSchema) }),
     object({ kind: v.literal("find-deployment"), name: textSchema }),
-    object({ kind: v.literal("open-namespace"), namespace: textSchema }),
+    object({ kind: v.picklist(["open-namespace", "show-quota"]), namespace: textSchema }),
     object({
       kind: v.literal("grant-access"),
       name: textSchema,

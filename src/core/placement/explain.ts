@@ -2,7 +2,7 @@
 import { mostPerNode } from "../../model/place.ts";
 import type { CommonRefusal } from "../../model/obstacle.ts";
 import type { Offer, PlacementRequest, Refusal } from "../../model/placement.ts";
-import { formatCpu, formatMemory } from "./amounts.ts";
+import { formatCpu, formatMemory } from "../../model/amounts.ts";
 import { isFixed } from "./book.ts";
 import { resourceRefusal } from "./quote.ts";
 

@@ -10,6 +10,7 @@ const statuses: Readonly<Record<ProblemCode, number>> = {
   "already-exists": 409,
   changed: 412,
   unplaceable: 409,
+  "over-quota": 409,
   conflict: 409,
   "no-quorum": 503,
   "no-steward": 503,
