@@ -62,6 +62,7 @@ export const knownSince = {
   lastHeard: 3,
   callerNames: 3,
   watch: 3,
+  quotas: 3,
 } as const;
 
 /** The newest version that a field of `part` came with. */

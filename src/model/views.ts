@@ -7,6 +7,7 @@ import type { Pin } from "./pin.ts";
 import type { ContainerPhase, ContainerReport, InstancePhase } from "./promise.ts";
 import type { Obstacle, Why } from "./obstacle.ts";
 import type { Prerequisites } from "./order.ts";
+import type { ReplicaLimits } from "./quota/quota.ts";
 import type { DeploymentSpec, PortSpec, Resources } from "./spec.ts";
 import type { Told } from "./told.ts";
 
@@ -167,6 +168,8 @@ export interface FormerVersionView {
   readonly images: string;
   /** How it reaches the machine; absent when it does not. */
   readonly machineAccess?: readonly Told<MachineAccess>[];
+  /** What one replica of it counts towards a quota; absent where a steward of an earlier release answers. */
+  readonly limits?: ReplicaLimits;
   readonly pins?: readonly Pin[];
   readonly outcome: Told<VersionOutcome>;
   readonly cause?: string;

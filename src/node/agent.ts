@@ -30,6 +30,7 @@ export class Agent implements NodeApi {
   readonly containers: Requests["containers"];
   readonly network: Requests["network"];
   readonly volumes: Requests["volumes"];
+  readonly quotas: Requests["quotas"];
   readonly images: Rooms["images"];
   readonly namespaces: Rooms["namespaces"];
   readonly access: Rooms["access"];
@@ -58,6 +59,7 @@ export class Agent implements NodeApi {
     this.containers = rooms.requests.containers;
     this.network = rooms.requests.network;
     this.volumes = rooms.requests.volumes;
+    this.quotas = rooms.requests.quotas;
     this.images = rooms.images;
     this.namespaces = rooms.namespaces;
     this.access = rooms.access;
@@ -73,6 +75,7 @@ export class Agent implements NodeApi {
     await rooms.directory.start();
     await this.namespaces.start();
     await this.access.start();
+    await rooms.quotas.start();
     this.images.start();
     await rooms.network?.start();
     await rooms.book.start();
@@ -110,6 +113,7 @@ export class Agent implements NodeApi {
     rooms.requests.mail.close();
     this.namespaces.close();
     this.access.close();
+    rooms.quotas.close();
     rooms.directory.close();
     rooms.book.close();
     rooms.membership.close();

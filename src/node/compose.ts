@@ -123,12 +123,14 @@ export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Pr
       isToForget = false;
       const restore = (one: SavedDeployment) => agent.deployments.restore(one);
       const restoring = { clock, logger, restore, lookAt: (at: readonly string[]) => agent.fleet.lookAt(at) };
-      await restoreFleet({ ...restoring, access: agent.access }, restored, dataDirectory).catch(
-        async (error: unknown) => {
-          await agent.close();
-          throw error;
-        },
-      );
+      await restoreFleet(
+        { ...restoring, access: agent.access, quotas: agent.quotas },
+        restored,
+        dataDirectory,
+      ).catch(async (error: unknown) => {
+        await agent.close();
+        throw error;
+      });
     }
     logger.info("agent started", { version, commit, pid: process.pid, dataDirectory });
     const forgetReserve = setAsideSoon({ clock, logger, store });

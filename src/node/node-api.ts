@@ -31,6 +31,7 @@ import type { AccessApi } from "./fleet/access.ts";
 import type { NamespacesApi } from "./fleet/namespaces.ts";
 import type { NetworkApi } from "./requests/network-requests.ts";
 import type { VolumesApi } from "./requests/node-volumes.ts";
+import type { QuotasApi } from "./requests/quotas/quota-requests.ts";
 
 /** Which deployment, as users name it. */
 export interface DeploymentKey {
@@ -299,6 +300,7 @@ export interface NodeApi {
   readonly fleet: FleetApi;
   readonly containers: ContainersApi;
   readonly network: NetworkApi;
+  readonly quotas: QuotasApi;
   readonly namespaces: NamespacesApi;
   readonly access: AccessApi;
   /** Of the node that answers. */

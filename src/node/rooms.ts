@@ -34,6 +34,7 @@ import { NodeImages } from "./containers/node-images.ts";
 import { openData, type EnteredVolumes } from "./containers/entered-volumes.ts";
 import { MetaGossip } from "./fleet/meta-gossip.ts";
 import { Namespaces } from "./fleet/namespaces.ts";
+import { Quotas } from "./fleet/quotas.ts";
 import { Meters } from "./metrics/meters.ts";
 import { Peers } from "./peers/peers.ts";
 import { Reporter } from "./promises/reporter.ts";
@@ -69,6 +70,7 @@ export class Rooms {
   readonly following: Following;
   readonly namespaces: Namespaces;
   readonly access: Access;
+  readonly quotas: Quotas;
   /** Undefined: this machine has no part in the network between machines. */
   readonly network: Network | undefined;
   readonly groups: Groups;
@@ -130,6 +132,7 @@ export class Rooms {
     this.following = new Following({ ...ports, ...known, peers }, { self: options.id, seed: seed() });
     this.namespaces = new Namespaces({ ...ports, ...known, peers, directory });
     this.access = new Access({ ...ports, ...known, peers, directory });
+    this.quotas = new Quotas({ ...ports, ...known, peers, directory, namespaces: this.namespaces });
     this.network = this.#createNetwork();
     this.groups = this.#createGroups({ policy, fleet });
     const parts = {
@@ -152,6 +155,7 @@ export class Rooms {
       {
         ...founding,
         ...{ charterOf, portsOfOthers },
+        quotas: this.quotas,
         following: this.following,
         network: this.network,
         reporter: this.reporter,

@@ -32,6 +32,7 @@ import type {
 import { helpsSchema } from "./advice.ts";
 import { prerequisitesSchema, toldSchema } from "./scalars.ts";
 import { specSchema } from "./nouns.ts";
+import { limitFieldsOf } from "./quota.ts";
 import { peerRules, portOf, type Checked, type FieldsOf, type TemplateRules } from "./template.ts";
 
 export interface ViewRules {
@@ -140,6 +141,7 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
         templateHash: text,
         images: text,
         machineAccess: optional(described(v.array(is.word(machineAccesses)), "How it reaches the machine.")),
+        limits: optional(is.object(limitFieldsOf(is.count))),
         pins: optional(v.array(pinOf(is))),
         outcome: described(
           is.word(versionOutcomes),

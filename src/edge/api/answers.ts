@@ -50,6 +50,7 @@ import {
 } from "../../wire/views.ts";
 import { watchedDeploymentOf } from "../../wire/watch.ts";
 import { prerequisitesSchema, specSchema } from "./bodies.ts";
+import { quotaAndUse, quotaOrderSchema } from "./quota-answers.ts";
 import { portSchema } from "./template-body.ts";
 import { troubleSchema } from "./trouble-answer.ts";
 import { watchLineOf } from "./watch-answer.ts";
@@ -110,6 +111,7 @@ const grant = strictObject({
 });
 
 const empty = strictObject({});
+
 const write: Checked<WriteAnswer> = strictObject({
   deployment: string(),
   templateHash: string(),
@@ -338,8 +340,11 @@ export const answers = {
         described(texts, "Namespaces whose packets cannot be told from its own: they come in all the same."),
       ),
       withinMs: described(count, "After this every machine that is reached goes by it."),
+      ...quotaAndUse,
+      unreachable: exactOptional(described(texts, "Machines that have not confirmed the quota.")),
     }),
   ),
+  quotaOrder: quotaOrderSchema,
   access: of<AccessView>(
     strictObject({
       access: array(grant),

@@ -6,12 +6,14 @@ import { canonicalGuarantee, guarantees } from "../../model/lease.ts";
 import { tagsAskedMax } from "../../model/pin.ts";
 import { constraintsMax, priorities } from "../../model/place.ts";
 import { ProblemError } from "../../model/problem.ts";
+import type { Demand, Intent } from "../../model/quota/quota.ts";
 import { aliasesMax, callersMax } from "../../model/reach.ts";
 import { protocols, pullPolicies, replicasMax, type DeploymentSpec } from "../../model/spec.ts";
 import { failureActions, updateOrders } from "../../model/update.ts";
 import { inviteTtlMsMax, inviteTtlMsMin } from "../../node/identity/invite.ts";
 import { closedObject } from "../manifest/check.ts";
 import { checkDocument } from "../manifest/faults.ts";
+import { limitFieldsOf, quotaFieldsOf } from "../../wire/quota.ts";
 import type { Checked, FieldsOf } from "../../wire/template.ts";
 import { namePattern, spanMsMax, specBytesMax } from "../manifest/fields.ts";
 import { fullNamePattern } from "../manifest/order.ts";
@@ -187,7 +189,30 @@ export const marksBody = closedObject({
   ),
   taints: v.optional(v.record(taintText, flag), {}),
 });
-export const namespaceSchema = closedObject({ name: nameSchema, isOpen: flag });
+const amount = whole(0, Number.MAX_SAFE_INTEGER);
+const quotaSchema = closedObject(quotaFieldsOf(amount));
+export const namespaceSchema = v.pipe(
+  closedObject({ name: nameSchema, isOpen: v.exactOptional(flag), quota: v.exactOptional(quotaSchema) }),
+  v.check(
+    ({ isOpen, quota }) => (isOpen === undefined) !== (quota === undefined),
+    "expected either isOpen or quota",
+  ),
+);
+const demandSchema = v.pipe(
+  closedObject({
+    name: nameSchema,
+    replicas: whole(0, replicasMax),
+    limits: closedObject(limitFieldsOf(amount)),
+    place: v.exactOptional(placeSchema),
+  }),
+  v.transform(({ place, ...demand }): Demand =>
+    place?.everywhere === true ? { ...demand, place: { ...place, everywhere: true } } : demand,
+  ),
+);
+export const intentSchema: Checked<Intent> = closedObject({
+  declared: v.array(demandSchema, expected("a list of deployments")),
+  deleted: v.optional(v.array(nameSchema, expected("a list of names")), []),
+});
 /** The name as it is asked for, and the namespace of who asks. */
 export const nameQuery = closedObject({
   name: v.pipe(text, v.minLength(1), v.maxLength(253)),

@@ -17,6 +17,7 @@ import {
   isGivenUp,
   jsonOfBody,
   keyOf,
+  namespaceOf,
   queryOf,
   refuseQuery,
   upgraded,
@@ -163,6 +164,8 @@ interface Call<Given> extends ApiParts {
   readonly caller: Caller;
   readonly given: Given;
   readonly headers: Headers;
+  /** The namespace that the path names. */
+  readonly namespace: string;
   /** The deployment that the path names. */
   readonly key: DeploymentKey;
   /** Aborts when the reader of an answer that goes on is gone. */
@@ -229,6 +232,9 @@ export function endpoint<
         api: apiFor(parts.api, parts.caller),
         given,
         headers: request.headers,
+        get namespace() {
+          return namespaceOf(request);
+        },
         get key() {
           return keyOf(request);
         },

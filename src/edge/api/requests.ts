@@ -95,9 +95,13 @@ export async function upgraded(
   throw new ProblemError({ code: "invalid-request", message: "this is a WebSocket: ask for the upgrade" });
 }
 
+export function namespaceOf(request: BunRequest<string>): string {
+  return checked(nameSchema, request.params.namespace, "namespace in the path");
+}
+
 export function keyOf(request: BunRequest<string>): DeploymentKey {
   return {
-    namespace: checked(nameSchema, request.params.namespace, "namespace in the path"),
+    namespace: namespaceOf(request),
     name: checked(nameSchema, request.params.name, "name in the path"),
   };
 }

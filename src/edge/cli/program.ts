@@ -247,7 +247,7 @@ export const commands: readonly CommandEntry[] = [
   {
     name: "namespace",
     group: groups.network,
-    description: "list namespaces, and close or open them to each other",
+    description: "list namespaces, close or open them, and set their quotas",
     register: registerNamespace,
   },
   {

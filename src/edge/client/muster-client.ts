@@ -7,6 +7,7 @@ import type { MarksChange } from "../../model/node-marks.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { Pin } from "../../model/pin.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
+import type { Intent, Quota } from "../../model/quota/quota.ts";
 import type { DeploymentSpec, PullPolicy } from "../../model/spec.ts";
 import { versionTag } from "../../model/spec-version.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -287,6 +288,16 @@ export class MusterClient {
 
   takeAccessBack(name: string) {
     return this.#json("DELETE /v1/access", { query: { name } });
+  }
+
+  /** Replaces the whole quota; `{}` takes it away. */
+  setQuota(name: string, quota: Quota) {
+    return this.#json("PUT /v1/namespaces", { body: { name, quota } });
+  }
+
+  /** In which order the namespace's quota lets these declarations through. */
+  planQuota(namespace: string, intent: Intent) {
+    return this.#json("POST /v1/namespaces/:namespace/quota-plan", { key: { namespace }, body: intent });
   }
 
   /** What a replica of the namespace hears that asks for the name. */

@@ -2,6 +2,7 @@
 import type { AccessView } from "../../model/access.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
+import type { NamedQuota } from "../../model/quota/quota.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { forgetRestored, type Restored, type SavedDeployment } from "../identity/restored.ts";
@@ -17,6 +18,7 @@ export interface RestoringPorts {
   /** Answers undefined for what the fleet has already. */
   readonly restore: (one: SavedDeployment) => Promise<Outcome<unknown, Problem> | undefined>;
   readonly access: { restore(saved: AccessView): Promise<void> };
+  readonly quotas: { restore(saved: readonly NamedQuota[]): Promise<void> };
   /** Looks for machines of the fleet there, from now on and after a restart. */
   readonly lookAt: (addresses: readonly string[]) => Promise<void>;
 }
@@ -24,7 +26,7 @@ export interface RestoringPorts {
 /** Rejects with ProblemError when a deployment is refused for good; the next start goes on. */
 export async function restoreFleet(
   ports: RestoringPorts,
-  { deployments, missing, addresses, people }: Restored,
+  { deployments, missing, addresses, people, quotas }: Restored,
   dataDirectory: string,
 ): Promise<void> {
   const rest = deployments.values();
@@ -33,6 +35,7 @@ export async function restoreFleet(
   };
   await Promise.all(Array.from({ length: atOnce }, work));
   if (people !== undefined) await ports.access.restore(people);
+  if (quotas !== undefined) await ports.quotas.restore(quotas);
   await ports.lookAt(addresses);
   forgetRestored(dataDirectory);
   ports.logger.info("fleet restored", { deployments: deployments.length });

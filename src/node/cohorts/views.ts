@@ -14,6 +14,7 @@ import { replicaAddress } from "../../model/address.ts";
 import { shortId, type NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import type { NodeMarks } from "../../model/node-marks.ts";
+import { limitsOf } from "../../model/quota/quota.ts";
 import { misfit } from "../../model/place.ts";
 import type {
   CohortView,
@@ -190,6 +191,7 @@ function rolloutView({ rollout, declaredMs, pins }: CohortState): RolloutView {
       ...one,
       images: imageWords(template),
       ...(machineAccessOf(template).length === 0 ? {} : { machineAccess: machineAccessOf(template) }),
+      limits: limitsOf(template),
       ...pinsField(pins.get(one.templateHash)),
     })),
   };

@@ -36,12 +36,6 @@ export interface AccessPorts extends FleetRecordPorts {
   readonly entropy: Entropy;
 }
 
-const searching: Problem = {
-  code: "unreachable",
-  message: "this node has just started, and is still looking for its fleet",
-  next: "run the command again in a few seconds",
-};
-
 export class Access implements AccessApi {
   readonly #ports: AccessPorts;
   readonly #record: FleetRecord<"access">;
@@ -103,7 +97,8 @@ export class Access implements AccessApi {
     const namespaces = given.namespaces && [...new Set(given.namespaces)].toSorted();
     const right = { role, ...(namespaces === undefined ? {} : { namespaces }) };
     const wanted = { name, ...right };
-    const fault = nameProblem(name) ?? rightProblem(wanted) ?? this.#unsettled() ?? this.#record.behind();
+    const fault =
+      nameProblem(name) ?? rightProblem(wanted) ?? this.#record.unsettled() ?? this.#record.behind();
     if (fault !== undefined) return refused(fault);
     await this.#record.read();
     const before = this.#grantOf(name);
@@ -126,7 +121,7 @@ export class Access implements AccessApi {
 
   /** Also while a machine is behind: nothing may stand in the way of taking back. */
   async remove(name: string): Promise<Outcome<AccessChange, Problem>> {
-    const fault = nameProblem(name) ?? this.#unsettled();
+    const fault = nameProblem(name) ?? this.#record.unsettled();
     if (fault !== undefined) return refused(fault);
     await this.#record.read();
     if (this.#record.get(name) === undefined) {
@@ -160,11 +155,6 @@ export class Access implements AccessApi {
 
   #grantOf(name: string): Grant | undefined {
     return this.#grants.find((grant) => grant.name === name);
-  }
-
-  /** It could not name the machines that it does not reach. */
-  #unsettled(): Problem | undefined {
-    return this.#ports.membership.isSettled ? undefined : searching;
   }
 
   #full(name: string): Problem | undefined {

@@ -218,6 +218,11 @@ export class Directory {
     return entriesIn("charter", record)[0] ?? charter;
   }
 
+  /** Resolves when the guardians that answer have the charter and its name, also where both were on their way already. */
+  async confirm(charter: Charter): Promise<void> {
+    await Promise.all(recordsOf(charter).map((record) => this.#put(record)));
+  }
+
   /** Those of its records that say more than what is held here, which is on its way to the guardians already. */
   #news(charter: Charter): readonly DirectoryRecord[] {
     return recordsOf(charter).filter((record) => {

@@ -49,6 +49,12 @@ const firstLooksMax = 5;
 /** With a write to the other's disk. */
 const tellTimeoutMs = 2_000;
 
+const searching: Problem = {
+  code: "unreachable",
+  message: "this node has just started, and is still looking for its fleet",
+  next: "run the command again in a few seconds",
+};
+
 export class FleetRecord<K extends RecordKind> {
   readonly #ports: FleetRecordPorts;
   readonly #options: FleetRecordOptions<K>;
@@ -110,6 +116,11 @@ export class FleetRecord<K extends RecordKind> {
   /** Called when `entries` or `hasCaughtUp` has changed. */
   listen(listener: () => void): void {
     this.#listeners.push(listener);
+  }
+
+  /** Why nothing may be entered yet: this node could not name the machines that it does not reach. */
+  unsettled(): Problem | undefined {
+    return this.#ports.membership.isSettled ? undefined : searching;
   }
 
   /** Why nothing new may be entered: a machine, even a dead one, would not go by it. */

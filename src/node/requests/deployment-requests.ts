@@ -45,6 +45,8 @@ import type {
 } from "../node-api.ts";
 import { keepingRestart } from "../cohorts/restart-label.ts";
 import type { Recovery } from "../founding/recovery.ts";
+import { OneByOne } from "./one-by-one.ts";
+import { QuotaGate, type QuotaGatePorts } from "./quotas/quota-gate.ts";
 import { shareData } from "./shared-data.ts";
 import { askSteward } from "../cohorts/steward-route.ts";
 import { pause } from "../../ports/clock.ts";
@@ -57,6 +59,7 @@ export interface DeploymentRequestsPorts extends FoundingPorts, TagsPorts {
   readonly recover: Recovery["byWord"];
   readonly view: FleetView;
   readonly seal: FileSeal;
+  readonly quotas: QuotaGatePorts["quotas"];
 }
 
 /** A write is answered within this: done, refused, or "no quorum" with what is missing. */
@@ -69,9 +72,10 @@ const attemptsMax = 10;
 
 export class DeploymentRequests implements DeploymentsApi {
   readonly givingUp: GivingUp;
+  readonly gate: QuotaGate;
   readonly #ports: DeploymentRequestsPorts;
-  /** Foundings under way on this node, so that two requests for one name do not race each other. */
-  readonly #foundings = new Map<DeploymentId, Promise<void>>();
+  /** A look at the charter and the founding that follows from it: two at once would found two cohorts. */
+  readonly #foundings = new OneByOne();
 
   constructor(ports: DeploymentRequestsPorts) {
     this.#ports = ports;
@@ -82,16 +86,22 @@ export class DeploymentRequests implements DeploymentsApi {
       specOf: async (charter) => (await this.#heldBy(charter))?.spec,
       change: (...asked) => this.#change(...asked),
     });
+    this.gate = new QuotaGate({ ...ports, viewOf: (charter) => this.#deploymentOf(charter) });
   }
 
   async declare(declared: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteAnswer, Problem>> {
     const spec = spreadOver(declared, this.#ports.fleet().alive);
     const unfit = undeclarable(spec, this.#ports.membership.everybody());
     if (unfit !== undefined) return refused(unfit);
+    const change = { kind: "declare", spec, createOnly: options.createOnly } as const;
+    return this.gate.pass(spec, change, () => this.#declare(spec, options));
+  }
+
+  async #declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteAnswer, Problem>> {
     const deployment = deploymentIdOf(spec.namespace, spec.name);
     const { createOnly, basis } = options;
     for (let attempt = 0; ; attempt++) {
-      const charter = await this.#oneByOne(deployment, async () => {
+      const charter = await this.#foundings.run(deployment, async () => {
         const looking = lookUp(this.#ports, deployment);
         // The question is on its way before this node is busy with another one.
         await Promise.resolve();
@@ -232,7 +242,7 @@ export class DeploymentRequests implements DeploymentsApi {
   async restore(saved: SavedDeployment): Promise<Outcome<WriteAnswer, Problem> | undefined> {
     const { spec, epoch, isClosed } = saved;
     const deployment = deploymentIdOf(spec.namespace, spec.name);
-    return this.#oneByOne(deployment, async () => {
+    return this.#foundings.run(deployment, async () => {
       const known = await this.#charterOf(deployment);
       if (known !== undefined && known.epoch > epoch) return undefined;
       return found(this.#ports, {
@@ -263,22 +273,7 @@ export class DeploymentRequests implements DeploymentsApi {
       const barred = spec === undefined ? unknownReachProblem(deploymentName(key)) : specProblem(spec);
       if (barred !== undefined) return refused(barred);
     }
-    return this.#oneByOne(charter.deployment, async () => this.#ports.recover(charter, mayRunTwice));
-  }
-
-  /** A look at the charter and the founding that follows from it: two at once would found two cohorts. */
-  async #oneByOne<T>(deployment: DeploymentId, act: () => Promise<T>): Promise<T> {
-    for (let before = this.#foundings.get(deployment); before !== undefined;) {
-      await before;
-      before = this.#foundings.get(deployment);
-    }
-    const acting = act();
-    const isOver = acting.then(
-      () => void this.#foundings.delete(deployment),
-      () => void this.#foundings.delete(deployment),
-    );
-    this.#foundings.set(deployment, isOver);
-    return acting;
+    return this.#foundings.run(charter.deployment, async () => this.#ports.recover(charter, mayRunTwice));
   }
 
   async scale(
@@ -288,8 +283,8 @@ export class DeploymentRequests implements DeploymentsApi {
   ): Promise<Outcome<WriteAnswer, Problem>> {
     const living = await livingCharter(this.#ports, key);
     if (!living.ok) return living;
-    const charter = living.value;
-    return this.#change(charter, options, { kind: "scale", replicas });
+    const change = { kind: "scale", replicas } as const;
+    return this.gate.pass(key, change, () => this.#change(living.value, options, change));
   }
 
   async steer(
@@ -299,7 +294,8 @@ export class DeploymentRequests implements DeploymentsApi {
   ): Promise<Outcome<WriteAnswer, Problem>> {
     const living = await livingCharter(this.#ports, key);
     if (!living.ok) return living;
-    return this.#change(living.value, options, change);
+    const write = () => this.#change(living.value, options, change);
+    return change.kind === "undo" ? this.gate.pass(key, change, write) : write();
   }
 
   /** Of one that is on its way out already, the cohort says that nothing changes by it. */

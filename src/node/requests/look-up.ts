@@ -57,12 +57,12 @@ export async function livingCharter(
  */
 export function lackingWitnesses(
   membership: LookUpPorts["membership"],
-  deployment: DeploymentId,
+  recordKey: string,
   heard: LookedUp["heard"],
 ): readonly string[] {
   const members = membership.everybody().filter(({ status }) => status !== "left");
   const ids = members.map(({ id }) => id).toSorted();
-  const witnesses = nearestIds(deployment, ids, directoryDefaults.guardians);
+  const witnesses = nearestIds(recordKey, ids, directoryDefaults.guardians);
   const silent = members.filter(({ id }) => witnesses.includes(id) && !heard.includes(id));
   return 2 * silent.length <= witnesses.length ? [] : silent.map(({ name }) => name).toSorted();
 }

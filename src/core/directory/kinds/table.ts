@@ -6,6 +6,7 @@ import { dataPlaces } from "./data-places.ts";
 import { deploymentIndex } from "./deployment-index.ts";
 import type { Kind } from "./kind.ts";
 import { namespaces } from "./namespaces.ts";
+import { quotas } from "./quotas.ts";
 import { volumeHome } from "./volume-home.ts";
 
 const table = {
@@ -15,6 +16,7 @@ const table = {
   "data-places": dataPlaces,
   "volume-home": volumeHome,
   access,
+  quotas,
 };
 
 export type RecordKind = keyof typeof table;

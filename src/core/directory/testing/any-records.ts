@@ -46,6 +46,13 @@ const anyEntry: { readonly [K in RecordKind]: (key: string) => fc.Arbitrary<Entr
       plain,
     ),
   access: () => fc.record({ name, changes: fc.subarray(["a", "b", "c"]).chain(anyChanges) }, plain),
+  quotas: () => {
+    const quota = fc.record(
+      { cpuMillis: small, memoryBytes: small, replicas: small },
+      { ...plain, requiredKeys: [] },
+    );
+    return fc.record({ name, atMs: small, quota }, plain);
+  },
 };
 
 function anyChanges(writers: readonly string[]): fc.Arbitrary<Entries["access"]["changes"]> {

@@ -40,6 +40,12 @@ export function apiFor(api: NodeApi, caller: Caller): NodeApi {
       list: async () => (await api.namespaces.list()).filter(({ name }) => hasNamespace(caller, name)),
       set: refuse,
     },
+    quotas: {
+      namespaces: async () =>
+        (await api.quotas.namespaces()).filter(({ name }) => hasNamespace(caller, name)),
+      plan: (namespace, intent) => told(caller, api.quotas.plan(namespace, intent)),
+      set: refuse,
+    },
     images: imagesFor(api.images, deployments, caller),
     volumes: volumesFor(api.volumes, deployments, caller),
     watch: watchFor(api.watch, caller),

@@ -80,6 +80,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "POST /v1/access": { body: { name: "ann", role: "viewer" } },
     "DELETE /v1/access": { query: "name=absent" },
     "POST /v1/down": { body: { keep: true, halt: true }, isInvalid: true },
+    "POST /v1/namespaces/NAMESPACE/quota-plan": { body: { declared: [] } },
     "PUT /v1/namespaces": { body: { name: namespace, isOpen: true } },
     "GET /v1/names": { query: `name=web&namespace=${namespace}` },
     "GET /v1/network/trace": { query: `from=shop/web&to=${namespace}/web/0` },
@@ -112,7 +113,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
 }
 
 function routeOf({ method, path }: Endpoint): string {
-  return `${method} ${path.replace("/v1/deployments/:namespace/:name", "…")}`;
+  return `${method} ${path.replace("/v1/deployments/:namespace/:name", "…").replace(":namespace", "NAMESPACE")}`;
 }
 
 async function send({ socketPath }: Person, { method, path }: Endpoint, namespace: string, sample: Sample) {

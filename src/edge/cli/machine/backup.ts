@@ -11,8 +11,10 @@ import {
 } from "node:fs";
 import { dirname, resolve } from "node:path";
 import type { AccessView } from "../../../model/access.ts";
+import type { NamespaceView } from "../../../model/network-views.ts";
 import { pinsField } from "../../../model/pin.ts";
 import { ProblemError, type Problem } from "../../../model/problem.ts";
+import type { NamedQuota } from "../../../model/quota/quota.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import { issuerOf, loadIdentity } from "../../../node/identity/identity.ts";
 import type { SavedDeployment } from "../../../node/identity/restored.ts";
@@ -52,7 +54,7 @@ export function registerBackup(program: Program, context: CliContext): void {
     )
     .addHelpText(
       "after",
-      "\nIn it: the keys of the fleet, who has access, and the declarations of all deployments of all namespaces.\nNot in it: what is in volumes and images, logs, and events.\n",
+      "\nIn it: the keys of the fleet, who has access, the quotas, and the declarations of all deployments of all namespaces.\nNot in it: what is in volumes and images, logs, and events.\n",
     )
     .action(async (file, options, command) => {
       const flags = command.optsWithGlobals();
@@ -120,6 +122,7 @@ interface Told {
   readonly deployments: readonly SavedDeployment[];
   readonly stale: readonly string[];
   readonly missing: readonly string[];
+  readonly quotas?: readonly NamedQuota[];
 }
 
 /** Throws ProblemError when a steward does not answer, unless that is expected. */
@@ -132,7 +135,9 @@ async function declarations(client: MusterClient, isPartial: boolean): Promise<T
   const missing = living.filter(({ freshness }) => freshness.source === "charter");
   if (!isPartial && stale.length + missing.length > 0)
     throw new ProblemError(silence([...stale, ...missing]));
-  const closed = await closedNamespaces(client);
+  const namespaces = await namespacesOf(client);
+  const closed = new Set(namespaces.filter(({ isOpen }) => !isOpen).map(({ name }) => name));
+  const quotas = namespaces.flatMap(({ name, quota }) => (quota === undefined ? [] : [{ name, quota }]));
   return {
     deployments: living
       .filter(({ freshness }) => freshness.source !== "charter")
@@ -144,16 +149,16 @@ async function declarations(client: MusterClient, isPartial: boolean): Promise<T
       })),
     stale: stale.map(nameOf),
     missing: missing.map(nameOf),
+    ...(quotas.length === 0 ? {} : { quotas }),
   };
 }
 
-async function closedNamespaces(client: MusterClient): Promise<ReadonlySet<string>> {
+async function namespacesOf(client: MusterClient): Promise<readonly NamespaceView[]> {
   try {
-    const namespaces = await client.namespaces();
-    return new Set(namespaces.filter(({ isOpen }) => !isOpen).map(({ name }) => name));
+    return await client.namespaces();
   } catch (error) {
     // An agent of the release before knows only open ones.
-    if (error instanceof ProblemError && error.problem.code === "not-found") return new Set();
+    if (error instanceof ProblemError && error.problem.code === "not-found") return [];
     throw error;
   }
 }

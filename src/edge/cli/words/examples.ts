@@ -29,7 +29,12 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster node taint n3 gpu",
     "muster node forget n3 --yes",
   ],
-  namespace: ["muster namespace ls", "muster namespace close shop", "muster namespace open shop"],
+  namespace: [
+    "muster namespace ls",
+    "muster namespace close shop",
+    "muster namespace open shop",
+    "muster namespace quota shop --cpu 4 --memory 8Gi --replicas 20",
+  ],
   resolve: [
     "muster resolve web",
     "muster resolve web.shop",
