@@ -537,7 +537,7 @@ export class World {
     const write = (level: string, message: string, fields: LogFields = {}): void => {
       if (life.isOver) return;
       this.trace(`${node.name} ${level} ${message} ${JSON.stringify(fields)}`);
-      if (message.startsWith("group quarantined"))
+      if (/^(group quarantined|the watch has failed)/.test(message))
         this.failures.push(`${node.name}: ${message}: ${JSON.stringify(fields)}`);
     };
     const logger: Logger = {

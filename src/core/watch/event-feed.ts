@@ -80,14 +80,16 @@ export class EventFeed {
   }
 
   /** The deployment is deleted, and no member is left to tell of it. */
-  ended(event: DeploymentName): readonly EventLine[] {
+  ended(event: DeploymentName, { wasReported }: Subject): readonly EventLine[] {
     const bookmark = this.#bookmarks.get(event);
+    // A slow reader may not have come to the history at all.
+    const lacksEnd = bookmark === undefined ? wasReported && this.due.has(event) : !bookmark.at(-1)?.isEnd;
     this.#bookmarks.delete(event);
     this.due.delete(event);
     this.failed.delete(event);
-    if (bookmark === undefined) return [];
     const gone = { event, gone: true } as const;
-    return bookmark.at(-1)?.isEnd === false ? [{ event, missed: true }, gone] : [gone];
+    if (lacksEnd) return [{ event, missed: true }, gone];
+    return bookmark === undefined ? [] : [gone];
   }
 
   /** A reader that begins has missed nothing, and does not care for what was deleted before. */

@@ -4,7 +4,7 @@
  */
 import { deploymentOf, type DeploymentId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { deploymentName } from "../../model/spec.ts";
-import { watchBeatMs } from "../../model/watch.ts";
+import { watchBeatMs, type WatchKind } from "../../model/watch.ts";
 import type { Instant, Machine } from "../machine.ts";
 import {
   watchTimes,
@@ -62,8 +62,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
       case "open":
         return this.#admit(new Reader(input.reader, input.wish, now), now);
       case "close":
-        this.#readers.delete(input.reader);
-        return;
+        return this.#dismiss(input.reader);
       case "source":
         return this.#hear(input, now);
       case "source-lost":
@@ -78,12 +77,13 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
         this.#hasCensus = true;
         for (const name of input.names)
           this.#change(name, now, (subject) => {
-            subject.listed();
+            subject.listed(now);
             return false;
           });
         return;
       case "found":
         this.#asks -= 1;
+        if (!this.#subjects.has(input.name)) return;
         return this.#change(input.name, now, (subject) => subject.found(input.finding, this.#isPolling, now));
       case "nodes":
         this.#picture = { ...this.#picture, nodes: input.listing };
@@ -98,20 +98,26 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   }
 
   #admit(reader: Reader, now: Instant): void {
-    // What nobody has wanted was not kept up to date.
-    const wanted = (kind: "node" | "namespace" | "usage"): boolean =>
-      [...this.#readers.values()].some((other) => other.wants(kind));
-    const { nodes, namespaces, usage } = this.#picture;
-    this.#picture = {
-      ...this.#picture,
-      nodes: wanted("node") ? nodes : undefined,
-      namespaces: wanted("namespace") ? namespaces : undefined,
-      usage: wanted("usage") ? usage : undefined,
-    };
-    if (![...this.#readers.values()].some((other) => other.wantsDeployments)) this.#hasCensus = false;
     this.#readers.set(reader.id, reader);
     for (const name of reader.named) this.#change(name, now, () => false);
     for (const name of this.#subjects.keys()) reader.changed(name);
+  }
+
+  /** What no reader wants is not kept up to date, so it is not kept. */
+  #dismiss(reader: ReaderId): void {
+    this.#readers.delete(reader);
+    const others = [...this.#readers.values()];
+    const isWanted = (kind: WatchKind): boolean => others.some((other) => other.wants(kind));
+    const { nodes, namespaces, usage } = this.#picture;
+    this.#picture = {
+      ...this.#picture,
+      nodes: isWanted("node") ? nodes : undefined,
+      namespaces: isWanted("namespace") ? namespaces : undefined,
+      usage: isWanted("usage") ? usage : undefined,
+    };
+    if (others.some(({ wantsDeployments }) => wantsDeployments)) return;
+    this.#hasCensus = false;
+    for (const known of [this.#subjects, this.#names, this.#open]) known.clear();
   }
 
   #hear({ node, stage, reports, withdrawn }: Input<"source">, now: Instant): void {

@@ -19,6 +19,8 @@ export const watchTimes = {
   /** Between two questions to the directory about one name: the pause doubles from the first to the last. */
   firstAskPauseMs: 100,
   lastAskPauseMs: 16_000,
+  /** The same for a name that the guardians do not know, until they list it. */
+  unknownAskPauseMs: 120_000,
   /** Between two questions to a steward of version 2. */
   pollMs: 2_000,
   /** A deleted deployment is remembered for longer than its members stay to tell its history. */

@@ -6,7 +6,7 @@ import type { NodeView } from "../../model/views.ts";
 import type { Versions, WatchKind, WatchLine } from "../../model/watch.ts";
 import type { Instant } from "../machine.ts";
 import { EventFeed } from "./event-feed.ts";
-import { namespaceIn, type Listing, type ReaderId, type Wish } from "./protocol.ts";
+import { namespaceIn, watchTimes, type Listing, type ReaderId, type Wish } from "./protocol.ts";
 import { StateFeed } from "./state-feed.ts";
 import type { Subject } from "./subject.ts";
 
@@ -40,7 +40,7 @@ export class Reader {
   /** Deployments to be told of before `synced`; undefined while the node still gathers them. */
   #first: Set<DeploymentName> | undefined;
   /** As told last; undefined before `synced`. */
-  #unsure: string | undefined;
+  #unsure: ReadonlySet<DeploymentName> | undefined;
   readonly #wish: Wish;
   readonly #nodes: Map<string, string>;
   readonly #namespaces: Map<string, string>;
@@ -102,7 +102,7 @@ export class Reader {
     const line = this.states?.take(name, subject, now);
     if (line !== undefined) this.fetched.push(line);
     const isPending = this.states?.heldBack.has(name) === true || this.events?.isBusyWith(name) === true;
-    if (!isPending) this.fetched.push(...(this.events?.ended(name) ?? []));
+    if (!isPending) this.fetched.push(...(this.events?.ended(name, subject) ?? []));
   }
 
   /** The node knows what it will know soon: `synced` follows when that has been told. */
@@ -121,8 +121,9 @@ export class Reader {
     if (this.isSynced ? this.mayBeUnsureOtherwise && !this.states?.due.size : this.#isFirstTold()) {
       this.mayBeUnsureOtherwise = false;
       const unsure = this.#unsureNames(picture, now);
-      if (unsure.join() !== this.#unsure) lines.push({ synced: true, unsure });
-      this.#unsure = unsure.join();
+      if (this.#unsure?.symmetricDifference(unsure).size !== 0)
+        lines.push({ synced: true, unsure: [...unsure].toSorted() });
+      this.#unsure = unsure;
     }
     if (this.#beat !== undefined) lines.push({ beat: this.#beat });
     this.#beat = undefined;
@@ -151,16 +152,16 @@ export class Reader {
     return lines;
   }
 
-  #unsureNames({ subjects, open }: Picture, now: Instant): readonly DeploymentName[] {
-    if (!this.wantsDeployments) return [];
-    const unled = [...open].filter((name) => {
+  #unsureNames({ subjects, open }: Picture, now: Instant): ReadonlySet<DeploymentName> {
+    const unsure = new Set([...(this.states?.heldBack ?? []), ...(this.events?.failed ?? [])]);
+    for (const name of this.wantsDeployments ? open : []) {
       const subject = subjects.get(name);
-      if (subject?.isUnsure(now) !== true || !this.sees(namespaceIn(name))) return false;
-      return subject.exists || this.has(name);
-    });
-    return [
-      ...new Set([...unled, ...(this.states?.heldBack ?? []), ...(this.events?.failed ?? [])]),
-    ].toSorted();
+      if (subject?.unledSince === undefined || !this.sees(namespaceIn(name))) continue;
+      // The first list has no grace: the reader may have come from a node that knew it to be unsure.
+      const isDue = (this.#unsure?.has(name) ?? true) || now >= subject.unledSince + watchTimes.graceMs;
+      if (isDue && (subject.exists || this.has(name))) unsure.add(name);
+    }
+    return unsure;
   }
 
   #listed({ nodes, namespaces, subjects }: Picture): readonly WatchLine[] {

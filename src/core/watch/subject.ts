@@ -27,15 +27,17 @@ export class Subject {
   #lead: Claim | undefined;
   /** A steward speaks for another lineage than the one that counts. */
   #isDisputed = false;
-  #unledSince: Instant = -Infinity;
+  #unledSince: Instant;
   #silentSince: Instant;
   #askAt: Instant = -Infinity;
   #askPauseMs: number = watchTimes.firstAskPauseMs;
   /** Of the question that is under way. */
   #askedAt: Instant | undefined;
   #wasAsked = false;
+  #wasReported = false;
 
   constructor(now: Instant) {
+    this.#unledSince = now;
     this.#silentSince = now;
   }
 
@@ -70,10 +72,14 @@ export class Subject {
     return this.#wasAsked;
   }
 
-  /** W4 */
-  isUnsure(now: Instant): boolean {
-    if (this.#tombstone !== undefined || this.#lead !== undefined) return false;
-    return now >= this.#unledSince + watchTimes.graceMs;
+  /** Whether a member has ever spoken for it here. */
+  get wasReported(): boolean {
+    return this.#wasReported;
+  }
+
+  /** W4: since when no steward speaks for it; undefined while one does, and when it is gone. */
+  get unledSince(): Instant | undefined {
+    return this.#tombstone === undefined && this.#lead === undefined ? this.#unledSince : undefined;
   }
 
   /** Nobody has spoken of it for long, and it does not exist. */
@@ -106,7 +112,11 @@ export class Subject {
     return true;
   }
 
-  listed(): void {
+  listed(now: Instant): void {
+    if (!this.#isListed && this.#shown === undefined) {
+      this.#unledSince = now;
+      this.askSoon();
+    }
     this.#isListed = true;
   }
 
@@ -140,8 +150,10 @@ export class Subject {
       if (isMajority || !isBuried(charter, old)) this.#tombstone = undefined;
     this.#decide(now);
     if (charter?.isDeleted === true) this.#bury({ ...charter, isMajority }, now);
+    if (charter !== undefined || !isMajority || this.claims.length > 0) return;
     // Lost without a trace: readers that have it keep it as unsure, and no other reader gets it.
-    if (charter === undefined && isMajority && this.claims.length === 0) this.#shown = undefined;
+    this.#shown = undefined;
+    this.#askAt = now + watchTimes.unknownAskPauseMs;
   }
 
   /** W3. The tombstone comes first and the containers' end after it: until then the steward tells of the deletion. */
@@ -160,6 +172,7 @@ export class Subject {
     const [wasLed, wasDisputed] = [this.#lead !== undefined, this.#isDisputed];
     const wasDeleted = this.shown?.is.status === "deleted";
     const { claims } = this;
+    this.#wasReported ||= claims.length > 0;
     const leads = ({ report }: Claim): boolean => report.isSteward;
     const newer = claims.filter(({ report }) => this.#mayShow(positionOf(report)));
     // A lineage that has a steward goes before what is left of others; within it, any member may be ahead of a deposed steward.

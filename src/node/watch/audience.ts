@@ -160,13 +160,27 @@ export class Audience {
 
   #feed(input: WatchInput): void {
     const { clock } = this.#ports;
-    const effects = this.#machine.step(input, clock.now());
+    const effects = this.#step(input);
     const at = this.#machine.deadline();
     if (at !== this.#timer?.at) {
       this.#timer?.cancel();
       this.#timer = at === undefined ? undefined : { at, cancel: clock.at(at, () => this.#timeout()) };
     }
     for (const effect of effects) this.#carryOut(effect);
+  }
+
+  /** Bulkhead: a fault in here ends the readers' streams and nothing else. They resume with a fresh machine. */
+  #step(input: WatchInput): readonly WatchEffect[] {
+    try {
+      return this.#machine.step(input, this.#ports.clock.now());
+    } catch (error) {
+      const stack = error instanceof Error ? error.stack : undefined;
+      this.#ports.logger.error("the watch has failed; its readers begin anew", {
+        error: stack ?? String(error),
+      });
+      queueMicrotask(() => this.close());
+      return [];
+    }
   }
 
   #timeout(): void {

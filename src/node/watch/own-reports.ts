@@ -29,7 +29,7 @@ export interface OwnReportsPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly peers: Peers;
-  readonly groups: Pick<Groups, "all" | "get">;
+  readonly groups: Pick<Groups, "all" | "allMade" | "get">;
   readonly view: FleetView;
 }
 
@@ -92,12 +92,13 @@ export class OwnReports {
   async *frames(node: NodeId, abort: AbortController): AsyncGenerator<Frame> {
     const { clock, groups } = this.#ports;
     const { signal } = abort;
-    const due = new Set(groups.all().map(({ id }) => id));
+    yield { reports: [], withdrawn: [], isWhole: false };
+    // A deployment that was acknowledged a moment ago is among the first reports.
+    const due = new Set((await groups.allMade()).map(({ id }) => id));
     const bell = new Bell(signal);
     const listener: Listener = { node, abort, due, bell, told: new Map(), headless: this.#headless() };
     this.#listeners.add(listener);
     try {
-      yield { reports: [], withdrawn: [], isWhole: false };
       for (let isWhole = false; !isWhole && !signal.aborted;) {
         const news = this.#news(listener);
         isWhole = due.size === 0;
@@ -130,7 +131,7 @@ export class OwnReports {
   }
 
   #headless(): Set<GroupId> {
-    const groups = this.#ports.groups.all().filter((group) => group.isHeadless && group.state !== undefined);
+    const groups = this.#ports.groups.all().filter(isUnled);
     return new Set(groups.map(({ id }) => id));
   }
 
@@ -160,7 +161,7 @@ export class OwnReports {
     if (group === undefined || state === undefined || group.standing.kind === "set-aside") return undefined;
     const isDeleted = state.status === "deleted";
     const isSteward = group.isCurrentSteward && !isDeleted;
-    if (!isSteward && !isDeleted && !(wasHeadless && group.isHeadless)) return undefined;
+    if (!isSteward && !isDeleted && !(wasHeadless && isUnled(group))) return undefined;
     const made = this.#made.get(state);
     const report =
       made?.isSteward === isSteward ? made : reportOf(state, view, { node: peers.self, isSteward });
@@ -182,6 +183,11 @@ export class OwnReports {
     }
     end();
   }
+}
+
+/** A steward that was elected a moment ago does not speak for its cohort yet. */
+function isUnled(group: Group): boolean {
+  return group.state !== undefined && (group.isSteward ? !group.isCurrentSteward : group.isHeadless);
 }
 
 function isSame(a: CohortReport, b: CohortReport | undefined): boolean {
