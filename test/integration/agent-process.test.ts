@@ -285,7 +285,7 @@ test.skipIf(!isAble)(
 
 test.skipIf(!isAble)("what a real agent answers is as its document says", async () => {
   const { client } = first;
-  const unix = client.socketPath;
+  const unix = (await client.way()).socketPath;
   const document: ApiDocument = JSON.parse(
     await (await fetch("http://muster/v1/openapi.json", { unix })).text(),
   );

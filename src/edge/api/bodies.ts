@@ -276,6 +276,7 @@ export const pullSchema = closedObject({
 });
 const absolutePath = v.pipe(text, v.startsWith("/", "expected an absolute path on the node's machine"));
 export const loadSchema = closedObject({ path: absolutePath, name: v.exactOptional(text) });
+export const uploadQuery = closedObject({ name: v.exactOptional(text) });
 export const saveSchema = closedObject({
   references: v.pipe(texts, v.minLength(1, "expected an image")),
 });

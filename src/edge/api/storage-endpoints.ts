@@ -7,10 +7,12 @@ import {
   referenceQuery,
   saveSchema,
   tagsSchema,
+  uploadQuery,
   volumeQuery,
 } from "./bodies.ts";
-import { archiveAnswer, body, endpoint, json, lines, nothing, query } from "./endpoint.ts";
+import { archive, archiveAnswer, body, endpoint, json, lines, nothing, query } from "./endpoint.ts";
 import { valueOf } from "./requests.ts";
+import { spool } from "./spooled-archive.ts";
 
 export const storageEndpoints = [
   endpoint({
@@ -66,6 +68,21 @@ export const storageEndpoints = [
     takes: body(loadSchema),
     answer: lines("imageEvent"),
     handle: ({ api, given: { path, ...options } }) => api.images.load(path, options),
+  }),
+  endpoint({
+    method: "POST",
+    path: "/v1/images/upload",
+    needs: "operate",
+    summary: "Takes the images of the archive in the body",
+    takes: archive(uploadQuery),
+    answer: lines("imageEvent"),
+    async handle({ api, given }) {
+      const spooled = await spool(given.archive, "what was sent");
+      return (async function* () {
+        await using file = spooled;
+        yield* api.images.load(file.path, given.query);
+      })();
+    },
   }),
   endpoint({
     method: "POST",

@@ -39,6 +39,7 @@ import { registerNamespace } from "./network/namespace.ts";
 import { registerNet } from "./network/net.ts";
 import { registerPortForward } from "./network/port-forward.ts";
 import { registerResolve } from "./network/resolve.ts";
+import { registerContext } from "./remote/context.ts";
 import { registerAttach } from "./replicas/attach.ts";
 import { registerCp } from "./replicas/cp.ts";
 import { registerExec } from "./replicas/exec.ts";
@@ -58,7 +59,7 @@ const groups = {
   files: "Commands: manifests, images and volumes",
   network: "Commands: network",
   machines: "Commands: machines and the fleet",
-  others: "Commands: the lab, the shell and help",
+  others: "Commands: contexts, the lab, the shell and help",
 } as const;
 
 export interface CommandEntry {
@@ -315,6 +316,12 @@ export const commands: readonly CommandEntry[] = [
     group: groups.machines,
     description: "take the service away again",
     register: registerUninstall,
+  },
+  {
+    name: "context",
+    group: groups.others,
+    description: "name the machines by which this computer reaches a fleet, and choose among fleets",
+    register: registerContext,
   },
   {
     name: "lab",

@@ -2,7 +2,8 @@
  * An agent that stands still, because a signal stopped it or its machine has no breath left,
  * takes connections and never answers.
  */
-import { ProblemError } from "../../model/problem.ts";
+import { AgentSilent } from "./failures.ts";
+import type { Way } from "./ways.ts";
 
 /**
  * Some answers take long, such as that of a machine which leaves.
@@ -12,7 +13,7 @@ const patienceMsDefault = 5_000;
 
 /** The answer; rejects with `unreachable` when the agent says nothing to anybody. */
 export async function unlessHung<T>(
-  socketPath: string,
+  { socketPath, host }: Way,
   answer: Promise<T>,
   patienceMs = patienceMsDefault,
 ): Promise<T> {
@@ -26,9 +27,9 @@ export async function unlessHung<T>(
       clearTimeout(timer);
     }
     if (!(await isAwake(socketPath, patienceMs)))
-      throw new ProblemError({
+      throw new AgentSilent({
         code: "unreachable",
-        message: `the agent on ${socketPath} takes connections and does not answer`,
+        message: `the agent on ${host ?? socketPath} takes connections and does not answer`,
         next: "muster.pid in its data directory names its process; when that goes on, what was asked for may still be done",
       });
   }

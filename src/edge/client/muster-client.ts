@@ -16,26 +16,24 @@ import type {
   DeploymentKey,
   HistoryQuery,
   LogQuery,
+  ReplicaLogLine,
   RolloutChange,
   WriteAnswer,
 } from "../../node/node-api.ts";
 import type { VolumeKey } from "../../node/requests/node-volumes.ts";
 import type { TraceRequest } from "../../node/network/traces.ts";
 import type { ExecRequest, ExecSession, TerminalSize } from "../../ports/container-runtime.ts";
-import { targetOf, type Answered, type Item, type Route, type Sent } from "./calls.ts";
-import { openSession } from "./exec-client.ts";
-import { AgentUnreachable, Interrupted } from "./failures.ts";
-import { unlessHung } from "./hung-agent.ts";
-import { brokenCopy, isReset, problemIn, throwCut, valueIn, wholeOf } from "./responses.ts";
+import type { Answered, Item, Route, Sent } from "./calls.ts";
+import { acrossMachines, repetitionOf, withFailover } from "./failover.ts";
+import { Interrupted } from "./failures.ts";
+import { ResumedLogs } from "./resumed-logs.ts";
+import { brokenCopy, isReset, throwCut, valueIn, wholeOf } from "./responses.ts";
+import { enter, send, type CallOptions } from "./sending.ts";
 import { textLines } from "./text-lines.ts";
+import { oneSocket, type Way, type Ways } from "./ways.ts";
 
 /** For callers that may not import the agent. */
 export type { WriteAnswer };
-
-interface CallOptions {
-  readonly headers?: Readonly<Record<string, string>>;
-  readonly signal?: AbortSignal;
-}
 
 /** Writes carry an id of their own, so that one that is sent again changes nothing twice. */
 function writeHeaders(): Record<string, string> {
@@ -43,13 +41,23 @@ function writeHeaders(): Record<string, string> {
 }
 
 export class MusterClient {
-  readonly socketPath: string;
+  readonly #ways: Ways;
   readonly #interrupted: AbortSignal | undefined;
 
-  /** When `interrupted` aborts, calls that wait for an answer reject with Interrupted. */
-  constructor(socketPath: string, interrupted?: AbortSignal) {
-    this.socketPath = socketPath;
+  /** `ways`, or the path of a socket. When `interrupted` aborts, calls that wait for an answer reject with Interrupted. */
+  constructor(ways: Ways | string, interrupted?: AbortSignal) {
+    this.#ways = typeof ways === "string" ? oneSocket(ways) : ways;
     this.#interrupted = interrupted;
+  }
+
+  /** The way that requests take now. Opening one may take seconds; rejects with AgentUnreachable when none opens. */
+  way(): Promise<Way> {
+    return this.#ways.open();
+  }
+
+  /** For a caller that finds the agent of `way` silent: later requests take the next way, or the same one anew. */
+  passOver(way: Way): void {
+    this.#ways.passOver(way);
   }
 
   status() {
@@ -205,7 +213,15 @@ export class MusterClient {
     }
   }
 
-  logs(key: DeploymentKey, { signal, sinceMs, ...which }: LogQuery) {
+  /** Lines that are followed go on at the next machine when theirs dies. */
+  async *logs(key: DeploymentKey, query: LogQuery): AsyncGenerator<ReplicaLogLine> {
+    if (!query.follow) return yield* this.#logs(key, query);
+    const resumed = new ResumedLogs(query);
+    const lines = acrossMachines(this.#ways, query.signal, () => this.#logs(key, resumed.nextQuery()));
+    for await (const line of lines) if (resumed.isNew(line)) yield line;
+  }
+
+  #logs(key: DeploymentKey, { signal, sinceMs, ...which }: LogQuery) {
     const query = { ...which, ...(sinceMs === undefined ? {} : { since: sinceMs }) };
     return this.#values("GET /v1/deployments/:namespace/:name/logs", { key, query }, signal);
   }
@@ -363,6 +379,14 @@ export class MusterClient {
     return this.#values("POST /v1/images/load", { body: { path, ...rest } }, signal);
   }
 
+  /** The same from the caller's machine. */
+  uploadImages(
+    archive: ReadableStream<Uint8Array>,
+    { signal, ...query }: { readonly name?: string; readonly signal: AbortSignal },
+  ) {
+    return this.#values("POST /v1/images/upload", { query, archive }, signal);
+  }
+
   pushImage(
     reference: string,
     { destination, signal }: { readonly destination: string; readonly signal: AbortSignal },
@@ -386,18 +410,11 @@ export class MusterClient {
     });
   }
 
-  async #session<const R extends Route>(route: R, sent: Sent<R>, request: object): Promise<ExecSession> {
-    try {
-      return await openSession(this.socketPath, targetOf(route, sent).address, request);
-    } catch (error) {
-      if (!(error instanceof AgentUnreachable)) throw error;
-      // A WebSocket does not tell why it was refused. The same request without the upgrade does, and opens nothing.
-      const refusal = await this.#text(route, sent).catch((cause: unknown) => cause);
-      throw refusal instanceof ProblemError &&
-        ["forbidden", "too-many-requests"].includes(refusal.problem.code)
-        ? refusal
-        : error;
-    }
+  #session<const R extends Route>(route: R, sent: Sent<R>, request: object): Promise<ExecSession> {
+    const ways = this.#ways;
+    return withFailover(ways, "read", (way) =>
+      enter({ way, ways }, route, sent, { request, ...this.#untilInterrupted() }),
+    );
   }
 
   /** One JSON value a line; a problem on the way is thrown. */
@@ -418,11 +435,16 @@ export class MusterClient {
     return value;
   }
 
-  async #text<const R extends Route>(route: R, sent: Sent<R>, options: CallOptions = {}): Promise<string> {
-    const response = await this.#fetch(route, sent, { ...options, ...this.#untilInterrupted() });
-    return response.text().catch((error: unknown) => {
-      if (this.#interrupted?.aborted !== true) throwCut(error);
-      throw new Interrupted("interrupted before the agent had answered", { cause: error });
+  #text<const R extends Route>(route: R, sent: Sent<R>, options: CallOptions = {}): Promise<string> {
+    return withFailover(this.#ways, repetitionOf(route, options.headers), async (way) => {
+      const response = await send({ way, ways: this.#ways }, route, sent, {
+        ...options,
+        ...this.#untilInterrupted(),
+      });
+      return response.text().catch((error: unknown) => {
+        if (this.#interrupted?.aborted !== true) throwCut(error);
+        throw new Interrupted("interrupted before the agent had answered", { cause: error });
+      });
     });
   }
 
@@ -440,30 +462,10 @@ export class MusterClient {
     return this.#interrupted === undefined ? {} : { signal: this.#interrupted };
   }
 
-  async #fetch<const R extends Route>(route: R, sent: Sent<R>, options: CallOptions): Promise<Response> {
-    const { body, archive } = sent;
-    const { method, address } = targetOf(route, sent);
-    let response: Response;
-    try {
-      const answer = fetch(`http://muster${address}`, {
-        unix: this.socketPath,
-        method,
-        // A stream may be silent for as long as it likes.
-        timeout: false,
-        ...(options.headers === undefined ? {} : { headers: options.headers }),
-        ...(body === undefined ? {} : { body: JSON.stringify(body) }),
-        ...(archive === undefined ? {} : { body: archive }),
-        ...(options.signal === undefined ? {} : { signal: options.signal }),
-      });
-      response = await unlessHung(this.socketPath, answer);
-    } catch (error) {
-      if (error instanceof ProblemError) throw error;
-      throw options.signal?.aborted === true
-        ? new Interrupted("interrupted before the agent had answered", { cause: error })
-        : new AgentUnreachable(this.socketPath, { cause: error });
-    }
-    if (response.ok) return response;
-    throw new ProblemError(await problemIn(response));
+  #fetch<const R extends Route>(route: R, sent: Sent<R>, options: CallOptions): Promise<Response> {
+    return withFailover(this.#ways, repetitionOf(route), (way) =>
+      send({ way, ways: this.#ways }, route, sent, options),
+    );
   }
 }
 

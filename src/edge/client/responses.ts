@@ -1,6 +1,6 @@
 /** Reading what an agent answers, and the words for an answer that breaks off. */
 import { ProblemError, type Problem } from "../../model/problem.ts";
-import { AgentUnreachable } from "./failures.ts";
+import { AgentSilent, AgentUnreachable } from "./failures.ts";
 
 export function valueIn<T>(line: string): T {
   const value: T & { readonly problem?: Problem } = JSON.parse(line);
@@ -35,7 +35,7 @@ export async function* wholeOf(
 }
 
 export function throwCut(cause: unknown): never {
-  throw new ProblemError(
+  throw new AgentSilent(
     {
       code: "unreachable",
       message: "the agent ended before its answer did",

@@ -89,6 +89,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "POST /v1/images/pull": { body: { reference } },
     "POST /v1/images/tags": { body: { references: [reference] } },
     "POST /v1/images/load": { body: { path: join(node.directory, "absent.tar") } },
+    "POST /v1/images/upload": { body: "no archive" },
     "POST /v1/images/save": { body: { references: ["absent"] } },
     "POST /v1/images/push": { body: { reference: "absent" } },
     "POST /v1/images/prune": { body: {} },

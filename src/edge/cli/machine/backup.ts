@@ -113,7 +113,7 @@ async function keysOf(client: MusterClient, dataDirectory: string): Promise<Flee
   if (identity?.id === id) return issuerOf(identity, identity.chain);
   throw new ProblemError({
     code: "invalid-request",
-    message: `${dataDirectory} does not hold the keys of the agent that answers on ${client.socketPath}`,
+    message: `${dataDirectory} does not hold the keys of the agent that answers on ${(await client.way()).socketPath}`,
     next: "name that agent's directory with --data-dir",
   });
 }

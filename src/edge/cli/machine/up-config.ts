@@ -246,6 +246,8 @@ const otherVariables: ReadonlySet<string> = new Set([
   "MUSTER_CONFIG",
   "MUSTER_DATA_DIR",
   "MUSTER_SOCKET",
+  "MUSTER_HOST",
+  "MUSTER_CONTEXT",
   "MUSTER_NAMESPACE",
   "MUSTER_LAB",
 ]);

@@ -13,6 +13,12 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   down: ["muster down", "muster down --keep", "muster down --forget"],
   status: ["muster status", "muster status --json"],
   whoami: ["muster whoami", "muster whoami --json"],
+  context: [
+    "muster context add prod ssh://ann@n1 ssh://ann@n2 ssh://ann@n3",
+    "muster context use prod",
+    "muster context ls",
+    "muster context rm prod",
+  ],
   invite: [
     "muster invite",
     "muster invite --ttl 10m --token > invite",

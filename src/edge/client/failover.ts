@@ -1,0 +1,103 @@
+/** When a far agent falls silent, a request goes to the next machine: but only one that cannot be done twice by that. */
+import { setTimeout as pause } from "node:timers/promises";
+import { ProblemError, withNext } from "../../model/problem.ts";
+import type { Route } from "./calls.ts";
+import { AgentSilent, AgentUnreachable } from "./failures.ts";
+import type { Way, Ways } from "./ways.ts";
+
+/** `keyed`: a write with a request id, which every machine takes for the same one. `once`: any other write. */
+export type Repetition = "read" | "keyed" | "once";
+
+/** They change nothing, and are sent by POST for their bodies. */
+const questions: ReadonlySet<Route> = new Set([
+  "POST /v1/deployments/:namespace/:name/sealed",
+  "POST /v1/images/tags",
+  "POST /v1/images/save",
+]);
+
+export function repetitionOf(route: Route, headers: Readonly<Record<string, string>> = {}): Repetition {
+  if (route.startsWith("GET ") || questions.has(route)) return "read";
+  return "idempotency-key" in headers ? "keyed" : "once";
+}
+
+/** `ask` is called for one way after the other, each of them once and the first one twice at most. */
+export async function withFailover<T>(
+  ways: Ways,
+  repetition: Repetition,
+  ask: (way: Way) => Promise<T>,
+): Promise<T> {
+  /** Where the write may have been done. */
+  let unsure: string | undefined;
+  for (let tries = 1; ; tries++) {
+    const way = await ways.open().catch((error: unknown) => {
+      throw unsure !== undefined && error instanceof AgentUnreachable
+        ? new AgentUnreachable(withNext(error.problem, `${mayBeDone(unsure)}; ${error.problem.next ?? ""}`))
+        : error;
+    });
+    try {
+      return await ask(way);
+    } catch (error) {
+      if (way.host === undefined) throw error;
+      if (!isGone(error))
+        // A deletion that is sent again finds nothing.
+        throw unsure !== undefined && error instanceof ProblemError
+          ? new ProblemError(withNext(error.problem, mayBeDone(unsure)), { cause: error })
+          : error;
+      if (repetition === "once") throw isRefusal(error) ? error : notSentAgain(way.host, error);
+      ways.passOver(way);
+      if (tries > ways.count) throw error;
+      if (repetition === "keyed") unsure = way.host;
+    }
+  }
+}
+
+/** A stream that has lasted so long was well, and its end is a new failure. */
+const steadyMs = 5_000;
+const againMs = 200;
+
+/** What the streams of one machine after the other tell. `open` has to go on where the last one broke off. */
+export async function* acrossMachines<T>(
+  ways: Ways,
+  signal: AbortSignal,
+  open: () => AsyncIterable<T>,
+): AsyncGenerator<T> {
+  for (let breaks = 1; !signal.aborted; breaks++) {
+    const beganMs = performance.now();
+    let way: Way | undefined;
+    try {
+      way = await ways.open();
+      return yield* open();
+    } catch (error) {
+      if (signal.aborted) return;
+      if (performance.now() - beganMs > steadyMs) breaks = 1;
+      // AgentUnreachable comes when all machines have been tried already.
+      const isOver = error instanceof AgentUnreachable || !isGone(error) || breaks > ways.count;
+      if (way?.host === undefined || isOver) throw error;
+      ways.passOver(way);
+    }
+    await pause(againMs, undefined, { signal }).catch(() => {});
+  }
+}
+
+function isGone(error: unknown): boolean {
+  return error instanceof AgentUnreachable || error instanceof AgentSilent || isRefusal(error);
+}
+
+function isRefusal(error: unknown): boolean {
+  return error instanceof ProblemError && error.problem.code === "stopping";
+}
+
+function mayBeDone(host: string): string {
+  return `the request went to ${host} first, and may have been done there: look before you ask again`;
+}
+
+function notSentAgain(host: string, cause: unknown): ProblemError {
+  return new ProblemError(
+    {
+      code: "unreachable",
+      message: `the connection to the agent on ${host} broke off before its answer`,
+      next: "the request may have been done, so it went to no other machine: look before you ask again",
+    },
+    { cause },
+  );
+}
