@@ -6,6 +6,7 @@ import { rootCaller } from "../../../model/caller.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../../../model/spec.ts";
 import { singleContainer } from "../../../model/template.ts";
+import { watchKinds } from "../../../model/watch.ts";
 import { templateHashOf } from "../../../wire/digest.ts";
 import { waitUntilWhole } from "../../client/wait.ts";
 import { shownTexts } from "./shown.ts";
@@ -219,4 +220,23 @@ test("a file with one forbidden deployment changes none", async () => {
   for (const words of ["plan -f -", "apply -f -"])
     expect((await editor.muster(words, file)).errors).toContain("shop/strong reaches the machine");
   expect(await refusalOf(root.client.inspect(specOf("plain")))).toStartWith("not-found");
+});
+
+test("a watch says nothing of other namespaces, whatever the reader claims to have", async () => {
+  await run({ ...specOf("ledger"), namespace: "bank" });
+  await run(specOf("watched", { env: { KEY: "hunter2" } }));
+  const claimed = { "bank/ledger": "1.1-00000000", "bank/absent": "1.1-00000000" };
+  const have = { deployment: claimed, event: claimed, namespace: { bank: "0" } };
+  const { body } = await fetch("http://muster/v1/watch", {
+    unix: viewer.socketPath,
+    method: "POST",
+    body: JSON.stringify({ kinds: watchKinds, have }),
+  });
+  let text = "";
+  for await (const piece of body ?? []) {
+    text += Buffer.from(piece).toString();
+    if (['{"synced"', '{"usage"', '{"event":"shop/watched"'].every((line) => text.includes(line))) break;
+  }
+  expect(text).toContain('{"deployment":"shop/watched"');
+  expect(text).not.toMatch(/bank|hunter2|FATAL/);
 });
