@@ -4,6 +4,7 @@
  */
 import { AgentSilent } from "./failures.ts";
 import type { Way } from "./ways.ts";
+import { unqueuedFetch } from "./unqueued-fetch.ts";
 
 /**
  * Some answers take long, such as that of a machine which leaves.
@@ -36,11 +37,13 @@ export async function unlessHung<T>(
 }
 
 async function isAwake(socketPath: string, patienceMs: number): Promise<boolean> {
+  const signal = AbortSignal.timeout(patienceMs);
   try {
-    await fetch("http://muster/v1/status", { unix: socketPath, signal: AbortSignal.timeout(patienceMs) });
+    // Behind hundreds of slow requests this one would wait too, and call a busy agent hung.
+    await (await unqueuedFetch("http://muster/v1/status", { unix: socketPath, signal })).text();
     return true;
-  } catch (error) {
+  } catch {
     // One that is gone breaks the connection, and with it the answer that is waited for.
-    return !(error instanceof Error && error.name === "TimeoutError");
+    return !signal.aborted;
   }
 }

@@ -6,6 +6,7 @@ import { openSession } from "./exec-client.ts";
 import { AgentUnreachable, Interrupted } from "./failures.ts";
 import { unlessHung } from "./hung-agent.ts";
 import { problemIn } from "./responses.ts";
+import { isFollowed, unqueuedFetch } from "./unqueued-fetch.ts";
 import type { Way, Ways } from "./ways.ts";
 
 export interface CallOptions {
@@ -29,7 +30,7 @@ export async function send<const R extends Route>(
   const { method, address } = targetOf(route, sent);
   let response: Response;
   try {
-    const answer = fetch(`http://muster${address}`, {
+    const answer = (isFollowed(sent) ? unqueuedFetch : fetch)(`http://muster${address}`, {
       unix: way.socketPath,
       method,
       // A stream may be silent for as long as it likes.
