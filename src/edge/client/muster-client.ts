@@ -11,6 +11,7 @@ import type { Intent, Quota } from "../../model/quota/quota.ts";
 import type { DeploymentSpec, PullPolicy } from "../../model/spec.ts";
 import { versionTag } from "../../model/spec-version.ts";
 import type { DeploymentView } from "../../model/views.ts";
+import type { WatchRequest } from "../../model/watch.ts";
 import type {
   ContainerChoice,
   DeploymentKey,
@@ -211,6 +212,11 @@ export class MusterClient {
         yield event;
       }
     }
+  }
+
+  /** One stream of one agent; `watchFleet` goes on when that breaks. */
+  watch(request: WatchRequest, signal: AbortSignal) {
+    return this.#values("POST /v1/watch", { body: request }, signal);
   }
 
   /** Lines that are followed go on at the next machine when theirs dies. */
