@@ -40,8 +40,8 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
       .filter((words) => words.includes(join(laptop.home, "run"))),
   ];
 
-  function follow() {
-    const command = laptop.start("--context", "lab", "logs", "count/0", "-f");
+  function follow(words = ["logs", "count/0"]) {
+    const command = laptop.start("--context", "lab", ...words, "-f");
     let text = "";
     void (async () => {
       for await (const piece of command.stdout) text += Buffer.from(piece).toString();
@@ -82,15 +82,24 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     await until("ssh and its directory are gone", 10_000, async () => leftBehind()[0]);
   });
 
-  test("a log goes on when its machine dies, without a gap or a line twice", async () => {
+  test("a log and the events go on when their machine dies, without a gap or a line twice", async () => {
     const { command, lines, untilLine } = follow();
+    const events = follow(["events"]);
     try {
-      await untilLine(1);
+      await Promise.all([untilLine(1), events.untilLine(1)]);
       await fleet.lab("kill", "n1");
       await untilLine(lines().length + 20);
+      await until("the death is told", 60_000, async () =>
+        events.lines().some((line) => line.includes("n1 is dead, last heard"))
+          ? undefined
+          : events.lines().join("\n"),
+      );
     } finally {
       command.kill("SIGINT");
+      events.command.kill("SIGINT");
     }
+    expect(await events.command.exited).toBe(0);
+    expect(events.lines()).toEqual([...new Set(events.lines())]);
     expect(await command.exited).toBe(0);
     expect(lines()).toEqual(lines().map((_, index) => `${index + 1}`));
     expect(await command.stderr.text()).toContain("going on with ssh://ann@n2");
