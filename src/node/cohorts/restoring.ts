@@ -18,7 +18,7 @@ export interface RestoringPorts {
   /** Answers undefined for what the fleet has already. */
   readonly restore: (one: SavedDeployment) => Promise<Outcome<unknown, Problem> | undefined>;
   readonly access: { restore(saved: AccessView): Promise<void> };
-  readonly quotas: { restore(saved: readonly NamedQuota[]): Promise<void> };
+  readonly quotas: { restore(saved: readonly NamedQuota[], founded: ReadonlySet<string>): Promise<void> };
   /** Looks for machines of the fleet there, from now on and after a restart. */
   readonly lookAt: (addresses: readonly string[]) => Promise<void>;
 }
@@ -35,7 +35,8 @@ export async function restoreFleet(
   };
   await Promise.all(Array.from({ length: atOnce }, work));
   if (people !== undefined) await ports.access.restore(people);
-  if (quotas !== undefined) await ports.quotas.restore(quotas);
+  if (quotas !== undefined)
+    await ports.quotas.restore(quotas, new Set(deployments.map(({ spec }) => spec.namespace)));
   await ports.lookAt(addresses);
   forgetRestored(dataDirectory);
   ports.logger.info("fleet restored", { deployments: deployments.length });

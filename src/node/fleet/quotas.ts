@@ -75,11 +75,14 @@ export class Quotas {
     });
   }
 
-  /** Enters those of a backup, unless the fleet knows of the namespace's quota already. */
-  async restore(saved: readonly NamedQuota[]): Promise<void> {
+  /**
+   * Enters those of a backup, unless the fleet knows of the namespace's quota already.
+   * The namespaces in `founded` are open or closed as their restored deployments say, whose charters may still be on their way.
+   */
+  async restore(saved: readonly NamedQuota[], founded: ReadonlySet<string>): Promise<void> {
     const atMs = Math.floor(this.#ports.clock.wallMs());
     const unknown = saved.filter(({ name }) => this.#record.get(name) === undefined);
-    for (const { name } of unknown) await this.#ports.namespaces.admit(name);
+    for (const { name } of unknown) if (!founded.has(name)) await this.#ports.namespaces.admit(name);
     await this.#record.enter(unknown.map((one) => ({ ...one, atMs })));
   }
 

@@ -53,8 +53,8 @@ export class QuotaRequests implements QuotasApi {
     return ok({ name, isOpen, ...entered.value, withinMs: caughtUpWithinMs, ...bounds });
   }
 
-  restore(saved: readonly NamedQuota[]): Promise<void> {
-    return this.#ports.quotas.restore(saved);
+  restore(saved: readonly NamedQuota[], founded: ReadonlySet<string>): Promise<void> {
+    return this.#ports.quotas.restore(saved, founded);
   }
 
   plan(namespace: string, intent: Intent): Promise<Outcome<QuotaOrder, Problem>> {
