@@ -1,13 +1,13 @@
 /** What nodes say to a node on which somebody watches. All of it is of version 3. */
 import * as v from "valibot";
-import type { CohortReport, Excerpt, Mark } from "../model/watch-reports.ts";
+import type { Bulletin, Excerpt, LineId } from "../model/bulletin.ts";
 import type { WatchedDeployment } from "../model/watch.ts";
 import { historyEventSchema } from "./cohort.ts";
 import { countSchema, groupIdSchema } from "./scalars.ts";
 import type { Checked, FieldsOf } from "./template.ts";
 import { deploymentFieldsOf, peerViewRules, type ViewRules } from "./views.ts";
 
-export const reportsMethod = "node.reports";
+export const bulletinsMethod = "node.bulletins";
 
 export function watchedDeploymentOf(is: ViewRules): Checked<WatchedDeployment> {
   const {
@@ -25,7 +25,7 @@ export function watchedDeploymentOf(is: ViewRules): Checked<WatchedDeployment> {
   } satisfies FieldsOf<WatchedDeployment>);
 }
 
-const reportSchema: Checked<CohortReport> = v.object({
+const bulletinSchema: Checked<Bulletin> = v.object({
   group: groupIdSchema,
   epoch: countSchema,
   firstEpoch: countSchema,
@@ -37,14 +37,14 @@ const reportSchema: Checked<CohortReport> = v.object({
 });
 
 /** A frame of the stream, as JSON like all views. An empty one says that the node is still there. */
-export const reportsFrameSchema = v.object({
-  reports: v.array(reportSchema),
+export const bulletinsFrameSchema = v.object({
+  bulletins: v.array(bulletinSchema),
   withdrawn: v.array(groupIdSchema),
-  /** Every cohort has been reported once. */
+  /** Every cohort has had its first bulletin. */
   isWhole: v.boolean(),
 });
 
-const markSchema: Checked<Mark> = v.object({
+const markSchema: Checked<LineId> = v.object({
   lineage: v.pipe(v.string(), v.regex(/^[0-9a-f]{8}$/)),
   count: countSchema,
   isEnd: v.boolean(),

@@ -38,7 +38,7 @@ const wholes = {
   forwardHeaderSchema: "forward-header",
   logsHeaderSchema: "logs-header",
   logLinesSchema: "log-lines",
-  reportsFrameSchema: "reports-frame",
+  bulletinsFrameSchema: "bulletins-frame",
   cohortViewSchema: "cohort-view",
   deploymentViewSchema: "deployment-view",
   knownInvitesSchema: "invites-view",

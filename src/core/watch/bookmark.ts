@@ -5,7 +5,7 @@
  * number name one line for ever, on every member, and a bookmark has the highest number of each lineage.
  */
 import type { HistoryEvent } from "../../model/event.ts";
-import type { Bookmark, Excerpt, Mark } from "../../model/watch-reports.ts";
+import type { Bookmark, Excerpt, LineId } from "../../model/bulletin.ts";
 
 /** More than a cohort remembers of its ancestors. */
 export const marksMax = 12;
@@ -23,11 +23,11 @@ export interface KeptHistory {
   readonly isEnded: boolean;
 }
 
-export function markOf(bookmark: Bookmark, lineage: string): Mark | undefined {
+export function markOf(bookmark: Bookmark, lineage: string): LineId | undefined {
   return bookmark.find((mark) => mark.lineage === lineage);
 }
 
-export function advanced(bookmark: Bookmark, to: Mark): Bookmark {
+export function advanced(bookmark: Bookmark, to: LineId): Bookmark {
   if (markOf(bookmark, to.lineage) === undefined) return [...bookmark, to].slice(-marksMax);
   return bookmark.map((mark) => (mark.lineage === to.lineage && mark.count <= to.count ? to : mark));
 }
@@ -52,7 +52,7 @@ export function parseBookmark(text: string): Bookmark {
 /** The lines after a bookmark. With `tail`, all but the last so many are passed over, and none counts as lost. */
 export function excerptOf(kept: KeptHistory, bookmark: Bookmark, tail: number | undefined): Excerpt {
   const all = marked(kept);
-  const isRead = ({ lineage, count }: Mark): boolean =>
+  const isRead = ({ lineage, count }: LineId): boolean =>
     kept.lineages
       .slice(kept.lineages.indexOf(lineage))
       .some((heir) => (markOf(bookmark, heir)?.count ?? 0) >= count);

@@ -1,10 +1,10 @@
 /** How far one reader has come in each history. Lines are fetched from the members when the reader can take them. */
 import type { DeploymentName } from "../../model/ids.ts";
-import type { Bookmark, Excerpt } from "../../model/watch-reports.ts";
+import type { Bookmark, Excerpt } from "../../model/bulletin.ts";
 import type { EventLine } from "../../model/watch.ts";
 import { advanced, bookmarkText, markOf, parseBookmark } from "./bookmark.ts";
 import { lineageIn } from "./position.ts";
-import type { Claim, HistoryRead, ReaderId, Wish } from "./protocol.ts";
+import type { Sighting, HistoryRead, ReaderId, Wish } from "./protocol.ts";
 import type { Subject } from "./subject.ts";
 
 /** Histories that are fetched for one reader at a time. */
@@ -41,21 +41,25 @@ export class EventFeed {
       if (this.#reading.has(name)) continue;
       this.due.delete(name);
       const bookmark = this.#bookmarks.get(name) ?? [];
-      const claim = unreadClaim(subjects.get(name)?.claims ?? [], bookmark);
-      if (claim === undefined) {
+      const sighting = unreadSighting(subjects.get(name)?.sightings ?? [], bookmark);
+      if (sighting === undefined) {
         this.failed.delete(name);
         continue;
       }
       this.#reading.add(name);
-      const begins = isFirst && markOf(bookmark, lineageIn(claim.report.group)) === undefined;
-      const tail = begins ? this.#tailOf(name, claim) : undefined;
-      reads.push({ reader: this.#reader, name, claim, bookmark, tail });
+      const begins = isFirst && markOf(bookmark, lineageIn(sighting.bulletin.group)) === undefined;
+      const tail = begins ? this.#tailOf(name, sighting) : undefined;
+      reads.push({ reader: this.#reader, name, sighting, bookmark, tail });
     }
     return reads;
   }
 
   /** W5 */
-  took(read: HistoryRead, excerpt: Excerpt | undefined, claims: readonly Claim[]): readonly EventLine[] {
+  took(
+    read: HistoryRead,
+    excerpt: Excerpt | undefined,
+    sightings: readonly Sighting[],
+  ): readonly EventLine[] {
     const { name: event } = read;
     this.#reading.delete(event);
     if (excerpt === undefined || excerpt.lines.length + excerpt.passed.length === 0) {
@@ -66,7 +70,7 @@ export class EventFeed {
     this.due.add(event);
     const lines: EventLine[] = [];
     const last = read.bookmark.at(-1);
-    const isStillTold = claims.some(({ report }) => lineageIn(report.group) === last?.lineage);
+    const isStillTold = sightings.some(({ bulletin }) => lineageIn(bulletin.group) === last?.lineage);
     const lacksEnd = !excerpt.isRelated && last?.isEnd === false && !isStillTold;
     if (excerpt.hasGap || lacksEnd) lines.push({ event, missed: true });
     let bookmark = excerpt.passed.reduce(advanced, read.bookmark);
@@ -80,10 +84,10 @@ export class EventFeed {
   }
 
   /** The deployment is deleted, and no member is left to tell of it. */
-  ended(event: DeploymentName, { wasReported }: Subject): readonly EventLine[] {
+  ended(event: DeploymentName, { wasSighted }: Subject): readonly EventLine[] {
     const bookmark = this.#bookmarks.get(event);
     // A slow reader may not have come to the history at all.
-    const lacksEnd = bookmark === undefined ? wasReported && this.due.has(event) : !bookmark.at(-1)?.isEnd;
+    const lacksEnd = bookmark === undefined ? wasSighted && this.due.has(event) : !bookmark.at(-1)?.isEnd;
     this.#bookmarks.delete(event);
     this.due.delete(event);
     this.failed.delete(event);
@@ -93,17 +97,17 @@ export class EventFeed {
   }
 
   /** A reader that begins has missed nothing, and does not care for what was deleted before. */
-  #tailOf(name: DeploymentName, { report }: Claim): number | undefined {
+  #tailOf(name: DeploymentName, { bulletin }: Sighting): number | undefined {
     const { have, tail } = this.#wish;
     if (have.event !== undefined) return Object.hasOwn(have.event, name) ? undefined : tail;
-    return report.is.status === "deleted" ? 0 : (tail ?? Number.MAX_SAFE_INTEGER);
+    return bulletin.is.status === "deleted" ? 0 : (tail ?? Number.MAX_SAFE_INTEGER);
   }
 }
 
 /** Of the oldest lineage with lines that the reader lacks, the member that has most. */
-function unreadClaim(claims: readonly Claim[], bookmark: Bookmark): Claim | undefined {
-  const unread = claims.filter(
-    ({ report }) => report.historyCount > (markOf(bookmark, lineageIn(report.group))?.count ?? 0),
+function unreadSighting(sightings: readonly Sighting[], bookmark: Bookmark): Sighting | undefined {
+  const unread = sightings.filter(
+    ({ bulletin }) => bulletin.historyCount > (markOf(bookmark, lineageIn(bulletin.group))?.count ?? 0),
   );
-  return unread.findLast(({ report }) => report.group === unread[0]?.report.group);
+  return unread.findLast(({ bulletin }) => bulletin.group === unread[0]?.bulletin.group);
 }

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import type { HistoryEvent, HistoryKind } from "../../model/event.ts";
-import type { CohortReport } from "../../model/watch-reports.ts";
+import type { Bulletin } from "../../model/bulletin.ts";
 import type { WatchLine } from "../../model/watch.ts";
 import { advanced, bookmarkText, excerptOf, parseBookmark, type KeptHistory } from "./bookmark.ts";
 import { WatchMachine } from "./machine.ts";
@@ -10,9 +10,9 @@ const name = "shop/web";
 const id = "0".repeat(32);
 const [a, b] = ["aaaaaaaa", "bbbbbbbb"];
 
-type Given = Partial<CohortReport> & { readonly lineage?: string; readonly status?: "deleted" };
+type Given = Partial<Bulletin> & { readonly lineage?: string; readonly status?: "deleted" };
 
-function report({ lineage = a, status, ...given }: Given = {}): CohortReport {
+function bulletin({ lineage = a, status, ...given }: Given = {}): Bulletin {
   const counts = { running: 0, desired: 0, replicas: [], unplaced: [], images: [], ports: [], labels: {} };
   return {
     ...{ group: `${id}.1.${lineage}`, epoch: 1, firstEpoch: 1, index: 5, historyCount: 0 },
@@ -53,8 +53,8 @@ class Bench {
     }
   }
 
-  tell(node: string, ...reports: readonly CohortReport[]): this {
-    this.feed({ kind: "source", node, stage: "whole", reports, withdrawn: [] });
+  tell(node: string, ...bulletins: readonly Bulletin[]): this {
+    this.feed({ kind: "source", node, stage: "whole", bulletins, withdrawn: [] });
     return this;
   }
 
@@ -73,7 +73,7 @@ class Bench {
   }
 
   #read(read: HistoryRead): void {
-    const kept = this.histories.get(read.claim.report.group.slice(-8));
+    const kept = this.histories.get(read.sighting.bulletin.group.slice(-8));
     this.reads.push(read);
     this.feed({ kind: "excerpt", read, excerpt: kept && excerptOf(kept, read.bookmark, read.tail) });
   }
@@ -83,23 +83,23 @@ const having = (version: string) => new Bench({ have: { deployment: { [name]: ve
 
 describe("states", () => {
   test("a new steward or index alone is not told, and an election makes nothing unsure", () => {
-    const bench = new Bench().tell("n1", report());
+    const bench = new Bench().tell("n1", bulletin());
     expect(bench.run()).toEqual([`1.1.5-${a}-d5`, "synced"]);
     bench.feed({ kind: "source-lost", node: "n1" });
     expect(bench.run(1_500)).toEqual([]);
-    expect(bench.tell("n2", report({ index: 6, digest: "d5" })).run(10_000)).toEqual([]);
+    expect(bench.tell("n2", bulletin({ index: 6, digest: "d5" })).run(10_000)).toEqual([]);
   });
 
   test("W2: an older state is held back and unsure, whether the reader or the node has the newer one", () => {
-    const bench = having(`1.1.9-${a}-d9`).tell("n1", report());
+    const bench = having(`1.1.9-${a}-d9`).tell("n1", bulletin());
     expect(bench.run()).toEqual([`synced ${name}`]);
-    expect(bench.tell("n2", report({ index: 10 })).run()).toEqual([`1.1.10-${a}-d10`, "synced"]);
+    expect(bench.tell("n2", bulletin({ index: 10 })).run()).toEqual([`1.1.10-${a}-d10`, "synced"]);
     bench.feed({ kind: "source-lost", node: "n2" });
     expect(bench.run(5_000)).toEqual([`synced ${name}`]);
   });
 
   test("W2: an earlier lineage is told only by the word of most guardians", () => {
-    const bench = having(`1.2.3-${b}-d3`).tell("n1", report());
+    const bench = having(`1.2.3-${b}-d3`).tell("n1", bulletin());
     bench.finding = charter(a, 1, false, false);
     expect(bench.run(5_000)).toEqual([`synced ${name}`]);
     bench.finding = charter(a, 1, false);
@@ -121,13 +121,13 @@ describe("states", () => {
   });
 
   test("W3: a member's word of a deletion waits for the tombstone, and a deposed steward brings nothing back", () => {
-    const bench = new Bench().tell("n1", report());
+    const bench = new Bench().tell("n1", bulletin());
     bench.run();
-    expect(bench.tell("n1", report({ index: 8, status: "deleted" })).run()).toEqual([]);
+    expect(bench.tell("n1", bulletin({ index: 8, status: "deleted" })).run()).toEqual([]);
     bench.finding = charter(a, 1, true);
     expect(bench.run(1_500)).toEqual(["gone"]);
-    expect(bench.tell("n2", report()).run(5_000)).toEqual([]);
-    expect(bench.tell("n1", report({ lineage: b, epoch: 2, firstEpoch: 2 })).run()).toEqual([
+    expect(bench.tell("n2", bulletin()).run(5_000)).toEqual([]);
+    expect(bench.tell("n1", bulletin({ lineage: b, epoch: 2, firstEpoch: 2 })).run()).toEqual([
       `2.2.5-${b}-d5`,
     ]);
   });
@@ -140,8 +140,8 @@ describe("states", () => {
   });
 
   test("`synced` waits a second for a silent node, and the states of the others do not", () => {
-    const bench = new Bench().tell("n1", report());
-    bench.feed({ kind: "source", node: "n2", stage: "awaited", reports: [], withdrawn: [] });
+    const bench = new Bench().tell("n1", bulletin());
+    bench.feed({ kind: "source", node: "n2", stage: "awaited", bulletins: [], withdrawn: [] });
     expect([bench.run(50), bench.run(900), bench.run(200)]).toEqual([[`1.1.5-${a}-d5`], [], ["synced"]]);
   });
 
@@ -149,7 +149,8 @@ describe("states", () => {
     const bench = new Bench({ kinds: ["deployment", "event"] });
     bench.isSlow = true;
     expect(bench.run()).toEqual(["synced"]);
-    for (let index = 1; index <= 50; index++) bench.tell("n1", report({ index, historyCount: index })).run();
+    for (let index = 1; index <= 50; index++)
+      bench.tell("n1", bulletin({ index, historyCount: index })).run();
     expect(bench.reads).toEqual([]);
     bench.feed({ kind: "ready", reader: 1 });
     expect(bench.run()).toEqual([`1.1.50-${a}-d50`]);
@@ -191,7 +192,7 @@ describe("W5: histories", () => {
         Array.from({ length: 1_000 }, () => "ready"),
       ),
     );
-    const lines = bench.tell("n1", report({ historyCount: 1_500 })).run();
+    const lines = bench.tell("n1", bulletin({ historyCount: 1_500 })).run();
     expect(lines).toEqual([...Array.from({ length: 1_000 }, (_, at) => `${a}.${501 + at}`), "synced"]);
   });
 
@@ -205,13 +206,13 @@ describe("W5: histories", () => {
   });
 
   test("the end of a deleted deployment comes before the next one of its name, or is missed", () => {
-    const next = report({ lineage: b, epoch: 2, firstEpoch: 2, historyCount: 1 });
-    const linesWith = (...reports: readonly CohortReport[]) => {
+    const next = bulletin({ lineage: b, epoch: 2, firstEpoch: 2, historyCount: 1 });
+    const linesWith = (...bulletins: readonly Bulletin[]) => {
       const bench = new Bench({ kinds: ["event"], have: { event: { [name]: `${a}.1` } } });
       bench.histories.set(a, history([a], 2, ["declared", "deleted"])).set(b, history([b], 1, ["declared"]));
-      return bench.tell("n1", ...reports).run();
+      return bench.tell("n1", ...bulletins).run();
     };
-    const ended = report({ status: "deleted", historyCount: 2 });
+    const ended = bulletin({ status: "deleted", historyCount: 2 });
     expect(linesWith(next, ended)).toEqual([`${a}.2.end`, `${a}.2.end-${b}.1`, "synced"]);
     expect(linesWith(next)).toEqual(["missed", `${a}.1-${b}.1`, "synced"]);
   });
@@ -226,7 +227,7 @@ describe("W5: histories", () => {
   });
 
   test("a history that no member gives is unsure until one does", () => {
-    const bench = new Bench({ kinds: ["event"] }).tell("n1", report({ historyCount: 1 }));
+    const bench = new Bench({ kinds: ["event"] }).tell("n1", bulletin({ historyCount: 1 }));
     expect(bench.run()).toEqual([`synced ${name}`]);
     bench.histories.set(a, history([a], 1, ["declared"]));
     expect(bench.run(2_000)).toEqual([`${a}.1`, "synced"]);

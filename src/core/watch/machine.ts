@@ -1,5 +1,5 @@
 /**
- * The node on which somebody watches: it takes the reports of stewards and the word of the directory, and decides what each
+ * The node on which somebody watches: it takes the bulletins of stewards and the word of the directory, and decides what each
  * reader is told. docs/protocols/watch.md has the invariants.
  */
 import { deploymentOf, type DeploymentId, type DeploymentName, type NodeId } from "../../model/ids.ts";
@@ -120,12 +120,12 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     for (const known of [this.#subjects, this.#names, this.#open]) known.clear();
   }
 
-  #hear({ node, stage, reports, withdrawn }: Input<"source">, now: Instant): void {
+  #hear({ node, stage, bulletins, withdrawn }: Input<"source">, now: Instant): void {
     this.#sources.set(node, { stage, since: this.#sources.get(node)?.since ?? now });
-    for (const report of reports) {
-      const name = deploymentName(report.is);
-      this.#names.set(report.is.id, name);
-      this.#change(name, now, (subject) => subject.reported({ node, report }, now));
+    for (const bulletin of bulletins) {
+      const name = deploymentName(bulletin.is);
+      this.#names.set(bulletin.is.id, name);
+      this.#change(name, now, (subject) => subject.sighted({ node, bulletin }, now));
     }
     for (const group of withdrawn) {
       const name = this.#names.get(deploymentOf(group));
@@ -150,8 +150,8 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     if (reader === undefined) return;
     if (input.kind === "ready") reader.isWaiting = true;
     else {
-      const claims = this.#subjects.get(input.read.name)?.claims ?? [];
-      reader.fetched.push(...(reader.events?.took(input.read, input.excerpt, claims) ?? []));
+      const sightings = this.#subjects.get(input.read.name)?.sightings ?? [];
+      reader.fetched.push(...(reader.events?.took(input.read, input.excerpt, sightings) ?? []));
     }
     this.#tell(reader, now);
   }

@@ -3,7 +3,7 @@ import type { DeploymentName, GroupId, NodeId } from "../../model/ids.ts";
 import type { NamespaceView } from "../../model/network-views.ts";
 import type { UsageView } from "../../model/usage.ts";
 import type { NodeView } from "../../model/views.ts";
-import type { Bookmark, CohortReport, Excerpt } from "../../model/watch-reports.ts";
+import type { Bookmark, Bulletin, Excerpt } from "../../model/bulletin.ts";
 import type { Have, WatchKind, WatchLine } from "../../model/watch.ts";
 import type { Origin } from "./position.ts";
 
@@ -37,9 +37,10 @@ export interface Wish {
   readonly tail: number | undefined;
 }
 
-export interface Claim {
+/** A bulletin, and the member from which it is. */
+export interface Sighting {
   readonly node: NodeId;
-  readonly report: CohortReport;
+  readonly bulletin: Bulletin;
 }
 
 /** What the guardians said of a name. */
@@ -48,7 +49,7 @@ export interface Finding {
   /** At least half of the guardians have answered. */
   readonly isMajority: boolean;
   /** Of a member that streams nothing, and was asked. */
-  readonly polled: Claim | undefined;
+  readonly polled: Sighting | undefined;
 }
 
 /** All there is of a kind. `isWhole`: what it lacks is gone. */
@@ -57,13 +58,13 @@ export interface Listing<View> {
   readonly isWhole: boolean;
 }
 
-/** `awaited`: it has said nothing yet. `telling`: its first reports are coming. `whole`: they have come. */
+/** `awaited`: it has said nothing yet. `telling`: its first bulletins are coming. `whole`: they have come. */
 export type SourceStage = "awaited" | "telling" | "whole";
 
 export interface HistoryRead {
   readonly reader: ReaderId;
   readonly name: DeploymentName;
-  readonly claim: Claim;
+  readonly sighting: Sighting;
   readonly bookmark: Bookmark;
   readonly tail: number | undefined;
 }
@@ -79,7 +80,7 @@ export type WatchInput =
       readonly kind: "source";
       readonly node: NodeId;
       readonly stage: SourceStage;
-      readonly reports: readonly CohortReport[];
+      readonly bulletins: readonly Bulletin[];
       /** Cohorts that it does not speak for any more. */
       readonly withdrawn: readonly GroupId[];
     }

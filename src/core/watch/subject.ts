@@ -1,11 +1,11 @@
 /** All that the answering node knows of one deployment: who speaks for it, which state counts, and whether it is gone. */
 import type { GroupId, NodeId } from "../../model/ids.ts";
-import type { CohortReport } from "../../model/watch-reports.ts";
+import type { Bulletin } from "../../model/bulletin.ts";
 import type { Instant } from "../machine.ts";
 import { comparePositions, isBuried, lineageIn, type Position, type Tombstone } from "./position.ts";
-import { watchTimes, type Claim, type Finding } from "./protocol.ts";
+import { watchTimes, type Sighting, type Finding } from "./protocol.ts";
 
-export function positionOf({ firstEpoch, epoch, group, index }: CohortReport): Position {
+export function positionOf({ firstEpoch, epoch, group, index }: Bulletin): Position {
   return { firstEpoch, epoch, lineage: lineageIn(group), index };
 }
 
@@ -16,15 +16,15 @@ export interface Standpoint {
 }
 
 export class Subject {
-  #streamed: readonly Claim[] = [];
-  #polled: Claim | undefined;
-  #shown: (Standpoint & { readonly report: CohortReport }) | undefined;
+  #streamed: readonly Sighting[] = [];
+  #polled: Sighting | undefined;
+  #shown: (Standpoint & { readonly bulletin: Bulletin }) | undefined;
   #tombstone: Tombstone | undefined;
   /** The living lineage by the word of most guardians. */
   #named: { readonly lineage: string; readonly askedAt: Instant } | undefined;
   #isListed = false;
-  /** The claim from which the shown state is, while that is a steward's. */
-  #lead: Claim | undefined;
+  /** The sighting from which the shown state is, while that is a steward's. */
+  #lead: Sighting | undefined;
   /** A steward speaks for another lineage than the one that counts. */
   #isDisputed = false;
   #unledSince: Instant;
@@ -34,7 +34,7 @@ export class Subject {
   /** Of the question that is under way. */
   #askedAt: Instant | undefined;
   #wasAsked = false;
-  #wasReported = false;
+  #wasSighted = false;
 
   constructor(now: Instant) {
     this.#unledSince = now;
@@ -42,8 +42,8 @@ export class Subject {
   }
 
   /** The newest state; undefined before the first, and when the deployment is gone. */
-  get shown(): CohortReport | undefined {
-    return this.#shown?.report;
+  get shown(): Bulletin | undefined {
+    return this.#shown?.bulletin;
   }
 
   get tombstone(): Tombstone | undefined {
@@ -51,15 +51,15 @@ export class Subject {
   }
 
   /** The oldest first. */
-  get claims(): readonly Claim[] {
+  get sightings(): readonly Sighting[] {
     const all = this.#polled === undefined ? this.#streamed : [...this.#streamed, this.#polled];
-    return all.toSorted((a, b) => this.#compare(a.report, b.report));
+    return all.toSorted((a, b) => this.#compare(a.bulletin, b.bulletin));
   }
 
   /** As far as anybody but a reader says. */
   get exists(): boolean {
     if (this.#tombstone !== undefined) return false;
-    return this.#shown === undefined ? this.#isListed : this.#shown.report.is.status !== "deleted";
+    return this.#shown === undefined ? this.#isListed : this.#shown.bulletin.is.status !== "deleted";
   }
 
   /** No stream of a steward settles what it is. */
@@ -73,8 +73,8 @@ export class Subject {
   }
 
   /** Whether a member has ever spoken for it here. */
-  get wasReported(): boolean {
-    return this.#wasReported;
+  get wasSighted(): boolean {
+    return this.#wasSighted;
   }
 
   /** W4: since when no steward speaks for it; undefined while one does, and when it is gone. */
@@ -96,9 +96,9 @@ export class Subject {
     return order > 0 || (this.#named?.lineage === next.lineage && this.#named.askedAt >= had.since);
   }
 
-  reported(claim: Claim, now: Instant): void {
-    const others = this.#without(claim.node, claim.report.group);
-    this.#streamed = [...others, claim];
+  sighted(sighting: Sighting, now: Instant): void {
+    const others = this.#without(sighting.node, sighting.bulletin.group);
+    this.#streamed = [...others, sighting];
     this.#decide(now);
   }
 
@@ -150,7 +150,7 @@ export class Subject {
       if (isMajority || !isBuried(charter, old)) this.#tombstone = undefined;
     this.#decide(now);
     if (charter?.isDeleted === true) this.#bury({ ...charter, isMajority }, now);
-    if (charter !== undefined || !isMajority || this.claims.length > 0) return;
+    if (charter !== undefined || !isMajority || this.sightings.length > 0) return;
     // Lost without a trace: readers that have it keep it as unsure, and no other reader gets it.
     this.#shown = undefined;
     this.#askAt = now + watchTimes.unknownAskPauseMs;
@@ -171,17 +171,17 @@ export class Subject {
   #decide(now: Instant): void {
     const [wasLed, wasDisputed] = [this.#lead !== undefined, this.#isDisputed];
     const wasDeleted = this.shown?.is.status === "deleted";
-    const { claims } = this;
-    this.#wasReported ||= claims.length > 0;
-    const leads = ({ report }: Claim): boolean => report.isSteward;
-    const newer = claims.filter(({ report }) => this.#mayShow(positionOf(report)));
+    const { sightings } = this;
+    this.#wasSighted ||= sightings.length > 0;
+    const leads = ({ bulletin }: Sighting): boolean => bulletin.isSteward;
+    const newer = sightings.filter(({ bulletin }) => this.#mayShow(positionOf(bulletin)));
     // A lineage that has a steward goes before what is left of others; within it, any member may be ahead of a deposed steward.
-    const group = (newer.findLast(leads) ?? newer.at(-1))?.report.group;
-    const best = newer.findLast(({ report }) => report.group === group);
-    if (best !== undefined) this.#show(best.report, now);
+    const group = (newer.findLast(leads) ?? newer.at(-1))?.bulletin.group;
+    const best = newer.findLast(({ bulletin }) => bulletin.group === group);
+    if (best !== undefined) this.#show(best.bulletin, now);
     this.#lead = best !== undefined && leads(best) ? best : undefined;
     const counts = this.#shown?.position.lineage ?? this.#tombstone?.lineage;
-    this.#isDisputed = claims.some((one) => leads(one) && lineageIn(one.report.group) !== counts);
+    this.#isDisputed = sightings.some((one) => leads(one) && lineageIn(one.bulletin.group) !== counts);
     if (wasLed && this.#lead === undefined) {
       this.#unledSince = now;
       this.askSoon();
@@ -197,23 +197,23 @@ export class Subject {
     return this.#shown === undefined || this.mayFollow(position, this.#shown);
   }
 
-  #show(report: CohortReport, now: Instant): void {
-    const position = positionOf(report);
+  #show(bulletin: Bulletin, now: Instant): void {
+    const position = positionOf(bulletin);
     const since = this.#shown?.position.lineage === position.lineage ? this.#shown.since : now;
-    this.#shown = { report, position, since };
+    this.#shown = { bulletin, position, since };
     this.#tombstone = undefined;
   }
 
   /** At a draw the lineage that the directory names counts, then a steward. */
-  #compare(a: CohortReport, b: CohortReport): number {
-    const isNamed = ({ group }: CohortReport): number => Number(lineageIn(group) === this.#named?.lineage);
+  #compare(a: Bulletin, b: Bulletin): number {
+    const isNamed = ({ group }: Bulletin): number => Number(lineageIn(group) === this.#named?.lineage);
     const order = comparePositions(positionOf(a), positionOf(b));
     return order || isNamed(a) - isNamed(b) || Number(a.isSteward) - Number(b.isSteward);
   }
 
-  #without(node: NodeId, group: GroupId | undefined): readonly Claim[] {
+  #without(node: NodeId, group: GroupId | undefined): readonly Sighting[] {
     return this.#streamed.filter(
-      (one) => one.node !== node || (group !== undefined && one.report.group !== group),
+      (one) => one.node !== node || (group !== undefined && one.bulletin.group !== group),
     );
   }
 }

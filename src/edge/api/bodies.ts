@@ -313,16 +313,24 @@ export function checked<Schema extends v.GenericSchema>(
   });
 }
 
+export interface BodyRules {
+  readonly bytesMax?: number;
+  /** Keys such as `constructor` are left out, where otherwise the body is refused. */
+  readonly dropsReserved?: boolean;
+}
+
 export function checkedJson<Schema extends v.GenericSchema>(
   schema: Schema,
   json: string,
+  { dropsReserved = false }: BodyRules = {},
 ): v.InferOutput<Schema> {
   let reserved: string | undefined;
   let value: unknown;
   try {
     value = JSON.parse(json, (key, item: unknown) => {
-      if (reservedKeys.has(key)) reserved = key;
-      return item;
+      if (!reservedKeys.has(key)) return item;
+      if (!dropsReserved) reserved = key;
+      return undefined;
     });
   } catch (error) {
     throw new ProblemError(

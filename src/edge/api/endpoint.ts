@@ -9,7 +9,7 @@ import { givenUpProblem, ProblemError } from "../../model/problem.ts";
 import type { DeploymentKey, NodeApi } from "../../node/node-api.ts";
 import type { Checked } from "../../wire/template.ts";
 import type { answers } from "./answers.ts";
-import { checked } from "./bodies.ts";
+import { checked, type BodyRules } from "./bodies.ts";
 import type { ExecSocket } from "./exec-socket.ts";
 import type { RequestMeter } from "./request-meter.ts";
 import {
@@ -52,8 +52,8 @@ export function query<T>(schema: Checked<T>): Taken<"query", T> {
   return { kind: "query", query: schema, read: (request) => checked(schema, queryOf(request), "query") };
 }
 
-export function body<T>(schema: Checked<T>, bytesMax?: number): Taken<"body", T> {
-  return { kind: "body", body: schema, read: (request) => jsonOfBody(request, schema, bytesMax) };
+export function body<T>(schema: Checked<T>, rules?: BodyRules): Taken<"body", T> {
+  return { kind: "body", body: schema, read: (request) => jsonOfBody(request, schema, rules) };
 }
 
 export const archiveType = "application/x-tar";

@@ -6,7 +6,7 @@ import type { Caller } from "../../model/caller.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import type { DeploymentKey } from "../../node/node-api.ts";
-import { bodyBytesMax, checked, checkedJson, nameSchema, noQuery } from "./bodies.ts";
+import { bodyBytesMax, checked, checkedJson, nameSchema, noQuery, type BodyRules } from "./bodies.ts";
 import type { ExecSocket } from "./exec-socket.ts";
 import { problemOf, problemResponse } from "./problem-status.ts";
 
@@ -46,10 +46,10 @@ export function refuseQuery(request: Request): void {
 export async function jsonOfBody<T extends v.GenericSchema>(
   request: Request,
   schema: T,
-  bytesMax = bodyBytesMax,
+  rules: BodyRules = {},
 ): Promise<v.InferOutput<T>> {
   refuseQuery(request);
-  return checkedJson(schema, await bodyOf(request, bytesMax));
+  return checkedJson(schema, await bodyOf(request, rules.bytesMax ?? bodyBytesMax), rules);
 }
 
 /** Read piece by piece, so that nobody fills the agent's memory by saying nothing of the length. */

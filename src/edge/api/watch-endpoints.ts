@@ -74,7 +74,8 @@ export const watchEndpoints = [
     path: "/v1/watch",
     needs: "look",
     summary: "The same, without what the reader has already",
-    takes: body(watchBody, haveBytesMax),
+    // A namespace or a machine may be called `constructor`: the reader is then told of it again.
+    takes: body(watchBody, { bytesMax: haveBytesMax, dropsReserved: true }),
     answer: lines("watchLine"),
     handle: watch,
   }),

@@ -7,13 +7,13 @@ import type { UsageView } from "../../model/usage.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { WatchKind, WatchLine } from "../../model/watch.ts";
 import type { Membership } from "../fleet/membership.ts";
-import { digestOf } from "./cohort-report.ts";
+import { digestOf } from "./cohort-bulletin.ts";
 import { Inquiries, type InquiriesPorts } from "./inquiries.ts";
 import { Round } from "./round.ts";
-import { isUp, Sources, streamsReports, type SourcesPorts } from "./sources.ts";
+import { isUp, Sources, streamsBulletins, type SourcesPorts } from "./sources.ts";
 
 const usageMs = 2_000;
-/** For what this node is not told of: deployments that no member reports, and namespaces. */
+/** For what this node is not told of: deployments that no member speaks for, and namespaces. */
 const lookMs = 10_000;
 
 export type AudiencePorts = InquiriesPorts &
@@ -58,7 +58,7 @@ export class Audience {
           if (!signal.aborted) this.#feed(input);
         },
       });
-    const isPolling = (): boolean => !ports.membership.members().filter(isUp).every(streamsReports);
+    const isPolling = (): boolean => !ports.membership.members().filter(isUp).every(streamsBulletins);
     this.#rounds = {
       census: round(
         () => (isPolling() ? watchTimes.pollMs : lookMs),

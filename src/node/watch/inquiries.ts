@@ -5,7 +5,7 @@
 import type { CohortState } from "../../core/cohort/state.ts";
 import { excerptOf } from "../../core/watch/bookmark.ts";
 import { originOf } from "../../core/watch/position.ts";
-import { namespaceIn, type Claim, type Finding, type HistoryRead } from "../../core/watch/protocol.ts";
+import { namespaceIn, type Sighting, type Finding, type HistoryRead } from "../../core/watch/protocol.ts";
 import type { Charter } from "../../model/charter.ts";
 import {
   deploymentOf,
@@ -14,7 +14,7 @@ import {
   type GroupId,
   type NodeId,
 } from "../../model/ids.ts";
-import type { Excerpt } from "../../model/watch-reports.ts";
+import type { Excerpt } from "../../model/bulletin.ts";
 import { methods } from "../../wire/calls.ts";
 import { deploymentIdOf } from "../../wire/digest.ts";
 import { askForView } from "../cohorts/ask-for-view.ts";
@@ -26,8 +26,8 @@ import type { Membership } from "../fleet/membership.ts";
 import { askTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { lackingWitnesses } from "../requests/look-up.ts";
-import { keptHistoryOf, reportOf } from "./cohort-report.ts";
-import { isUp, streamsReports } from "./sources.ts";
+import { keptHistoryOf, bulletinOf } from "./cohort-bulletin.ts";
+import { isUp, streamsBulletins } from "./sources.ts";
 
 export interface InquiriesPorts {
   readonly peers: Peers;
@@ -63,18 +63,18 @@ export class Inquiries {
     const { charter, heard } = await directory.lookUp(id).catch(() => ({ charter: undefined, heard: [] }));
     const isMajority = membership.isSettled && lackingWitnesses(membership, id, heard).length === 0;
     const polled = charter && (await this.#poll(charter));
-    if (polled?.report.isSteward !== true) this.#polled.delete(id);
+    if (polled?.bulletin.isSteward !== true) this.#polled.delete(id);
     const origin = charter && { ...originOf(charter, charter.ancestry?.first), isDeleted: charter.deleted };
     return { charter: origin, isMajority, polled };
   }
 
   /** Never rejects. */
-  async read({ claim: { node, report }, bookmark, tail }: HistoryRead): Promise<Excerpt | undefined> {
+  async read({ sighting: { node, bulletin }, bookmark, tail }: HistoryRead): Promise<Excerpt | undefined> {
     if (this.#isOld(node)) {
-      const state = await this.#stateOn(node, report.group, report.index);
+      const state = await this.#stateOn(node, bulletin.group, bulletin.index);
       return state && excerptOf(keptHistoryOf(state), bookmark, tail);
     }
-    const request = { group: report.group, bookmark, ...(tail === undefined ? {} : { tail }) };
+    const request = { group: bulletin.group, bookmark, ...(tail === undefined ? {} : { tail }) };
     return this.#ports.peers.call(node, methods.excerpt, request, askTimeoutMs).then(
       ({ excerpt }) => excerpt,
       () => undefined,
@@ -83,13 +83,13 @@ export class Inquiries {
 
   #isOld(node: NodeId): boolean {
     const member = this.#ports.view.member(node);
-    return member !== undefined && isUp(member) && !streamsReports(member);
+    return member !== undefined && isUp(member) && !streamsBulletins(member);
   }
 
-  async #poll({ deployment, group, voters, deleted }: Charter): Promise<Claim | undefined> {
+  async #poll({ deployment, group, voters, deleted }: Charter): Promise<Sighting | undefined> {
     const { peers, view } = this.#ports;
     const old = voters.filter((node) => this.#isOld(node));
-    const claims = old.map(async (node): Promise<Claim | undefined> => {
+    const sightings = old.map(async (node): Promise<Sighting | undefined> => {
       const question = { group, what: "deployment" } as const;
       const answer = await askForView(peers, node, question, askTimeoutMs).catch(() => undefined);
       const index = answer?.kind === "done" ? answer.value.freshness.index : undefined;
@@ -102,10 +102,10 @@ export class Inquiries {
       if (state === undefined) return undefined;
       const isSteward = index !== undefined && state.status !== "deleted";
       if (isSteward) this.#polled.set(deployment, { ...state, history: [], requests: new Map() });
-      return { node, report: reportOf(state, view, { node, isSteward }) };
+      return { node, bulletin: bulletinOf(state, view, { node, isSteward }) };
     });
-    const told = (await Promise.all(claims)).filter((claim) => claim !== undefined);
-    const order = ({ report }: Claim): number => 2 * report.index + Number(report.isSteward);
+    const told = (await Promise.all(sightings)).filter((sighting) => sighting !== undefined);
+    const order = ({ bulletin }: Sighting): number => 2 * bulletin.index + Number(bulletin.isSteward);
     return told.toSorted((a, b) => order(a) - order(b)).at(-1);
   }
 

@@ -1,4 +1,4 @@
-/** One stream of reports from each live node, this one too, for as long as somebody here watches deployments. */
+/** One stream of bulletins from each live node, this one too, for as long as somebody here watches deployments. */
 import * as v from "valibot";
 import type { WatchInput } from "../../core/watch/protocol.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -7,11 +7,11 @@ import { knownSince } from "../../model/protocol.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { jsonAs } from "../../wire/codec.ts";
-import { reportsFrameSchema, reportsMethod } from "../../wire/watch.ts";
+import { bulletinsFrameSchema, bulletinsMethod } from "../../wire/watch.ts";
 import type { Membership } from "../fleet/membership.ts";
 import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
-import { frameMs, type Frame, type OwnReports } from "./own-reports.ts";
+import { frameMs, type Frame, type OwnBulletins } from "./own-bulletins.ts";
 
 const openTimeoutMs = 1_000;
 const reopenPauseMs = 500;
@@ -23,7 +23,7 @@ export interface SourcesPorts {
   readonly logger: Logger;
   readonly peers: Peers;
   readonly membership: Pick<Membership, "members">;
-  readonly own: OwnReports;
+  readonly own: OwnBulletins;
   readonly feed: (input: WatchInput) => void;
 }
 
@@ -31,7 +31,7 @@ export function isUp({ status }: MemberRecord): boolean {
   return status === "alive" || status === "suspect";
 }
 
-export function streamsReports({ meta }: MemberRecord): boolean {
+export function streamsBulletins({ meta }: MemberRecord): boolean {
   return meta.protocolVersions[1] >= knownSince.watch;
 }
 
@@ -47,8 +47,8 @@ export class Sources {
   look(): void {
     const { membership, peers, feed } = this.#ports;
     const others = membership.members().filter((member) => member.id !== peers.self && isUp(member));
-    const wanted = new Set([peers.self, ...others.filter(streamsReports).map(({ id }) => id)]);
-    feed({ kind: "polling", isNeeded: !others.every(streamsReports) });
+    const wanted = new Set([peers.self, ...others.filter(streamsBulletins).map(({ id }) => id)]);
+    feed({ kind: "polling", isNeeded: !others.every(streamsBulletins) });
     for (const node of this.#followed.keys()) if (!wanted.has(node)) this.#drop(node);
     for (const node of wanted) {
       if (this.#followed.has(node)) continue;
@@ -56,7 +56,7 @@ export class Sources {
       this.#followed.set(node, abort);
       // Nobody waits for the first words of a node that may just have died.
       if (!others.some(({ id, status }) => id === node && status === "suspect"))
-        feed({ kind: "source", node, stage: "awaited", reports: [], withdrawn: [] });
+        feed({ kind: "source", node, stage: "awaited", bulletins: [], withdrawn: [] });
       void this.#follow(node, abort.signal);
     }
   }
@@ -83,7 +83,7 @@ export class Sources {
           if (!attempt.signal.aborted)
             feed({ kind: "source", node, stage: isWhole ? "whole" : "telling", ...news });
       } catch (error) {
-        logger.debug("no reports from a node", { from: node, error: String(error) });
+        logger.debug("no bulletins from a node", { from: node, error: String(error) });
       }
       signal.removeEventListener("abort", end);
       end();
@@ -94,7 +94,7 @@ export class Sources {
 
   async *#framesOf(node: NodeId, attempt: AbortController): AsyncGenerator<Frame> {
     const { clock, peers } = this.#ports;
-    const duplex = await peers.open(node, reportsMethod, {}, openTimeoutMs);
+    const duplex = await peers.open(node, bulletinsMethod, {}, openTimeoutMs);
     if (attempt.signal.aborted) return duplex.abort();
     attempt.signal.addEventListener("abort", () => duplex.abort(), { once: true });
     const watchSilence = () => clock.at(clock.now() + silenceMs + peers.leewayMs, () => attempt.abort());
@@ -103,7 +103,7 @@ export class Sources {
       for await (const message of new MessageStream(duplex).messages()) {
         cancel();
         cancel = watchSilence();
-        yield jsonAs(reportsFrameSchema, v.parse(v.string(), message));
+        yield jsonAs(bulletinsFrameSchema, v.parse(v.string(), message));
       }
     } finally {
       cancel();

@@ -1,4 +1,4 @@
-/** The watch of this node: its readers, and its reports to the nodes that have readers. */
+/** The watch of this node: its readers, and its bulletins to the nodes that have readers. */
 import type { ReaderId } from "../../core/watch/protocol.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
@@ -6,11 +6,11 @@ import { usualWatchKinds, type WatchLine } from "../../model/watch.ts";
 import type { Group } from "../cohorts/group.ts";
 import type { WatchApi, WatchQuery } from "../node-api.ts";
 import { Audience, type AudiencePorts } from "./audience.ts";
-import { OwnReports, type OwnReportsPorts } from "./own-reports.ts";
+import { OwnBulletins, type OwnBulletinsPorts } from "./own-bulletins.ts";
 
 export const readersMax = 100;
 
-export type WatchingPorts = OwnReportsPorts & Omit<AudiencePorts, "own">;
+export type WatchingPorts = OwnBulletinsPorts & Omit<AudiencePorts, "own">;
 
 const stopping: Problem = {
   code: "stopping",
@@ -20,14 +20,14 @@ const stopping: Problem = {
 
 export class Watching implements WatchApi {
   readonly #ports: WatchingPorts;
-  readonly #own: OwnReports;
+  readonly #own: OwnBulletins;
   /** Undefined while nobody watches here. */
   #audience: Audience | undefined;
   #isClosed = false;
 
   constructor(ports: WatchingPorts) {
     this.#ports = ports;
-    this.#own = new OwnReports(ports);
+    this.#own = new OwnBulletins(ports);
   }
 
   open(query: WatchQuery): Outcome<AsyncIterable<readonly WatchLine[]>, Problem> {

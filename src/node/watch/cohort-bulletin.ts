@@ -3,7 +3,7 @@ import type { CohortState } from "../../core/cohort/state.ts";
 import type { KeptHistory } from "../../core/watch/bookmark.ts";
 import { lineageIn, originOf } from "../../core/watch/position.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { CohortReport } from "../../model/watch-reports.ts";
+import type { Bulletin } from "../../model/bulletin.ts";
 import type { WatchedDeployment } from "../../model/watch.ts";
 import { canonicalJson, sha256Hex } from "../../wire/digest.ts";
 import { withoutRestart } from "../cohorts/restart-label.ts";
@@ -14,11 +14,11 @@ export function digestOf(value: object): string {
   return sha256Hex(canonicalJson(value)).slice(0, 12);
 }
 
-export function reportOf(
+export function bulletinOf(
   state: CohortState,
   fleet: FleetView,
   { node, isSteward }: { readonly node: NodeId; readonly isSteward: boolean },
-): CohortReport {
+): Bulletin {
   const { group, index, historyCount } = state;
   const source = isSteward ? "steward" : "member";
   const whole = deploymentView(state, fleet, undefined, { source, node, index });

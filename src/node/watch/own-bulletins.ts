@@ -4,28 +4,28 @@
  */
 import { excerptOf } from "../../core/watch/bookmark.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
-import type { CohortReport } from "../../model/watch-reports.ts";
+import type { Bulletin } from "../../model/bulletin.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Duplex } from "../../ports/transport.ts";
 import { methods } from "../../wire/calls.ts";
-import { reportsMethod } from "../../wire/watch.ts";
+import { bulletinsMethod } from "../../wire/watch.ts";
 import type { Group } from "../cohorts/group.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import type { FleetView } from "../cohorts/views.ts";
 import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
 import { Bell } from "./bell.ts";
-import { keptHistoryOf, reportOf } from "./cohort-report.ts";
+import { keptHistoryOf, bulletinOf } from "./cohort-bulletin.ts";
 
 /** Changes of so long go together. */
 const gatherMs = 50;
 /** A frame at least this often. */
 export const frameMs = 2_000;
-/** A frame has about so many replicas at most, and each report counts as one more. */
+/** A frame has about so many replicas at most, and each bulletin counts as one more. */
 const frameWeightMax = 200;
 
-export interface OwnReportsPorts {
+export interface OwnBulletinsPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly peers: Peers;
@@ -34,7 +34,7 @@ export interface OwnReportsPorts {
 }
 
 export interface Frame {
-  readonly reports: readonly CohortReport[];
+  readonly bulletins: readonly Bulletin[];
   readonly withdrawn: readonly GroupId[];
   readonly isWhole: boolean;
 }
@@ -44,22 +44,22 @@ interface Listener {
   readonly abort: AbortController;
   /** All that a slow listener costs. */
   readonly due: Set<GroupId>;
-  readonly told: Map<GroupId, CohortReport>;
+  readonly told: Map<GroupId, Bulletin>;
   /** Without a steward at the last look. */
   headless: ReadonlySet<GroupId>;
   readonly bell: Bell;
 }
 
-export class OwnReports {
-  readonly #ports: OwnReportsPorts;
+export class OwnBulletins {
+  readonly #ports: OwnBulletinsPorts;
   readonly #listeners = new Set<Listener>();
   /** Made once for all listeners, of a state and of the fleet as it was. */
-  #made = new WeakMap<object, CohortReport>();
+  #made = new WeakMap<object, Bulletin>();
 
-  constructor(ports: OwnReportsPorts) {
+  constructor(ports: OwnBulletinsPorts) {
     this.#ports = ports;
     const { peers, groups } = ports;
-    peers.handleStream(reportsMethod, (from, _header, duplex) => void this.#serve(from, duplex));
+    peers.handleStream(bulletinsMethod, (from, _header, duplex) => void this.#serve(from, duplex));
     peers.handle(methods.excerpt, (_from, { group, bookmark, tail }) => {
       const state = groups.get(group)?.state;
       return state === undefined ? {} : { excerpt: excerptOf(keptHistoryOf(state), bookmark, tail) };
@@ -92,8 +92,8 @@ export class OwnReports {
   async *frames(node: NodeId, abort: AbortController): AsyncGenerator<Frame> {
     const { clock, groups } = this.#ports;
     const { signal } = abort;
-    yield { reports: [], withdrawn: [], isWhole: false };
-    // A deployment that was acknowledged a moment ago is among the first reports.
+    yield { bulletins: [], withdrawn: [], isWhole: false };
+    // A deployment that was acknowledged a moment ago is among the first bulletins.
     const due = new Set((await groups.allMade()).map(({ id }) => id));
     const bell = new Bell(signal);
     const listener: Listener = { node, abort, due, bell, told: new Map(), headless: this.#headless() };
@@ -121,7 +121,7 @@ export class OwnReports {
           listener.headless = now;
         }
         const news = this.#news(listener);
-        const isDue = isLook || news.reports.length + news.withdrawn.length > 0;
+        const isDue = isLook || news.bulletins.length + news.withdrawn.length > 0;
         if (isDue && !signal.aborted) yield { ...news, isWhole: true };
       }
     } finally {
@@ -136,25 +136,25 @@ export class OwnReports {
   }
 
   #news({ due, told, headless }: Listener): Omit<Frame, "isWhole"> {
-    const reports: CohortReport[] = [];
+    const bulletins: Bulletin[] = [];
     const withdrawn: GroupId[] = [];
     let weight = 0;
     for (const id of due) {
       if (weight >= frameWeightMax) break;
       due.delete(id);
-      const report = this.#reportOn(id, headless.has(id));
-      if (report === undefined) {
+      const bulletin = this.#bulletinOn(id, headless.has(id));
+      if (bulletin === undefined) {
         if (told.delete(id)) withdrawn.push(id);
-      } else if (!isSame(report, told.get(id))) {
-        told.set(id, report);
-        reports.push(report);
-        weight += 1 + report.is.replicas.length;
+      } else if (!isSame(bulletin, told.get(id))) {
+        told.set(id, bulletin);
+        bulletins.push(bulletin);
+        weight += 1 + bulletin.is.replicas.length;
       }
     }
-    return { reports, withdrawn };
+    return { bulletins, withdrawn };
   }
 
-  #reportOn(id: GroupId, wasHeadless: boolean): CohortReport | undefined {
+  #bulletinOn(id: GroupId, wasHeadless: boolean): Bulletin | undefined {
     const { groups, view, peers } = this.#ports;
     const group = groups.get(id);
     const state = group?.state;
@@ -163,10 +163,10 @@ export class OwnReports {
     const isSteward = group.isCurrentSteward && !isDeleted;
     if (!isSteward && !isDeleted && !(wasHeadless && isUnled(group))) return undefined;
     const made = this.#made.get(state);
-    const report =
-      made?.isSteward === isSteward ? made : reportOf(state, view, { node: peers.self, isSteward });
-    this.#made.set(state, report);
-    return report;
+    const bulletin =
+      made?.isSteward === isSteward ? made : bulletinOf(state, view, { node: peers.self, isSteward });
+    this.#made.set(state, bulletin);
+    return bulletin;
   }
 
   async #serve(from: NodeId, duplex: Duplex): Promise<void> {
@@ -179,7 +179,7 @@ export class OwnReports {
     try {
       for await (const frame of this.frames(from, abort)) await stream.send(JSON.stringify(frame));
     } catch (error) {
-      this.#ports.logger.debug("reports break off", { to: from, error: String(error) });
+      this.#ports.logger.debug("bulletins break off", { to: from, error: String(error) });
     }
     end();
   }
@@ -190,6 +190,6 @@ function isUnled(group: Group): boolean {
   return group.state !== undefined && (group.isSteward ? !group.isCurrentSteward : group.isHeadless);
 }
 
-function isSame(a: CohortReport, b: CohortReport | undefined): boolean {
+function isSame(a: Bulletin, b: Bulletin | undefined): boolean {
   return a.index === b?.index && a.digest === b.digest && a.isSteward === b.isSteward;
 }

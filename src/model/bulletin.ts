@@ -4,7 +4,7 @@ import type { GroupId } from "./ids.ts";
 import type { WatchedDeployment } from "./watch.ts";
 
 /** One member's word on its cohort. */
-export interface CohortReport {
+export interface Bulletin {
   readonly group: GroupId;
   readonly epoch: number;
   /** Of the lineage that a user founded, while the cohort ranks by that. */
@@ -19,8 +19,8 @@ export interface CohortReport {
   readonly is: WatchedDeployment;
 }
 
-/** A reader has the lines of a lineage up to this number. */
-export interface Mark {
+/** Names one line of a history. In a bookmark: the reader has the lines of that lineage up to this one. */
+export interface LineId {
   readonly lineage: string;
   readonly count: number;
   /** That line is the last of a deleted deployment. */
@@ -28,13 +28,13 @@ export interface Mark {
 }
 
 /** One mark for each lineage that a reader has read in, in the order in which it met them. */
-export type Bookmark = readonly Mark[];
+export type Bookmark = readonly LineId[];
 
 /** The next lines of a history for one reader. */
 export interface Excerpt {
   /** The end of the lines that the reader does not want. */
   readonly passed: Bookmark;
-  readonly lines: readonly { readonly event: HistoryEvent; readonly mark: Mark }[];
+  readonly lines: readonly { readonly event: HistoryEvent; readonly mark: LineId }[];
   /** Lines before these are not kept any more, and the reader lacks them. */
   readonly hasGap: boolean;
   /** The reader has read in this lineage, or in one of its ancestors. */
