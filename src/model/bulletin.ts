@@ -25,6 +25,8 @@ export interface LineId {
   readonly count: number;
   /** That line is the last of a deleted deployment. */
   readonly isEnd: boolean;
+  /** Of a line that was read in a heir of its lineage: short digests of the lines up to it, the newest first. */
+  readonly trail?: string;
 }
 
 /** One mark for each lineage that a reader has read in, in the order in which it met them. */

@@ -48,6 +48,7 @@ const markSchema: Checked<LineId> = v.object({
   lineage: v.pipe(v.string(), v.regex(/^[0-9a-f]{8}$/)),
   count: countSchema,
   isEnd: v.boolean(),
+  trail: v.exactOptional(v.pipe(v.string(), v.regex(/^[0-9a-f]{4,64}$/))),
 });
 
 export const excerptRequestSchema = v.object({

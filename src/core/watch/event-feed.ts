@@ -63,7 +63,9 @@ export class EventFeed {
     const { name: event } = read;
     this.#reading.delete(event);
     if (excerpt === undefined || excerpt.lines.length + excerpt.passed.length === 0) {
-      this.failed.add(event);
+      const isLacked = excerpt === undefined || hasMore(read.sighting, read.bookmark);
+      if (isLacked) this.failed.add(event);
+      else this.failed.delete(event);
       return [];
     }
     this.failed.delete(event);
@@ -104,10 +106,16 @@ export class EventFeed {
   }
 }
 
+function hasMore({ bulletin }: Sighting, bookmark: Bookmark): boolean {
+  return bulletin.historyCount > (markOf(bookmark, lineageIn(bulletin.group))?.count ?? 0);
+}
+
 /** Of the oldest lineage with lines that the reader lacks, the member that has most. */
 function unreadSighting(sightings: readonly Sighting[], bookmark: Bookmark): Sighting | undefined {
-  const unread = sightings.filter(
-    ({ bulletin }) => bulletin.historyCount > (markOf(bookmark, lineageIn(bulletin.group))?.count ?? 0),
+  const unread = sightings.filter((one) => hasMore(one, bookmark));
+  return (
+    unread.findLast(({ bulletin }) => bulletin.group === unread[0]?.bulletin.group) ??
+    // A lineage may have other lines than its heir has told of it.
+    sightings.findLast(({ bulletin }) => markOf(bookmark, lineageIn(bulletin.group))?.trail !== undefined)
   );
-  return unread.findLast(({ bulletin }) => bulletin.group === unread[0]?.bulletin.group);
 }

@@ -160,8 +160,10 @@ describe("states", () => {
 function history(lineages: readonly string[], count: number, kinds: readonly HistoryKind[]): KeptHistory {
   const line = { deployment: name, index: 1, epoch: 1, atMs: 0, actor: "user", cause: "" };
   const lines = kinds.map((kind): HistoryEvent => ({ ...line, kind }));
-  return { lineages, lines, count, isEnded: kinds.at(-1) === "deleted" };
+  return { lineages, lines, count, declaredMs: 7, isEnded: kinds.at(-1) === "deleted" };
 }
+
+const times = (length: number, kind: HistoryKind) => Array.from({ length }, () => kind);
 
 describe("W5: histories", () => {
   const anew = history([a, b], 14, ["scaled", "ready", "founded", "steward"]);
@@ -178,20 +180,35 @@ describe("W5: histories", () => {
     ["no version", 0, ""],
   ])("after %p with tail %p", (text, tail, expected) => {
     const { hasGap, lines } = excerptOf(anew, parseBookmark(text), tail);
-    const marks = lines.map(({ mark }) => bookmarkText([mark]));
+    const marks = lines.map(({ mark }) => `${mark.lineage}.${mark.count}`);
     expect([...(hasGap ? ["missed"] : []), ...marks].join(" ")).toBe(expected);
+  });
+
+  test.each([
+    [2, false, 11],
+    [9, true, 12],
+  ])("an ancestor has not committed %d lines that the reader has of its heir", (count, hasGap, number) => {
+    const [common, lost, own] = [times(10, "ready"), times(count, "awarded"), times(10, "scaled")];
+    const heir = history([a, b], 11 + count, [...common, ...lost, "founded"]);
+    const read = excerptOf(heir, [], undefined).lines.map(({ mark }) => mark);
+    const bookmark = parseBookmark(bookmarkText(read.reduce(advanced, [])));
+    const next = excerptOf(history([a], 20, [...common, ...own]), bookmark, undefined);
+    expect([next.hasGap, next.lines[0]?.mark.count]).toEqual([hasGap, number]);
+    expect(excerptOf(history([a], 10 + count, [...common, ...lost]), bookmark, undefined).lines).toEqual([]);
+  });
+
+  test("the lines that a founder adds are the heir's, however far the reader has come in the ancestor", () => {
+    const heir = history([a, b], 3, ["ready", "promised", "founded"]);
+    const lines = heir.lines.map((line) =>
+      line.kind === "promised" ? { ...line, atMs: heir.declaredMs } : line,
+    );
+    const told = excerptOf({ ...heir, lines }, parseBookmark(`${a}.20`), undefined).lines;
+    expect(told.map(({ mark }) => bookmarkText([mark]))).toEqual([`${b}.2`, `${b}.3`]);
   });
 
   test("a long history comes in parts, each line once", () => {
     const bench = new Bench({ kinds: ["event"] });
-    bench.histories.set(
-      a,
-      history(
-        [a],
-        1_500,
-        Array.from({ length: 1_000 }, () => "ready"),
-      ),
-    );
+    bench.histories.set(a, history([a], 1_500, times(1_000, "ready")));
     const lines = bench.tell("n1", bulletin({ historyCount: 1_500 })).run();
     expect(lines).toEqual([...Array.from({ length: 1_000 }, (_, at) => `${a}.${501 + at}`), "synced"]);
   });

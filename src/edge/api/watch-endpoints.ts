@@ -22,7 +22,7 @@ const kindsSchema = v.pipe(
 function versionsBy(name: v.GenericSchema<string, string>) {
   const version = v.pipe(
     v.string(expected("a version")),
-    v.maxLength(400, "expected a version that a line had"),
+    v.maxLength(1_000, "expected a version that a line had"),
   );
   return v.exactOptional(v.record(name, version, expected("versions by name")));
 }

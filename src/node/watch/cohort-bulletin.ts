@@ -34,8 +34,9 @@ export function bulletinOf(
   return { group, epoch, firstEpoch, index, historyCount, isSteward, digest: digestOf(is), is };
 }
 
-export function keptHistoryOf({ group, relations, history, historyCount, status }: CohortState): KeptHistory {
+export function keptHistoryOf(state: CohortState): KeptHistory {
+  const { group, relations, history, historyCount, declaredMs, status } = state;
   const ancestors = relations?.line.map((ancestor) => ancestor.group) ?? [];
   const lineages = [...ancestors, group].map(lineageIn);
-  return { lineages, lines: history, count: historyCount, isEnded: status === "deleted" };
+  return { lineages, lines: history, count: historyCount, declaredMs, isEnded: status === "deleted" };
 }
