@@ -82,12 +82,28 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     await until("ssh and its directory are gone", 10_000, async () => leftBehind()[0]);
   });
 
-  test("a log and the events go on when their machine dies, without a gap or a line twice", async () => {
+  test("a log, the events and a wait go on when their machine dies, without a gap or a line twice", async () => {
     const { command, lines, untilLine } = follow();
     const events = follow(["events"]);
+    const manifest = join(laptop.home, "gate.json");
+    const probes = { readiness: { exec: ["/bin/sh", "-c", "test -e /go"], period: "1s" } };
+    writeFileSync(
+      manifest,
+      JSON.stringify({ name: "gate", image: fleet.image, place: { on: ["node=n3"] }, probes }),
+    );
+    const waiting = laptop.start("--context", "lab", "apply", "-f", manifest, "--wait");
     try {
       await Promise.all([untilLine(1), events.untilLine(1)]);
+      await until("gate runs", 30_000, async () => (fleet.containers("gate").length > 0 ? undefined : "no"));
       await fleet.lab("kill", "n1");
+      await until("gate is ready", 30_000, async () => {
+        const { code, errors } = await fleet.on("n3", "exec", "gate", "--", "touch", "/go");
+        return code === 0 ? undefined : errors;
+      });
+      expect([await waiting.exited, await waiting.stderr.text()]).toEqual([
+        0,
+        expect.stringContaining("going on with"),
+      ]);
       await untilLine(lines().length + 20);
       await until("the death is told", 60_000, async () =>
         events.lines().some((line) => line.includes("n1 is dead, last heard"))
@@ -95,6 +111,7 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
           : events.lines().join("\n"),
       );
     } finally {
+      waiting.kill();
       command.kill("SIGINT");
       events.command.kill("SIGINT");
     }

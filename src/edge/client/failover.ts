@@ -14,6 +14,7 @@ const questions: ReadonlySet<Route> = new Set([
   "POST /v1/images/tags",
   "POST /v1/images/save",
   "POST /v1/watch",
+  "POST /v1/watch",
 ]);
 
 export function repetitionOf(route: Route, headers: Readonly<Record<string, string>> = {}): Repetition {

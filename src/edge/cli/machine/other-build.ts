@@ -21,6 +21,6 @@ export async function withOtherBuild(
     return withNext(problem, `the agent is ${builds}: ${restart}`);
   }
   // Another computer often has another build, and the problem may have nothing to do with that.
-  const own = problem.isUnknownRoute === true || problem.next === undefined ? "" : `${problem.next}; or `;
+  const own = problem.code !== "invalid-request" || problem.next === undefined ? "" : `${problem.next}; or `;
   return withNext(problem, `${own}use the same release on both: the agent on ${host} is ${builds}`);
 }

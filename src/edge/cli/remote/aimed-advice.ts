@@ -10,10 +10,14 @@ export interface Aim {
   readonly commands: ReadonlySet<string>;
 }
 
+const clauseMax = 100;
+
 export function aimed(text: string, { typed, reach, commands }: Aim): string {
   // Behind sudo and systemctl the word belongs to a command for the far machine's own shell.
   const named = /(?<![\w/.-]|sudo |systemctl \w+ )muster (?=([a-z][a-z-]*(?: [a-z-]+)?))/g;
-  return text.replace(named, (whole, following: string) => {
+  return text.replace(named, (whole, following: string, at: number) => {
+    // An operator has a login of their own.
+    if (/\ban(other)? operator [^;\n]*$/.test(text.slice(Math.max(0, at - clauseMax), at))) return whole;
     const words = following.split(" ");
     const advised = reachOf(words).reach;
     if (!commands.has(words[0] ?? "") || advised === "here" || advised === "nobody") return whole;

@@ -137,10 +137,12 @@ test.each([
   ["muster: see muster ps -A", "muster: see muster --host ssh://n1 ps -A"],
   ["docker save a | muster image load -", "docker save a | muster --host ssh://n1 image load -"],
   ["muster image prune --all frees room", "muster --host ssh://MACHINE image prune --all frees room"],
-  ...["muster up, muster down --forget", "systemctl start muster or so", "muster finds it"].map((text) => [
-    text,
-    text,
-  ]),
+  ...[
+    "muster up, muster down --forget",
+    "systemctl start muster or so",
+    "muster finds it",
+    "root or another operator may say: muster access add ann",
+  ].map((text) => [text, text]),
 ])("advice: %s", (text, wanted) => {
   const names = new Set(commands.map(({ name }) => name));
   expect(aimed(text, { typed: "--host ssh://n1", reach: "fleet", commands: names })).toBe(wanted);
