@@ -27,6 +27,7 @@ export class ExecSocket {
   #phase: Phase = { kind: "waiting" };
   #input: Promise<void> = Promise.resolve();
   #inputBytes = 0;
+  #hasInputEnded = false;
   #drained: (() => void) | undefined;
 
   constructor(begin: BeginSession) {
@@ -113,6 +114,8 @@ export class ExecSocket {
     switch (frame.kind) {
       case "stdin": {
         const bytes = frame.data.length;
+        // Only bytes count towards the window, which is what bounds the queue.
+        if (bytes === 0) return true;
         this.#inputBytes += bytes;
         if (this.#inputBytes > inputWindowBytes) return false;
         // The frame's buffer belongs to the socket once this call returns.
@@ -125,7 +128,8 @@ export class ExecSocket {
         return true;
       }
       case "stdin-end":
-        this.#queueInput(() => session.closeInput());
+        if (!this.#hasInputEnded) this.#queueInput(() => session.closeInput());
+        this.#hasInputEnded = true;
         return true;
       case "resize":
         session.resize(frame.columns, frame.rows);
