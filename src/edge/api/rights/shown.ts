@@ -14,7 +14,8 @@ import type { ImageDetails, StoredImage } from "../../../ports/image-store.ts";
  */
 const strangerPlaces = [
   /(?<=taken by |made room for )([a-z0-9-]+)\/[a-z0-9-]+(?:, replica \d+)?/g,
-  /([a-z0-9-]+)\/[a-z0-9-]+(?=, which is to be apart| has ports of the machine)/g,
+  // Tried only where a word begins: from each letter of a long label it would take seconds.
+  /(?<![a-z0-9-])([a-z0-9-]+)\/[a-z0-9-]+(?=, which is to be apart| has ports of the machine)/g,
 ];
 const stranger = "a deployment of another namespace";
 
