@@ -2,7 +2,10 @@
 import { rootCaller, type Caller } from "../../model/caller.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { WriteOptions } from "../../node/node-api.ts";
+import { sha256Hex } from "../../wire/digest.ts";
 import type { HeaderDoc } from "./endpoint.ts";
+
+const personalIdDigits = 32;
 
 export const idempotent: HeaderDoc = {
   name: "Idempotency-Key",
@@ -17,8 +20,11 @@ export function writeOptions(call: {
   readonly isGivenUp: () => Promise<boolean>;
 }): WriteOptions {
   const { caller, headers, isGivenUp } = call;
-  const by = caller.name === rootCaller.name ? {} : { by: caller.name };
-  return { requestId: requestIdOf(headers), isGivenUp, ...by };
+  const key = requestIdOf(headers);
+  if (caller.name === rootCaller.name) return { requestId: key, isGivenUp };
+  // A cohort answers a known id without a change, so a key of one caller must not be that of another, or one of the agent's own.
+  const requestId = sha256Hex(`${caller.name} ${key}`).slice(0, personalIdDigits);
+  return { requestId, isGivenUp, by: caller.name };
 }
 
 function requestIdOf(headers: Headers): string {
