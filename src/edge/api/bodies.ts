@@ -294,16 +294,18 @@ export const volumeQuery = closedObject({
   volume: text,
 });
 
+/** Each value may have a dozen faults, and a body full of them would take the agent seconds and gigabytes. */
+const valuesToldMax = 1_000;
+
 /** The value checked, or ProblemError `invalid-request` with the path of every fault. */
 export function checked<Schema extends v.GenericSchema>(
   schema: Schema,
   value: unknown,
   what: string,
+  options: { readonly isFirstEnough?: boolean } = {},
 ): v.InferOutput<Schema> {
-  const outcome = checkDocument(schema, {
-    value,
-    place: (path: readonly PathKey[]) => ({ path: formatPath(path) }),
-  });
+  const place = (path: readonly PathKey[]) => ({ path: formatPath(path) });
+  const outcome = checkDocument(schema, { value, place }, options);
   if (outcome.ok) return outcome.value;
   throw new ProblemError({
     code: "invalid-request",
@@ -326,8 +328,10 @@ export function checkedJson<Schema extends v.GenericSchema>(
 ): v.InferOutput<Schema> {
   let reserved: string | undefined;
   let value: unknown;
+  let values = 0;
   try {
     value = JSON.parse(json, (key, item: unknown) => {
+      values += 1;
       if (!reservedKeys.has(key)) return item;
       if (!dropsReserved) reserved = key;
       return undefined;
@@ -344,5 +348,5 @@ export function checkedJson<Schema extends v.GenericSchema>(
   }
   if (reserved !== undefined)
     throw new ProblemError({ code: "invalid-request", message: `${reserved} cannot be used as a name` });
-  return checked(schema, value, "body");
+  return checked(schema, value, "body", { isFirstEnough: values > valuesToldMax });
 }

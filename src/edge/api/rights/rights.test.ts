@@ -1,6 +1,6 @@
 /** What a viewer and an editor meet beyond the table of requests: withheld values, and what only operators declare. */
 import { afterAll, expect, test } from "bun:test";
-import { personAt } from "../../../../test/callers.ts";
+import { personAt, type Person } from "../../../../test/callers.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { rootCaller } from "../../../model/caller.ts";
 import { ProblemError } from "../../../model/problem.ts";
@@ -239,4 +239,37 @@ test("a watch says nothing of other namespaces, whatever the reader claims to ha
   }
   expect(text).toContain('{"deployment":"shop/watched"');
   expect(text).not.toMatch(/bank|hunter2|FATAL/);
+});
+
+test("a key of one caller does not stand for the request of another", async () => {
+  const spec = specOf("shared-key");
+  await run(spec);
+  const scale = ({ socketPath }: Person, replicas: number) =>
+    fetch("http://muster/v1/deployments/shop/shared-key/scale", {
+      unix: socketPath,
+      method: "PUT",
+      headers: { "idempotency-key": "release-7" },
+      body: JSON.stringify({ replicas }),
+    });
+  await scale(editor, 2);
+  await scale(root, 0);
+  await scale(editor, 2);
+  expect((await root.client.inspect(spec)).spec.replicas).toBe(0);
+});
+
+test("a long label does not hold the agent up while it looks for the names of others", () => {
+  const labels = Array<string>(8).fill(`${"a".repeat(32_000)} b`);
+  const before = process.cpuUsage();
+  expect(shownTexts(viewer.caller, labels)).toEqual(labels);
+  expect(process.cpuUsage(before).user).toBeLessThan(1_000_000);
+});
+
+test("a body that is full of faults is told the first one", async () => {
+  const places = async (count: number): Promise<unknown> => {
+    const body = JSON.stringify({ declared: Array<object>(count).fill({}) });
+    const address = "http://muster/v1/namespaces/shop/quota-plan";
+    const answer = await fetch(address, { unix: viewer.socketPath, method: "POST", body });
+    return JSON.parse(await answer.text()).problem.places.length;
+  };
+  expect([await places(2), await places(20_000)]).toEqual([6, 1]);
 });
