@@ -4,14 +4,21 @@
  */
 import { advise } from "../../../model/advice-words.ts";
 import { hasNamespace, hasRole, type Caller } from "../../../model/caller.ts";
-import { specProblem, type Confinement } from "../../../model/confinement.ts";
+import { specProblem, unknownReachProblem, type Confinement } from "../../../model/confinement.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { constraintParts } from "../../../model/place.ts";
 import { ProblemError, type Problem } from "../../../model/problem.ts";
-import type { DeploymentSpec } from "../../../model/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import type { WatchLine } from "../../../model/watch.ts";
 import { namespacesOfTrace } from "../../../node/network/traces.ts";
-import type { ContainersApi, DeploymentsApi, FleetApi, NodeApi, WatchApi } from "../../../node/node-api.ts";
+import type {
+  ContainersApi,
+  DeploymentKey,
+  DeploymentsApi,
+  FleetApi,
+  NodeApi,
+  WatchApi,
+} from "../../../node/node-api.ts";
 import { refusalFor, refuseBelow } from "./refusals.ts";
 import {
   isImageOf,
@@ -237,10 +244,17 @@ function volumesFor(
     async remove(key, volume) {
       const { namespace, name } = key;
       refuseBelow(caller, "change", namespace);
-      const owner = name === undefined ? undefined : await deployments.inspect({ namespace, name });
-      const problem = owner?.ok === true ? specProblem(owner.value.spec) : undefined;
+      const problem = name === undefined ? undefined : await ownerProblem(deployments, { namespace, name });
       if (problem !== undefined) throw new ProblemError(refusalFor(caller, problem));
       return api.remove(key, volume);
     },
   };
+}
+
+/** Why its volumes are the operators'. A view from the charter alone has a spec that is made up. */
+async function ownerProblem(deployments: DeploymentsApi, key: DeploymentKey): Promise<Problem | undefined> {
+  const owner = await deployments.inspect(key);
+  if (!owner.ok && owner.error.code === "not-found") return undefined;
+  const isTold = owner.ok && owner.value.freshness.source !== "charter";
+  return isTold ? specProblem(owner.value.spec) : unknownReachProblem(deploymentName(key));
 }

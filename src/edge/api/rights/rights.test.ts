@@ -1,14 +1,16 @@
 /** What a viewer and an editor meet beyond the table of requests: withheld values, and what only operators declare. */
-import { afterAll, expect, test } from "bun:test";
+import { afterAll, expect, spyOn, test } from "bun:test";
 import { personAt, type Person } from "../../../../test/callers.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { rootCaller } from "../../../model/caller.ts";
+import { ok, refused } from "../../../model/outcome.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../../../model/spec.ts";
 import { singleContainer } from "../../../model/template.ts";
 import { watchKinds } from "../../../model/watch.ts";
 import { templateHashOf } from "../../../wire/digest.ts";
 import { waitUntilWhole } from "../../client/wait.ts";
+import { apiFor } from "./api-for.ts";
 import { shownTexts } from "./shown.ts";
 
 const node = await createMemoryNode();
@@ -272,4 +274,21 @@ test("a body that is full of faults is told the first one", async () => {
     return JSON.parse(await answer.text()).problem.places.length;
   };
   expect([await places(2), await places(20_000)]).toEqual([6, 1]);
+});
+
+test("an editor removes no volume of a deployment whose spec nobody tells", async () => {
+  const spec = specOf("silent");
+  await run(spec);
+  const view = await root.client.inspect(spec);
+  const { volumes } = apiFor(node.agent, editor.caller);
+  const inspect = spyOn(node.agent.deployments, "inspect");
+  for (const answer of [
+    ok({ ...view, freshness: { ...view.freshness, source: "charter" } } as const),
+    refused({ code: "no-quorum", message: "nobody answers" } as const),
+  ]) {
+    inspect.mockResolvedValueOnce(answer);
+    expect(await refusalOf(volumes.remove(spec, "data"))).toContain("nobody can tell whether shop/silent");
+  }
+  inspect.mockRestore();
+  expect(await refusalOf(volumes.remove({ ...spec, name: "gone" }, "data"))).toContain("has no volume");
 });
