@@ -14,8 +14,10 @@ export interface LoggedCall {
 /** What a request names. Nothing else of it is logged: specs, commands and files hold passwords. */
 const namingFields = [
   ...["name", "namespace", "namespaces", "role", "node", "availability"],
-  ...["kind", "replicas", "replica", "container", "port", "path", "reference"],
+  ...["kind", "replicas", "replica", "container", "port", "path", "reference", "volume"],
 ];
+/** These take an editor and change nothing: `plan` asks them. */
+const questions = ["/v1/deployments/:namespace/:name/sealed", "/v1/images/tags"];
 const textMax = 200;
 /** Everybody can be refused without end, and must not push the other lines out of the log that way. */
 const refusalsMax = 20;
@@ -30,9 +32,9 @@ export class CallLog {
     this.#logger = logger.child({ person });
   }
 
-  served({ route: { needs, method }, request, given, problem }: LoggedCall): void {
+  served({ route: { needs, method, path }, request, given, problem }: LoggedCall): void {
     const isRefused = problem?.code === "forbidden";
-    if (needs === "look" && !isRefused) return;
+    if ((needs === "look" || questions.includes(path)) && !isRefused) return;
     const fields = {
       request: `${method} ${new URL(request.url).pathname.slice(0, textMax)}`,
       ...namedIn(given),

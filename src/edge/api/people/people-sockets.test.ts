@@ -215,6 +215,15 @@ describe("what people do", () => {
     expect([own.length, own.at(-1)?.["times"]]).toEqual([25, 10]);
     expect(JSON.stringify(lines)).not.toContain("hunter2");
   });
+
+  test("a plan is no change in the log, and a removed volume has its name there", async () => {
+    await grant({ name: "pia", role: "editor" });
+    await runAgainst(socketOf("pia"), ["plan", "-f", "-"], "name: planned\nimage: web\npull: always\n");
+    await as("pia", "volume rm planned/data");
+    expect(lines.filter(({ person }) => person === "pia")).toMatchObject([
+      { request: "DELETE /v1/volumes", name: "planned", volume: "data" },
+    ]);
+  });
 });
 
 describe("the directory", () => {
