@@ -109,7 +109,14 @@ function answerWords({ path, deployments, people = 0, encrypted, stale, missing 
 /** From the disk of the agent that answers: keys travel by no API. */
 async function keysOf(client: MusterClient, dataDirectory: string): Promise<FleetKeys> {
   const { id } = await client.status();
-  const identity = await loadIdentity(dataDirectory);
+  const identity = await loadIdentity(dataDirectory).catch((cause: unknown) => {
+    if (!(cause instanceof Error && "code" in cause && cause.code === "EACCES")) throw cause;
+    const message = `a backup has the fleet's keys, and this account may not read them in ${dataDirectory}`;
+    throw new ProblemError(
+      { code: "forbidden", message, next: "run it as root, such as with sudo" },
+      { cause },
+    );
+  });
   if (identity?.id === id) return issuerOf(identity, identity.chain);
   throw new ProblemError({
     code: "invalid-request",
