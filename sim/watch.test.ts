@@ -137,6 +137,14 @@ test("a reader from now on misses nothing that happens while it changes the node
 test("a reader of one namespace gets its lines and the machines; the last reader takes all traffic along", async () => {
   await fleet(3);
   for (const namespace of ["shop", "bank"]) await declare({ namespace });
+  // Nodes compare their records with a guardian every few seconds, watched or not.
+  const callsInAWhile = async (): Promise<number> => {
+    const { calls } = world.node(2).traffic;
+    await world.run(24_000);
+    return world.node(2).traffic.calls - calls;
+  };
+  await world.run(10_000);
+  const unwatched = await callsInAWhile();
   const kinds = ["deployment", "node", "namespace", "event", "usage"] as const;
   const have = { deployment: { "bank/web": "", "bank/none": "" }, namespace: { bank: "" } };
   const reader = new Follower(world, { kinds, within: ["shop"], have }).moveTo(world.node(2));
@@ -158,7 +166,5 @@ test("a reader of one namespace gets its lines and the machines; the last reader
   abort.abort();
   reader.leave();
   await world.run(1_000);
-  const { calls } = world.node(2).traffic;
-  await world.run(6_000);
-  expect(world.node(2).traffic.calls - calls).toBeLessThan(2);
+  expect(await callsInAWhile()).toBeLessThanOrEqual(unwatched);
 });
