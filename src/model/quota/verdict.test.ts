@@ -143,3 +143,11 @@ test("in the order that is given no step is refused, and nothing grows beyond th
     { numRuns: 1_000 },
   );
 });
+
+test("the longest list that a viewer can send does not hold the agent up", () => {
+  const wanted = Array.from({ length: 7_000 }, (_, at) => use(`new-${at}`, 1));
+  const before = process.cpuUsage();
+  const order = orderOf({ replicas: 7_000 }, [use("old", 3_500)], { wanted, deleted: ["old"] });
+  expect(process.cpuUsage(before).user).toBeLessThan(1_000_000);
+  expect(order).toEqual({ first: [], afterDeletions: wanted.slice(3_500).map(({ name }) => name) });
+});

@@ -3,6 +3,7 @@ import {
   limitedResources,
   quotaResources,
   sumOf,
+  type Amounts,
   type DeploymentUse,
   type LimitedResource,
   type Quota,
@@ -92,20 +93,51 @@ export function orderOf(
   const first = wanted
     .filter((use) => growthOf(quota, byName.get(use.name), use).some((more) => more < 0))
     .toSorted((a, b) => Number(isGrowing(a)) - Number(isGrowing(b)));
-  let now = held;
-  const last: DeploymentUse[] = [];
+  const now = new Tally(held);
+  const last = new Set<DeploymentUse>();
   for (const use of new Set([...first, ...wanted])) {
-    if (isGrowing(use) && breachesOf(quota, now, [use]).length > 0) last.push(use);
-    else now = changed(now, [use]);
+    if (isGrowing(use) && !now.allows(quota, use)) last.add(use);
+    else now.put(use);
   }
-  now = changed(now, gone);
+  for (const use of gone) now.put(use);
   for (const use of last) {
-    const breaches = breachesOf(quota, now, [use]);
-    if (breaches.length > 0) return { breaches };
-    now = changed(now, [use]);
+    if (!now.allows(quota, use)) return { breaches: breachesOf(quota, now.all(), [use]) };
+    now.put(use);
   }
   return {
-    first: first.filter((use) => !last.includes(use)).map(({ name }) => name),
-    afterDeletions: last.map(({ name }) => name),
+    first: first.filter((use) => !last.has(use)).map(({ name }) => name),
+    afterDeletions: Array.from(last, ({ name }) => name),
   };
+}
+
+/** A namespace as its deployments change one by one. It keeps the sum: a request may name thousands of them. */
+class Tally {
+  readonly #byName: Map<string, DeploymentUse>;
+  #sum: Amounts;
+
+  constructor(held: readonly DeploymentUse[]) {
+    this.#byName = new Map(held.map((use) => [use.name, use]));
+    this.#sum = sumOf(held);
+  }
+
+  all(): readonly DeploymentUse[] {
+    return [...this.#byName.values()];
+  }
+
+  allows(quota: Quota, use: DeploymentUse): boolean {
+    const own = this.#byName.get(use.name);
+    const others = { name: "", ...this.#without(use.name) };
+    return breachesOf(quota, own === undefined ? [others] : [others, own], [use]).length === 0;
+  }
+
+  put(use: DeploymentUse): void {
+    this.#sum = sumOf([this.#without(use.name), use]);
+    this.#byName.set(use.name, use);
+  }
+
+  #without(name: string): Amounts {
+    const of = (resource: QuotaResource): number =>
+      this.#sum[resource] - (this.#byName.get(name)?.[resource] ?? 0);
+    return { cpuMillis: of("cpuMillis"), memoryBytes: of("memoryBytes"), replicas: of("replicas") };
+  }
 }
