@@ -26,6 +26,8 @@ function charter(lineage: string, firstEpoch: number, isDeleted: boolean, isMajo
   return { charter: { lineage, firstEpoch, epoch: firstEpoch, isDeleted }, isMajority, polled: undefined };
 }
 
+const unknown: Finding = { charter: undefined, isMajority: true, polled: undefined };
+
 /** A machine with one reader, a directory that answers at once, and members that have the histories. */
 class Bench {
   readonly #machine = new WatchMachine(0);
@@ -35,6 +37,7 @@ class Bench {
   finding: Finding = { charter: undefined, isMajority: false, polled: undefined };
   readonly histories = new Map<string, KeptHistory>();
   readonly reads: HistoryRead[] = [];
+  readonly asked: string[] = [];
 
   constructor(wish: Partial<Wish> = {}) {
     const usual = { kinds: ["deployment"], namespaces: undefined, have: {}, tail: undefined } as const;
@@ -45,7 +48,11 @@ class Bench {
 
   feed(input: WatchInput): void {
     for (const effect of this.#machine.step(input, this.#now)) {
-      if (effect.kind === "ask") this.feed({ kind: "found", name: effect.name, finding: this.finding });
+      if (effect.kind === "ask") {
+        this.asked.push(effect.name);
+        const finding = effect.name === name ? this.finding : unknown;
+        this.feed({ kind: "found", name: effect.name, finding });
+      }
       if (effect.kind === "read") this.#read(effect.read);
       if (effect.kind !== "tell") continue;
       this.#lines.push(...effect.lines.filter((line) => !("beat" in line)));
@@ -130,6 +137,20 @@ describe("states", () => {
     expect(bench.tell("n1", bulletin({ lineage: b, epoch: 2, firstEpoch: 2 })).run()).toEqual([
       `2.2.5-${b}-d5`,
     ]);
+  });
+
+  test("names of which only a reader knows delay no deletion, and are asked for at a bounded pace", () => {
+    const claimed = Array.from({ length: 2_000 }, (_, at) => [`other/d${at}`, ""]);
+    const bench = new Bench({ have: { deployment: Object.fromEntries(claimed) } });
+    bench.tell("n1", bulletin()).run(50);
+    bench.finding = charter(a, 1, true);
+    bench.tell("n1", bulletin({ index: 8, status: "deleted" }));
+    bench.feed({ kind: "source-lost", node: "n1" });
+    expect(bench.run(50)).toEqual(["gone"]);
+    bench.run(800);
+    expect(bench.asked.length).toBeLessThan(300);
+    bench.run(10_000);
+    expect(new Set(bench.asked).size).toBe(claimed.length + 1);
   });
 
   test("W4: a deployment of which only the directory knows is unsure", () => {

@@ -18,6 +18,8 @@ import { Subject } from "./subject.ts";
 
 /** Questions to the directory at a time. */
 const asksMax = 32;
+/** Questions between two beats about names of which only readers know. A reader may bring any number of those. */
+const claimsMax = 256;
 
 type Input<Kind> = Extract<WatchInput, { readonly kind: Kind }>;
 
@@ -33,6 +35,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   #hasCensus = false;
   #haveNamesChanged = false;
   #asks = 0;
+  #claims = 0;
   #sweepAt: Instant | undefined;
   #beatAt: Instant;
 
@@ -160,6 +163,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     const readers = [...this.#readers.values()];
     if (now >= this.#beatAt) {
       this.#beatAt = now + watchBeatMs;
+      this.#claims = 0;
       this.#forget(readers, now);
       for (const reader of readers) reader.beats(wallMs);
     }
@@ -194,9 +198,15 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   #ask(readers: readonly Reader[], now: Instant): void {
     if (!readers.some(({ wantsDeployments }) => wantsDeployments)) return;
     const heldBack = readers.flatMap(({ states }) => [...(states?.heldBack ?? [])]);
-    for (const name of [...heldBack, ...this.#open]) {
-      if (this.#asks >= asksMax) return;
-      if (this.#subjects.get(name)?.beginsAsking(now) !== true) continue;
+    const isClaim = (name: DeploymentName): boolean => this.#subjects.get(name)?.isClaim === true;
+    const { known = [], claimed = [] } = Object.groupBy([...heldBack, ...this.#open], (name) =>
+      isClaim(name) ? "claimed" : "known",
+    );
+    for (const name of [...known, ...claimed]) {
+      if (this.#asks >= asksMax || (isClaim(name) && this.#claims >= claimsMax)) return;
+      const subject = this.#subjects.get(name);
+      if (subject?.beginsAsking(now) !== true) continue;
+      if (subject.isClaim) this.#claims += 1;
       this.#asks += 1;
       this.#effects.push({ kind: "ask", name });
     }

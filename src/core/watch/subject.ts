@@ -68,6 +68,11 @@ export class Subject {
     return this.#tombstone === undefined ? this.#lead === undefined : this.#isListed;
   }
 
+  /** Neither a member nor the directory has named it: only a reader has. */
+  get isClaim(): boolean {
+    return !this.#wasSighted && !this.#isListed && this.#tombstone === undefined;
+  }
+
   get wasAsked(): boolean {
     return this.#wasAsked;
   }

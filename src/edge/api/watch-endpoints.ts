@@ -11,7 +11,9 @@ import { whole } from "./body-values.ts";
 import { body, endpoint, lines, query } from "./endpoint.ts";
 import { valueOf } from "./requests.ts";
 
-/** Room for the versions of some 25,000 deployments and their histories. */
+/** Of each kind. The node keeps each name, and asks the directory about those that it does not know. */
+const haveNamesMax = 25_000;
+/** Room for the versions of so many deployments and their histories. */
 const haveBytesMax = 4 * 1024 * 1024;
 
 const kindsSchema = v.pipe(
@@ -24,7 +26,12 @@ function versionsBy(name: v.GenericSchema<string, string>) {
     v.string(expected("a version")),
     v.maxLength(1_000, "expected a version that a line had"),
   );
-  return v.exactOptional(v.record(name, version, expected("versions by name")));
+  return v.exactOptional(
+    v.pipe(
+      v.record(name, version, expected("versions by name")),
+      v.check((all) => Object.keys(all).length <= haveNamesMax, `expected ${haveNamesMax} names at most`),
+    ),
+  );
 }
 
 const deploymentName = v.pipe(

@@ -54,6 +54,13 @@ test("a reader resumes by the versions of its lines, whatever its namespace is c
   ]);
 });
 
+test("a reader with more names than a fleet has is refused", async () => {
+  const event = Object.fromEntries(Array.from({ length: 25_001 }, (_, at) => [`a/b${at}`, ""]));
+  const answer = await ask("", { kinds: ["node"], have: { event } });
+  expect(answer.status).toBe(400);
+  expect(await answer.json()).toMatchObject({ problem: { places: [{ path: "have.event" }] } });
+});
+
 test.each([
   ["?kinds=deployment,route", undefined, "kinds[1]"],
   ["?tail=-1", undefined, "tail"],
