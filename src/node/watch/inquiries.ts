@@ -81,14 +81,18 @@ export class Inquiries {
     );
   }
 
+  /** Also one that counts as dead: it may still hear a question. */
   #isOld(node: NodeId): boolean {
     const member = this.#ports.view.member(node);
-    return member !== undefined && isUp(member) && !streamsBulletins(member);
+    return member !== undefined && !streamsBulletins(member);
   }
 
   async #poll({ deployment, group, voters, deleted }: Charter): Promise<Sighting | undefined> {
     const { peers, view } = this.#ports;
-    const old = voters.filter((node) => this.#isOld(node));
+    const old = voters.filter((node) => {
+      const member = view.member(node);
+      return member !== undefined && isUp(member) && this.#isOld(node);
+    });
     const sightings = old.map(async (node): Promise<Sighting | undefined> => {
       const question = { group, what: "deployment" } as const;
       const answer = await askForView(peers, node, question, askTimeoutMs).catch(() => undefined);
