@@ -2,15 +2,17 @@
 import { randomUUID } from "node:crypto";
 import {
   existsSync,
+  lstatSync,
   mkdirSync,
   readFileSync,
+  readlinkSync,
   realpathSync,
   renameSync,
   rmSync,
   statSync,
   writeFileSync,
 } from "node:fs";
-import { dirname, isAbsolute, join } from "node:path";
+import { dirname, isAbsolute, join, resolve } from "node:path";
 import { isMap, isNode, isScalar, isSeq, LineCounter, parseDocument, YAMLMap, type Document } from "yaml";
 import { CommandFailure } from "../../client/failures.ts";
 import { parseHost, type Host } from "../../client/ssh/host.ts";
@@ -34,7 +36,7 @@ export function userFile(env: CliContext["env"], base: "config" | "cache", name:
 
 /** Whole or not at all, and for its owner alone. */
 export function replaceFile(name: string, text: string): void {
-  const path = existsSync(name) ? realpathSync(name) : name;
+  const path = targetOf(name);
   const staged = `${path}.${randomUUID()}.part`;
   mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
   try {
@@ -43,6 +45,13 @@ export function replaceFile(name: string, text: string): void {
   } finally {
     rmSync(staged, { force: true });
   }
+}
+
+/** A link may lead to a file that is not there yet. */
+function targetOf(name: string): string {
+  if (existsSync(name)) return realpathSync(name);
+  const isLink = lstatSync(name, { throwIfNoEntry: false })?.isSymbolicLink() === true;
+  return isLink ? resolve(realpathSync(dirname(name)), readlinkSync(name)) : name;
 }
 
 export class ContextsFile {
@@ -84,14 +93,14 @@ export class ContextsFile {
 
   use(name: string): void {
     if (name === (this.current ?? localContext)) return;
-    if (name === localContext) this.#document.delete("current");
-    else this.#document.set("current", name);
+    // The key stays for `local` too, and with it the comments around it: often those at the head of the file.
+    this.#document.set("current", name);
     this.#save();
   }
 
   remove(name: string): void {
     this.#document.deleteIn(["contexts", name]);
-    if (name === this.current) this.#document.delete("current");
+    if (name === this.current) this.#document.set("current", localContext);
     this.#save();
   }
 

@@ -77,6 +77,20 @@ test.each(["", "# mine\n", "# mine\ncontexts:\n", "---\n", `# mine\n${two}`])(
   },
 );
 
+test("a link stays one before its file is there", async () => {
+  symlinkSync("../../dotfile", file);
+  await muster("context add prod ssh://n1");
+  expect(lstatSync(file).isSymbolicLink()).toBe(true);
+  expect(readFileSync(join(home, "dotfile"), "utf8")).toContain("ssh://n1");
+});
+
+test.each(["context use local", "context rm a"])("%s keeps the comment above `current`", async (words) => {
+  writeFileSync(file, "# mine\ncurrent: a\ncontexts:\n  a: ssh://n1\n");
+  await muster(words);
+  expect(readFileSync(file, "utf8")).toStartWith("# mine\n");
+  expect(destinationOf({}, { HOME: home }).hosts).toEqual([]);
+});
+
 test("a fault in the file is told with its place, and flags work without the file", async () => {
   writeFileSync(file, "contexts:\n  prod:\n    - ann@n1\n");
   expect(await muster("context ls")).toEqual([2, expect.stringContaining("contexts.yaml:3:7: ")]);
