@@ -19,7 +19,10 @@ const cut = (body: string): string => `HTTP/1.1 200 X\r\ncontent-length: 9999\r\
 const held = (body: string): string => cut(body).replace(" X", " Held");
 
 /** Each machine takes a request, says its bytes and hangs up, unless they are `held`; one without bytes is dead. */
-function machines(answers: readonly (string | undefined)[], staysWithFirst = false) {
+function machines(
+  answers: readonly (string | undefined)[],
+  { staysWithFirst = false, callers = ["ann"] } = {},
+) {
   const directory = mkdtempSync(join(tmpdir(), "muster-failover-"));
   const heard: { readonly at: string; readonly request: string; readonly socket: Socket }[] = [];
   const hosts = answers.map((answer, index) => {
@@ -44,6 +47,7 @@ function machines(answers: readonly (string | undefined)[], staysWithFirst = fal
         throw new AgentUnreachable({ code: "unreachable", message: `${host.name} is dead` });
       return {
         host: host.url,
+        caller: callers[opened.length - 1] ?? "ann",
         socketPath: join(directory, host.name),
         isOpen: () => true,
         close: async () => {},
@@ -72,6 +76,27 @@ test("a write goes to the next machine with the same request id", async () => {
   expect([heard.length, second]).toEqual([2, first ?? "none"]);
 });
 
+test("a write goes to no machine that takes the caller for another person, whose request ids are others", async () => {
+  const { client, heard } = machines(["", whole("{}")], { callers: ["ann", "root"] });
+  await expect(client.scale(key, 3)).rejects.toMatchObject({
+    problem: { next: expect.stringContaining("may have been done") },
+  });
+  expect(heard.map(({ at }) => at)).toEqual(["n1"]);
+});
+
+test("a write that no machine has answered may have been done", async () => {
+  await expect(machines(["", ""]).client.scale(key, 3)).rejects.toMatchObject({
+    problem: { next: expect.stringContaining("went to ssh://n1 first, and may have been done") },
+  });
+});
+
+test("a followed log ends when each machine has cut it off", async () => {
+  const { client, heard } = machines([cut(""), cut("")]);
+  const lines = client.logs(key, { follow: true, signal: new AbortController().signal });
+  await expect(Array.fromAsync(lines)).rejects.toThrow();
+  expect(heard.map(({ at }) => at)).toEqual(["n1", "n2", "n1"]);
+});
+
 test("the refusal of a write that was sent before says so", async () => {
   const { client } = machines(["", whole('{"problem":{"code":"not-found","message":"gone"}}', 404)]);
   await expect(client.delete(key)).rejects.toMatchObject({
@@ -86,7 +111,7 @@ test("a write without a request id goes to no second machine", async () => {
 });
 
 test("work that is about one machine stays with the first that answered", async () => {
-  const { client, opened } = machines([undefined, "", whole("[]")], true);
+  const { client, opened } = machines([undefined, "", whole("[]")], { staysWithFirst: true });
   await expect(client.images()).rejects.toThrow("ssh://n2 broke off");
   expect(opened).not.toContain("n3");
 });

@@ -14,7 +14,6 @@ const questions: ReadonlySet<Route> = new Set([
   "POST /v1/images/tags",
   "POST /v1/images/save",
   "POST /v1/watch",
-  "POST /v1/watch",
 ]);
 
 export function repetitionOf(route: Route, headers: Readonly<Record<string, string>> = {}): Repetition {
@@ -28,28 +27,25 @@ export async function withFailover<T>(
   repetition: Repetition,
   ask: (way: Way) => Promise<T>,
 ): Promise<T> {
-  /** Where the write may have been done. */
-  let unsure: string | undefined;
-  for (let tries = 1; ; tries++) {
-    const way = await ways.open().catch((error: unknown) => {
-      throw unsure !== undefined && error instanceof AgentUnreachable
-        ? new AgentUnreachable(withNext(error.problem, `${mayBeDone(unsure)}; ${error.problem.next ?? ""}`))
-        : error;
-    });
-    try {
-      return await ask(way);
-    } catch (error) {
-      if (way.host === undefined) throw error;
-      if (!isGone(error))
-        // A deletion that is sent again finds nothing.
-        throw unsure !== undefined && error instanceof ProblemError
-          ? new ProblemError(withNext(error.problem, mayBeDone(unsure)), { cause: error })
-          : error;
-      if (repetition === "once") throw isRefusal(error) ? error : notSentAgain(way.host, error);
-      ways.passOver(way);
-      if (tries > ways.count) throw error;
-      if (repetition === "keyed") unsure = way.host;
+  /** Where the write may have been done, and for whom. */
+  let unsure: Way | undefined;
+  try {
+    for (let tries = 1; ; tries++) {
+      const way = await ways.open();
+      if (unsure !== undefined && way.caller !== unsure.caller) throw otherCaller(way, unsure);
+      try {
+        return await ask(way);
+      } catch (error) {
+        if (way.host === undefined || !isGone(error)) throw error;
+        if (repetition === "once") throw isRefusal(error) ? error : notSentAgain(way.host, error);
+        ways.passOver(way);
+        if (tries > ways.count) throw error;
+        if (repetition === "keyed") unsure ??= way;
+      }
     }
+  } catch (error) {
+    // Also a refusal may follow from the first attempt: a deletion that is sent again finds nothing.
+    throw unsure?.host === undefined ? error : afterAttemptAt(unsure.host, error);
   }
 }
 
@@ -89,8 +85,20 @@ function isRefusal(error: unknown): boolean {
   return error instanceof ProblemError && error.problem.code === "stopping";
 }
 
-function mayBeDone(host: string): string {
-  return `the request went to ${host} first, and may have been done there: look before you ask again`;
+function afterAttemptAt(host: string, error: unknown): unknown {
+  const advice = `the request went to ${host} first, and may have been done there: look before you ask again`;
+  if (error instanceof AgentUnreachable)
+    return new AgentUnreachable(withNext(error.problem, `${advice}; ${error.problem.next ?? ""}`));
+  return error instanceof ProblemError
+    ? new ProblemError(withNext(error.problem, advice), { cause: error })
+    : error;
+}
+
+function otherCaller(next: Way, first: Way): ProblemError {
+  return new ProblemError({
+    code: "unreachable",
+    message: `the request was not sent again: you are ${next.caller} on ${next.host}, and were ${first.caller} on ${first.host}`,
+  });
 }
 
 function notSentAgain(host: string, cause: unknown): ProblemError {

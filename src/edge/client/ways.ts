@@ -7,6 +7,8 @@ export interface Way {
   readonly socketPath: string;
   /** The far machine as the user names it, such as `ssh://ann@n1`; undefined for an agent of this machine. */
   readonly host?: string;
+  /** Whose socket it is on the far machine. Each person has request ids of their own. */
+  readonly caller?: string;
 }
 
 export interface Ways {

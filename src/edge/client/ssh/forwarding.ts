@@ -3,7 +3,7 @@
  * hold. One `ssh -N -L` carries all connections of a command, and none of them counts among the sessions of sshd.
  */
 import { existsSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
 import { textLines } from "../text-lines.ts";
 import type { Way } from "../ways.ts";
@@ -67,9 +67,10 @@ export async function openForwarding(host: Host, options: ForwardingOptions): Pr
     directory.hold(ssh);
     await loggedIn(ssh, { host, control }, options);
     const isOpen = (): boolean => ssh.exitCode === null && ssh.signalCode === null;
-    for (const { near } of ends)
+    const close = (): Promise<void> => directory.remove();
+    for (const { near, far } of ends)
       if (await answers(near, host, options.signal))
-        return { host: host.url, socketPath: near, isOpen, close: () => directory.remove() };
+        return { host: host.url, caller: ownerOf(far), socketPath: near, isOpen, close };
     const found = await lookAt(paths, [program, "-S", control], options);
     throw new AgentUnreachable(notForwarded(host, { user, path: found.path }, found.state));
   } catch (error) {
@@ -84,6 +85,11 @@ function farSockets(host: Host, user: string): readonly [string, ...string[]] {
   const own = `/run/muster/people/${user}.sock`;
   if (!isPlainPath(own) || user.includes("/")) throw new AgentUnreachable(noSocketName(host, user));
   return user === "root" ? [own, "/var/lib/muster/muster.sock"] : [own];
+}
+
+/** A person's socket has their name, and the socket in a data directory is root's. */
+function ownerOf(far: string): string {
+  return /(?<!\/people)\/muster\.sock$/.test(far) ? "root" : basename(far, ".sock");
 }
 
 /** What the user's configuration says of the host, by keys in lower case. `-G` connects to nothing. */
