@@ -1,8 +1,8 @@
 /** When a far agent falls silent, a request goes to the next machine: but only one that cannot be done twice by that. */
-import { setTimeout as pause } from "node:timers/promises";
 import { ProblemError, withNext } from "../../model/problem.ts";
 import type { Route } from "./calls.ts";
 import { AgentSilent, AgentUnreachable } from "./failures.ts";
+import type { Resuming } from "./resumed.ts";
 import type { Way, Ways } from "./ways.ts";
 
 /** `keyed`: a write with a request id, which every machine takes for the same one. `once`: any other write. */
@@ -50,31 +50,19 @@ export async function withFailover<T>(
 }
 
 /** A stream that has lasted so long was well, and its end is a new failure. */
-const steadyMs = 5_000;
-const againMs = 200;
+const steadyMs = 6_000;
 
-/** What the streams of one machine after the other tell. `open` has to go on where the last one broke off. */
-export async function* acrossMachines<T>(
-  ways: Ways,
-  signal: AbortSignal,
-  open: () => AsyncIterable<T>,
-): AsyncGenerator<T> {
-  for (let breaks = 1; !signal.aborted; breaks++) {
-    const beganMs = performance.now();
-    let way: Way | undefined;
-    try {
-      way = await ways.open();
-      return yield* open();
-    } catch (error) {
-      if (signal.aborted) return;
-      if (performance.now() - beganMs > steadyMs) breaks = 1;
-      // AgentUnreachable comes when all machines have been tried already.
-      const isOver = error instanceof AgentUnreachable || !isGone(error) || breaks > ways.count;
-      if (way?.host === undefined || isOver) throw error;
-      ways.passOver(way);
-    }
-    await pause(againMs, undefined, { signal }).catch(() => {});
-  }
+/** For a stream that goes on at the next machine, and waits for none to come back. */
+export function oneRoundOf({ count }: Ways): NonNullable<Resuming["onBreak"]> {
+  let breaks = 0;
+  let lastMs = performance.now();
+  return (failure, way) => {
+    breaks = performance.now() - lastMs > steadyMs ? 1 : breaks + 1;
+    lastMs = performance.now();
+    // AgentUnreachable comes when all machines have been tried already.
+    const isOver = failure instanceof AgentUnreachable || !isGone(failure) || breaks > count;
+    if (way?.host === undefined || isOver) throw failure;
+  };
 }
 
 function isGone(error: unknown): boolean {

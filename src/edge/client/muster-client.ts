@@ -25,8 +25,9 @@ import type { VolumeKey } from "../../node/requests/node-volumes.ts";
 import type { TraceRequest } from "../../node/network/traces.ts";
 import type { ExecRequest, ExecSession, TerminalSize } from "../../ports/container-runtime.ts";
 import type { Answered, Item, Route, Sent } from "./calls.ts";
-import { acrossMachines, repetitionOf, withFailover } from "./failover.ts";
+import { oneRoundOf, repetitionOf, withFailover } from "./failover.ts";
 import { Interrupted } from "./failures.ts";
+import { resumed } from "./resumed.ts";
 import { ResumedLogs } from "./resumed-logs.ts";
 import { brokenCopy, isReset, throwCut, valueIn, wholeOf } from "./responses.ts";
 import { enter, send, type CallOptions } from "./sending.ts";
@@ -222,9 +223,10 @@ export class MusterClient {
   /** Lines that are followed go on at the next machine when theirs dies. */
   async *logs(key: DeploymentKey, query: LogQuery): AsyncGenerator<ReplicaLogLine> {
     if (!query.follow) return yield* this.#logs(key, query);
-    const resumed = new ResumedLogs(query);
-    const lines = acrossMachines(this.#ways, query.signal, () => this.#logs(key, resumed.nextQuery()));
-    for await (const line of lines) if (resumed.isNew(line)) yield line;
+    const told = new ResumedLogs(query);
+    const open = (signal: AbortSignal) => this.#logs(key, { ...told.nextQuery(), signal });
+    const lines = resumed(this, { open }, { signal: query.signal, onBreak: oneRoundOf(this.#ways) });
+    for await (const line of lines) if (told.isNew(line)) yield line;
   }
 
   #logs(key: DeploymentKey, { signal, sinceMs, ...which }: LogQuery) {

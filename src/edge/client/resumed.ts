@@ -8,8 +8,8 @@ import type { Way } from "./ways.ts";
 export interface Resuming {
   /** Ends the stream quietly. */
   readonly signal: AbortSignal;
-  /** Told of each attempt that fails, before the next one. What it throws ends the stream. */
-  readonly onBreak?: (failure: AgentUnreachable | ProblemError) => void;
+  /** Told of each attempt that fails, before the next one. What it throws ends the stream. `way`: undefined when none opened. */
+  readonly onBreak?: (failure: AgentUnreachable | ProblemError, way: Way | undefined) => void;
   /** Told when the first item comes, and the first after each break. */
   readonly onHeard?: () => void;
 }
@@ -53,8 +53,8 @@ export async function* resumed<T>(
       if (signal.aborted || error instanceof Interrupted) return;
       const isPassing = error instanceof ProblemError && passing.has(error.problem.code);
       if (!isPassing && !(error instanceof AgentUnreachable)) throw error;
+      onBreak?.(error, way);
       if (way !== undefined) client.passOver(way);
-      onBreak?.(error);
     }
     const drawnMs = pauseMs.least + Math.random() * (pauseMs.most - pauseMs.least);
     await pause(drawnMs, undefined, { signal }).catch(() => {});
