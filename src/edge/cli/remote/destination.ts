@@ -20,6 +20,8 @@ export interface Destination {
   /** The flag that was typed, with its value. */
   readonly typed?: string;
   readonly context?: string;
+  /** Neither a flag nor a variable has chosen them. */
+  readonly isCurrent?: true;
 }
 
 /** Throws CommandFailure. Two settings of one rank that name different agents are refused: a wrong guess could delete something. */
@@ -47,7 +49,7 @@ export function destinationOf(flags: AgentFlags, env: CliContext["env"]): Destin
   if (inherited !== undefined) return inherited;
   const file = new ContextsFile(env);
   const { current = localContext } = file;
-  return named(current, `the current context ${current}`, () => file);
+  return { ...named(current, `the current context ${current}`, () => file), isCurrent: true };
 }
 
 type Setting = readonly [name: string, value: string | undefined];

@@ -77,6 +77,12 @@ test.each(["", "# mine\n", "# mine\ncontexts:\n", "---\n", `# mine\n${two}`])(
   },
 );
 
+test("the current context alone takes no other machine down", async () => {
+  writeFileSync(file, "current: test\ncontexts:\n  test: ssh://t1\n");
+  expect(await muster("down")).toEqual([2, expect.stringMatching(/--host ssh:\/\/t1.*--context local/)]);
+  expect(await muster("--context test down")).toEqual([3, expect.stringContaining("there is no ssh")]);
+});
+
 test("a link stays one before its file is there", async () => {
   symlinkSync("../../dotfile", file);
   await muster("context add prod ssh://n1");

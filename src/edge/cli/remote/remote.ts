@@ -40,6 +40,12 @@ export function remoteFor(
       `${command} is for one machine, and the context ${destination.context} has ${hosts.length}; nothing was changed`,
       `name the machine${typed === undefined ? "" : " in place of --context"}: ${hosts.map(({ url }) => `--host ${url}`).join(", or ")}`,
     );
+  // A script that stops and starts its own machine must not take another one out of its fleet.
+  if (command === "down" && destination.isCurrent === true)
+    throw usageFailure(
+      `muster down ends an agent, and only ${destination.source} names another machine; nothing was changed`,
+      `name the machine: --host ${first.url}; or this one, with --context ${localContext}`,
+    );
   // Completion runs at a key, in the middle of a line.
   const mayPrompt = words[0] !== "completion";
   const isQuiet = flags.json === true || !mayPrompt;
