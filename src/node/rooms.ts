@@ -194,6 +194,7 @@ export class Rooms {
         turn: this.turn,
         sharesPorts: () => this.network?.block !== undefined,
         namesAt: async () => this.network?.namesAt(),
+        hasEditor: (namespace) => this.access.hasEditor(namespace),
         isClosed: () => availability.current !== "open",
         marks: () => marks.current,
         report: (report, cohort) => this.reporter.submit(this.#meters.restarts.seen(report), cohort),

@@ -115,6 +115,15 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     expect(log).toMatch(/a person was refused.*bob/);
   }, 60_000);
 
+  test("containers that an editor can enter make no device files, which his shell could open", async () => {
+    const mknod = ["--", "busybox", "mknod", "/dev/made", "c", "1", "5"];
+    await fleet.text("n1", "run", fleet.image, "--name", "own", "-n", "shop", "--cap-add", "MKNOD", "--wait");
+    const refused = await as("bob", "n2", "exec", "own", ...mknod);
+    expect([refused.code, refused.errors]).toEqual([1, expect.stringContaining("not permitted")]);
+    await fleet.text("n1", "run", fleet.image, "--name", "own", "-n", "roots", "--wait");
+    expect(await fleet.on("n1", "exec", "own", "-n", "roots", ...mknod)).toMatchObject({ code: 0 });
+  }, 60_000);
+
   test("the sockets return after the agent is killed, without that of an account which went meanwhile", async () => {
     await fleet.text("n1", "access", "add", "eve", "--role", "viewer");
     await untilSockets("n2", socket("ann"), socket("bob"), socket("eve"));

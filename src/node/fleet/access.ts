@@ -66,6 +66,13 @@ export class Access implements AccessApi {
     return this.#record.hasCaughtUp ? this.#grants : [];
   }
 
+  /** Also by a disk that has not been compared yet: replicas start before that. */
+  hasEditor(namespace: string): boolean {
+    return this.#grants.some(
+      ({ role, namespaces }) => role === "editor" && (namespaces?.includes(namespace) ?? true),
+    );
+  }
+
   listen(listener: () => void): void {
     this.#record.listen(listener);
   }
