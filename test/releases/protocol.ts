@@ -38,7 +38,6 @@ const wholes = {
   forwardHeaderSchema: "forward-header",
   logsHeaderSchema: "logs-header",
   logLinesSchema: "log-lines",
-  bulletinsFrameSchema: "bulletins-frame",
   cohortViewSchema: "cohort-view",
   deploymentViewSchema: "deployment-view",
   knownInvitesSchema: "invites-view",

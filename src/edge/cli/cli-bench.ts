@@ -16,19 +16,14 @@ export async function runAgainst(
   {
     interrupted = new AbortController().signal,
     wrote,
-    env = {},
-  }: {
-    readonly env?: CliContext["env"];
-    readonly interrupted?: AbortSignal;
-    readonly wrote?: (out: string) => void;
-  } = {},
+  }: { readonly interrupted?: AbortSignal; readonly wrote?: (out: string) => void } = {},
 ): Promise<Ran> {
   let out = "";
   let errors = "";
   const text = (data: string | Uint8Array): string =>
     typeof data === "string" ? data : Buffer.from(data).toString();
   const context: CliContext = {
-    env: { ...env, MUSTER_SOCKET: socketPath },
+    env: { MUSTER_SOCKET: socketPath },
     exitCode: 0,
     console: {
       write: async (data) => {

@@ -11,9 +11,8 @@ import type { Fault, SourceDocument } from "./source.ts";
 export function checkDocument<Schema extends v.GenericSchema>(
   schema: Schema,
   document: SourceDocument,
-  { isFirstEnough = false } = {},
 ): Outcome<v.InferOutput<Schema>, readonly Fault[]> {
-  const result = v.safeParse(schema, document.value, { abortEarly: isFirstEnough });
+  const result = v.safeParse(schema, document.value);
   if (result.success) return ok(result.output);
   return refused(result.issues.map((issue) => faultOf(issue, document)));
 }

@@ -4,7 +4,6 @@
  * Each is an entry in one record of the directory. Every publication of a charter enters its namespace in a way that says something of
  * new ones only.
  * A node remembers what it has heard, on disk too, and takes nothing back: who knows of no namespace may be cut off from all that do.
- * It is no `FleetRecord`, for machines of version 2 take part: they have other questions, and another form on disk.
  */
 import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
 import { firstEntryOf, turned, type NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
@@ -22,7 +21,6 @@ import type { Peers } from "../peers/peers.ts";
 import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 import type { Directory } from "./directory.ts";
 import { indexEntryOf, indexRefOf, namespacesRef } from "./charter-records.ts";
-import { KnownEntries } from "./known-entries.ts";
 import type { Membership } from "./membership.ts";
 import { digestOfNamespaces, namespacesIn, type KnownNamespaces } from "./old-forms/namespaces.ts";
 
@@ -55,7 +53,8 @@ export interface NamespacesPorts extends RememberedPorts {
   readonly membership: Pick<Membership, "isSettled">;
 }
 
-type Known = KnownEntries<NamespaceEntry>;
+/** By name. */
+type Known = ReadonlyMap<string, NamespaceEntry>;
 
 export class Namespaces implements NamespacesApi {
   readonly #ports: NamespacesPorts;
@@ -113,12 +112,12 @@ export class Namespaces implements NamespacesApi {
 
   /** As of two seconds ago. Rejects while nobody has ever said. */
   async has(namespace: string): Promise<boolean> {
-    if (this.#knows(namespace)) return true;
+    if (this.#known?.has(namespace) === true) return true;
     if (this.#known === undefined || this.#ports.clock.now() >= this.#readAt + freshMs)
       await this.#read().catch((error: unknown) => {
         if (this.#known === undefined) throw error;
       });
-    return this.#knows(namespace);
+    return this.#known?.has(namespace) ?? false;
   }
 
   /** Whether it has a deployment, or the tombstone of one; so it is taken while its guardians do not say. Rejects as `has` does. */
@@ -149,9 +148,9 @@ export class Namespaces implements NamespacesApi {
    * Undefined when nothing speaks against it.
    */
   async admit(namespace: string): Promise<Problem | undefined> {
-    if (this.#knows(namespace)) return undefined;
+    if (this.#known?.has(namespace) === true) return undefined;
     await this.#read();
-    if (this.#knows(namespace)) return undefined;
+    if (this.#known?.has(namespace) === true) return undefined;
     const [twin] = this.#alike(namespace);
     if (twin !== undefined)
       return {
@@ -171,7 +170,7 @@ export class Namespaces implements NamespacesApi {
     const { directory, groups } = this.#ports;
     const own = (await groups.allMade()).map(({ charter }) => charter);
     const views = await Promise.all(
-      (this.#known?.all ?? []).map(async ({ name, isOpen }) => {
+      Array.from(this.#known ?? [], async ([name, { isOpen }]) => {
         const { entries } = await directory.get(indexRefOf(name));
         // Either may be behind: a founding is on its way into the directory, and a member keeps its charter for a while after a deletion.
         const here = own.filter(({ namespace }) => namespace === name).map(indexEntryOf);
@@ -179,7 +178,9 @@ export class Namespaces implements NamespacesApi {
       }),
     );
     // A closed one without deployments is as if it had never been.
-    return views.filter(({ isOpen, deployments }) => isOpen || deployments > 0);
+    return views
+      .filter(({ isOpen, deployments }) => isOpen || deployments > 0)
+      .toSorted((a, b) => (a.name < b.name ? -1 : 1));
   }
 
   async set(namespace: string, isOpen: boolean): Promise<Outcome<NamespaceChange, Problem>> {
@@ -202,14 +203,10 @@ export class Namespaces implements NamespacesApi {
     });
   }
 
-  #knows(namespace: string): boolean {
-    return this.#known?.get(namespace) !== undefined;
-  }
-
   /** Others of the same number: what a fleet had before it had numbers may have such. */
   #alike(namespace: string): readonly string[] {
     const number = namespaceNumberOf(namespace);
-    const others = (this.#known?.all ?? []).map(({ name }) => name).filter((other) => other !== namespace);
+    const others = [...(this.#known?.keys() ?? [])].filter((other) => other !== namespace);
     return others.filter((other) => namespaceNumberOf(other) === number);
   }
 
@@ -251,13 +248,17 @@ export class Namespaces implements NamespacesApi {
 
   #remember(): void {
     const { directory, peers } = this.#ports;
-    this.#record.note(() => this.#known && directory.border.namespacesFor(peers.self, this.#known.all));
+    this.#record.note(
+      () => this.#known && directory.border.namespacesFor(peers.self, [...this.#known.values()]),
+    );
   }
 
   #take(found: readonly NamespaceEntry[]): void {
+    const known = new Map(this.#known);
+    for (const entry of found)
+      known.set(entry.name, kinds.namespaces.merge(known.get(entry.name) ?? entry, entry));
     const isFirst = this.#known === undefined;
-    const known = (this.#known ??= new KnownEntries(kinds.namespaces));
-    known.take(found);
+    this.#known = known;
     const open = openOf(known).join();
     if (open === this.#open && !isFirst) return;
     this.#open = open;
@@ -305,7 +306,11 @@ export class Namespaces implements NamespacesApi {
 
   /** What the guardians have not heard, they are told: who had entered it may have found none of them, or died too soon. */
   async #compare(held: readonly NamespaceEntry[]): Promise<void> {
-    const unheard = this.#known?.unheardBy(held) ?? [];
+    const byName = new Map(held.map((entry) => [entry.name, entry]));
+    const unheard = [...(this.#known?.values() ?? [])].filter((entry) => {
+      const theirs = byName.get(entry.name);
+      return theirs === undefined || kinds.namespaces.merge(theirs, entry) !== theirs;
+    });
     this.#learn(held);
     for (const entry of unheard) await this.#enter(entry);
   }
@@ -318,7 +323,7 @@ export class Namespaces implements NamespacesApi {
     if (guardian === undefined) return undefined;
     const { directory, peers } = this.#ports;
     const question = {
-      digest: digestOfNamespaces(directory.border.namespacesFor(guardian, known.all)),
+      digest: digestOfNamespaces(directory.border.namespacesFor(guardian, [...known.values()])),
     };
     return peers.call(guardian, methods.namespaces, question, askTimeoutMs).then(
       ({ versions }) => (versions === undefined ? "none" : namespacesIn(versions)),
@@ -334,5 +339,8 @@ function presentIn(entries: readonly IndexEntry[]): number {
 }
 
 function openOf(known: Known): readonly string[] {
-  return known.all.filter(({ isOpen }) => isOpen).map(({ name }) => name);
+  return [...known.values()]
+    .filter(({ isOpen }) => isOpen)
+    .map(({ name }) => name)
+    .toSorted();
 }

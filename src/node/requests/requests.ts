@@ -10,26 +10,23 @@ import { GroupMail } from "./group-mail.ts";
 import { installHandlers, type HandlerPorts } from "./handlers.ts";
 import { NetworkRequests, type NetworkRequestsPorts } from "./network-requests.ts";
 import { NodeVolumes, type NodeVolumesPorts } from "./node-volumes.ts";
-import { QuotaRequests, type QuotaRequestsPorts } from "./quotas/quota-requests.ts";
 
 /** What each part needs, but for what the parts give each other. */
 export type RequestsPorts = Omit<
   DeploymentRequestsPorts &
     ContainersPorts &
     NodeVolumesPorts &
-    QuotaRequestsPorts &
     NetworkRequestsPorts &
     FleetRequestsPorts &
     HandlerPorts &
     Pick<BeatsPorts, "membership">,
-  "deployments" | "gate" | "givingUp" | "inspect" | "ownPromises"
+  "deployments" | "givingUp" | "inspect" | "ownPromises"
 >;
 
 export interface Requests {
   readonly deployments: DeploymentRequests;
   readonly containers: Containers;
   readonly volumes: NodeVolumes;
-  readonly quotas: QuotaRequests;
   readonly network: NetworkRequests;
   readonly fleet: FleetRequests;
   readonly mail: GroupMail;
@@ -50,7 +47,6 @@ export function openRequests(given: RequestsPorts, options: AgentOptions): Reque
   return {
     deployments,
     volumes: new NodeVolumes(ports),
-    quotas: new QuotaRequests({ ...ports, gate: deployments.gate }),
     containers: new Containers(ports, options),
     network: new NetworkRequests(ports, options),
     fleet: new FleetRequests(ports, options),

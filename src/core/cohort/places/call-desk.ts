@@ -317,7 +317,6 @@ export class CallDesk {
     this.#refused = noPlace(
       step,
       joined(lacksPath ? awaited(step) : noReasons, { ...noReasons, ...explained, helps }),
-      explained.refusals,
     );
   }
 

@@ -13,10 +13,7 @@ import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../steward-step.ts";
 
 /** Those that take it, as far as is known. */
-function nodesFor(
-  { place }: Pick<DeploymentSpec, "place">,
-  alive: Iterable<Candidate>,
-): readonly Candidate[] {
+function nodesFor({ place }: DeploymentSpec, alive: Iterable<Candidate>): readonly Candidate[] {
   return [...alive]
     .filter((node) => node.isLeaving !== true && node.isClosed !== true)
     .filter((node) => node.marks !== undefined && misfit(place, node) === undefined)
@@ -24,10 +21,7 @@ function nodesFor(
 }
 
 /** Who declares it says no number: it begins with what the fleet has now. */
-export function spreadOver<Spec extends Pick<DeploymentSpec, "place" | "replicas">>(
-  spec: Spec,
-  alive: Iterable<Candidate>,
-): Spec {
+export function spreadOver(spec: DeploymentSpec, alive: Iterable<Candidate>): DeploymentSpec {
   if (!isEverywhere(spec.place) || spec.replicas === 0) return spec;
   return { ...spec, replicas: Math.max(1, nodesFor(spec, alive).length) };
 }

@@ -4,7 +4,6 @@ import { formatIpv4Range } from "../../../model/ipv4-range.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import { usualRange } from "../../../node/network/blocks.ts";
 import type { NodeOptions } from "../../../node/options.ts";
-import { peopleDirectoryDefault } from "../../api/people/socket-names.ts";
 import { formatBytes, formatCpu } from "../../manifest/quantity.ts";
 import { defaultPort, parseRecoverAfter } from "../terminal/flags.ts";
 import { readSetting } from "../terminal/input.ts";
@@ -41,7 +40,6 @@ const defaults = () =>
     imageDiskLow: 85,
     encryption: "auto",
     recoverAfter: "5s",
-    peopleDir: peopleDirectoryDefault,
     logLevel: "info",
     logFormat: "json",
   }) satisfies UpConfig;
@@ -100,7 +98,6 @@ export function nodeOptions(config: UpConfig, dataDirectory: string): NodeOption
     imageDiskLow,
     apiPort: _apiPort,
     metricsListen: _metricsListen,
-    peopleDir: _peopleDir,
     recoverAfter,
     ...same
   } = { ...defaults(), ...config };
