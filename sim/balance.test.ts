@@ -49,5 +49,4 @@ test.each(seeds(1, 3))(
       await world.close();
     }
   },
-  120_000,
 );

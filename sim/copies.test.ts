@@ -14,60 +14,56 @@ test.each([
   { seed: 3, isMoved: false },
   { seed: 4, isMoved: true },
   { seed: 5, isMoved: true },
-])(
-  "seed $seed: the copy of a machine ends, the original goes on",
-  async ({ seed, isMoved }) => {
-    const said: string[] = [];
-    const world = new World({
-      seed,
-      nodes: 3,
-      link: lanLink,
-      runtimeFailures: 0,
-      log: logDefaults,
-      trace: (line) => said.push(line),
-    });
-    try {
-      await world.boot();
-      const founder = defined(world.node(1).agent, "the founder's agent");
-      const spec = { ...key, replicas: 3, template: templateOf("web", 0) };
-      const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
-      expect((await world.settle(founding, 5_000))?.ok).toBe(true);
-      expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
-      await world.run(3_000);
-      const original = world.node(1 + (seed % 3));
-      if (isMoved) world.powerOff(original);
-      const copy = world.addCopyOf(original);
-      await world.startAgent(copy);
-      await world.run(10_000);
-      if (isMoved) {
-        // The machine has another address now, and nobody else is there: it is no copy.
-        expect(copy.originalAt).toBeUndefined();
-        expect(world.running().filter(({ node }) => node === copy)).toHaveLength(1);
-      } else {
-        expect(copy.originalAt).toBe(original.address);
-        expect(original.originalAt).toBeUndefined();
-        expect(world.running().filter(({ node }) => node === copy)).toEqual([]);
-        expect(said.some((line) => line.includes("runs with this node's identity"))).toBe(true);
-      }
-      const here = isMoved ? copy : original;
-      for (const node of world.live.filter((one) => one !== copy || isMoved)) {
-        const seen = node.agent?.fleet.nodes().find(({ id }) => id === original.id);
-        expect(seen).toMatchObject({ status: "alive", addresses: [here.address] });
-      }
-      const witness = defined(world.node(1 + ((seed + 1) % 3)).agent, "another agent");
-      const scaled = await world.settle(witness.deployments.scale(key, 4, { requestId: "r2" }), 10_000);
-      expect(scaled).toMatchObject({ ok: true });
-      expect(await world.until(() => world.running().length === 4, 15_000)).toBe(true);
-      const safety = new SafetyChecker(world);
-      safety.check();
-      expect(safety.violations).toEqual([]);
-      expect(world.failures).toEqual([]);
-    } finally {
-      await world.close();
+])("seed $seed: the copy of a machine ends, the original goes on", async ({ seed, isMoved }) => {
+  const said: string[] = [];
+  const world = new World({
+    seed,
+    nodes: 3,
+    link: lanLink,
+    runtimeFailures: 0,
+    log: logDefaults,
+    trace: (line) => said.push(line),
+  });
+  try {
+    await world.boot();
+    const founder = defined(world.node(1).agent, "the founder's agent");
+    const spec = { ...key, replicas: 3, template: templateOf("web", 0) };
+    const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
+    expect((await world.settle(founding, 5_000))?.ok).toBe(true);
+    expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
+    await world.run(3_000);
+    const original = world.node(1 + (seed % 3));
+    if (isMoved) world.powerOff(original);
+    const copy = world.addCopyOf(original);
+    await world.startAgent(copy);
+    await world.run(10_000);
+    if (isMoved) {
+      // The machine has another address now, and nobody else is there: it is no copy.
+      expect(copy.originalAt).toBeUndefined();
+      expect(world.running().filter(({ node }) => node === copy)).toHaveLength(1);
+    } else {
+      expect(copy.originalAt).toBe(original.address);
+      expect(original.originalAt).toBeUndefined();
+      expect(world.running().filter(({ node }) => node === copy)).toEqual([]);
+      expect(said.some((line) => line.includes("runs with this node's identity"))).toBe(true);
     }
-  },
-  30_000,
-);
+    const here = isMoved ? copy : original;
+    for (const node of world.live.filter((one) => one !== copy || isMoved)) {
+      const seen = node.agent?.fleet.nodes().find(({ id }) => id === original.id);
+      expect(seen).toMatchObject({ status: "alive", addresses: [here.address] });
+    }
+    const witness = defined(world.node(1 + ((seed + 1) % 3)).agent, "another agent");
+    const scaled = await world.settle(witness.deployments.scale(key, 4, { requestId: "r2" }), 10_000);
+    expect(scaled).toMatchObject({ ok: true });
+    expect(await world.until(() => world.running().length === 4, 15_000)).toBe(true);
+    const safety = new SafetyChecker(world);
+    safety.check();
+    expect(safety.violations).toEqual([]);
+    expect(world.failures).toEqual([]);
+  } finally {
+    await world.close();
+  }
+});
 
 test("the copy of a machine never starts what may run only once", async () => {
   for (let seed = 1; seed <= 14; seed++) {
@@ -93,4 +89,4 @@ test("the copy of a machine never starts what may run only once", async () => {
       await world.close();
     }
   }
-}, 60_000);
+});

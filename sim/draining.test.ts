@@ -43,5 +43,4 @@ test.each([1, 2, 3, 4, 5, 6])(
       await world.close();
     }
   },
-  30_000,
 );

@@ -84,7 +84,6 @@ test.each([1, 2, 3])(
       await world.close();
     }
   },
-  60_000,
 );
 
 test("a death is told with when the machine was last heard, a lack of room as data, and a history from its end", async () => {
@@ -160,4 +159,4 @@ test("a death is told with when the machine was last heard, a lack of room as da
     abort.abort();
     await world.close();
   }
-}, 60_000);
+});

@@ -56,7 +56,7 @@ describe("one exclusive replica", () => {
       expect(afterMs).toBeLessThan(leaseWaitMs + 5_000);
     });
     expect(violations).toEqual([]);
-  }, 60_000);
+  });
 
   test("ends on a machine that is cut off before it runs elsewhere", async () => {
     const violations = await withReplica(right, async (world, holder) => {
@@ -69,25 +69,21 @@ describe("one exclusive replica", () => {
       expect(world.running().length).toBe(1);
     });
     expect(violations).toEqual([]);
-  }, 60_000);
+  });
 
   test.each([
     ["killed", (world: World, holder: SimulatedNode) => world.killAgent(holder)],
     ["stopped", (world: World, holder: SimulatedNode) => world.stopAgent(holder, 25_000)],
-  ])(
-    "ends though the agent of its machine is %s",
-    async (_how, hurt) => {
-      const violations = await withReplica(right, async (world, holder) => {
-        isolate(world, holder);
-        hurt(world, holder);
-        expect(await world.until(() => world.running().length === 0, leaseMs + 100)).toBe(true);
-        expect(await world.until(() => world.running().length === 1, 10_000)).toBe(true);
-        await world.run(20_000);
-      });
-      expect(violations).toEqual([]);
-    },
-    60_000,
-  );
+  ])("ends though the agent of its machine is %s", async (_how, hurt) => {
+    const violations = await withReplica(right, async (world, holder) => {
+      isolate(world, holder);
+      hurt(world, holder);
+      expect(await world.until(() => world.running().length === 0, leaseMs + 100)).toBe(true);
+      expect(await world.until(() => world.running().length === 1, 10_000)).toBe(true);
+      await world.run(20_000);
+    });
+    expect(violations).toEqual([]);
+  });
 
   test("goes on while its agent is started anew", async () => {
     await withReplica(right, async (world, holder) => {
@@ -98,7 +94,7 @@ describe("one exclusive replica", () => {
       await world.run(30_000);
       expect(one(world).promise).toBe(promise);
     });
-  }, 60_000);
+  });
 
   test("does not begin anywhere without a majority, and does when it is back", async () => {
     await withReplica(right, async (world) => {
@@ -110,7 +106,7 @@ describe("one exclusive replica", () => {
       // Of the third one nobody has heard since, and it takes a while until that counts as lost.
       expect(await world.until(() => world.running().length === 1, 60_000)).toBe(true);
     });
-  }, 60_000);
+  });
 });
 
 test("most of its voters lost, it begins when a person says that it may run twice", async () => {
@@ -133,7 +129,7 @@ test("most of its voters lost, it begins when a person says that it may run twic
     expect(await recover(true)).toMatchObject({ ok: false, error: { code: "conflict" } });
   });
   expect(violations).toEqual([]);
-}, 60_000);
+});
 
 test("machines that do not say what they know keep it from being recovered, however many they are", async () => {
   const unheard: unknown[] = [];
@@ -152,7 +148,7 @@ test("machines that do not say what they know keep it from being recovered, howe
     process.off("unhandledRejection", hear);
   }
   expect(unheard).toEqual([]);
-}, 60_000);
+});
 
 test("W9: the checker sees two instances, as where the guard was killed with its agent", async () => {
   const violations = await withReplica(right, async (world, holder) => {
@@ -162,12 +158,12 @@ test("W9: the checker sees two instances, as where the guard was killed with its
     expect(await world.until(() => world.running().length === 2, 20_000)).toBe(true);
   });
   expect(violations).toEqual([expect.stringMatching(/^W9: default\/web\/0 runs by tokens/)]);
-}, 60_000);
+});
 
 test("no slot has two instances, whatever fails, and in the end all run", async () => {
   for (const seed of seeds(4, 20))
     expect({ seed, problems: (await troubled(seed)).problems }).toEqual({ seed, problems: [] });
-}, 600_000);
+});
 
 test("where whoever founded the fleet leaves at once, those that are left are witnesses for each other", async () => {
   const world = new World({ seed: 3, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults });
@@ -194,4 +190,4 @@ test("where whoever founded the fleet leaves at once, those that are left are wi
   } finally {
     await world.close();
   }
-}, 30_000);
+});

@@ -13,5 +13,5 @@ for (const victim of ["any", "steward"] as const) {
     expect(rounds.filter(({ wholeAfterMs }) => wholeAfterMs === undefined)).toEqual([]);
     expect(medianMs).toBeLessThan(2_000);
     expect(worstMs).toBeLessThan(4_000);
-  }, 120_000);
+  });
 }

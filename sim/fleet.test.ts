@@ -9,27 +9,19 @@ function problemsOf({ seed, problems }: StormResult): readonly string[] {
 }
 
 describe("seeds that once found something", () => {
-  test.each(regressions)(
-    "$seed: $broke",
-    async ({ seed }) => {
-      expect(problemsOf(await storm({ seed }))).toEqual([]);
-    },
-    60_000,
-  );
+  test.each(regressions)("$seed: $broke", async ({ seed }) => {
+    expect(problemsOf(await storm({ seed }))).toEqual([]);
+  });
 });
 
-test.each([2, 3, 5, 8].slice(0, rounds(2, 4)))(
-  "seed %d gives the same trace twice",
-  async (seed) => {
-    const first = await storm({ seed });
-    const second = await storm({ seed });
-    expect(second.traceHash).toBe(first.traceHash);
-    expect(second).toEqual(first);
-  },
-  60_000,
-);
+test.each([2, 3, 5, 8].slice(0, rounds(2, 4)))("seed %d gives the same trace twice", async (seed) => {
+  const first = await storm({ seed });
+  const second = await storm({ seed });
+  expect(second.traceHash).toBe(first.traceHash);
+  expect(second).toEqual(first);
+});
 
 test("another seed gives another trace", async () => {
   const [first, second] = [await storm({ seed: 2 }), await storm({ seed: 3 })];
   expect(second.traceHash).not.toBe(first.traceHash);
-}, 60_000);
+});

@@ -126,7 +126,6 @@ test.each([1, 2, 3, 21])(
       await world.close();
     }
   },
-  60_000,
 );
 
 test("who was cut off for so long that all have forgotten it knows everything a moment after it is back", async () => {
@@ -147,4 +146,4 @@ test("who was cut off for so long that all have forgotten it knows everything a 
   } finally {
     await world.close();
   }
-}, 120_000);
+});

@@ -185,7 +185,7 @@ test("whenever the one that began it loses power, the others agree, and any of t
     expect(fleet.failures).toEqual([]);
     if (afterMs !== 6) await fleet.close();
   }
-}, 60_000);
+});
 
 test("a part of the fleet forgets nobody, unless it is told that the rest is gone", async () => {
   const fleet = await fleetOf(5);
@@ -241,4 +241,4 @@ test("whatever is lost, cut off or stopped meanwhile, all have the same keys in 
     expect(fleet.failures).toEqual([]);
     if (seed < 12) await fleet.close();
   }
-}, 120_000);
+});

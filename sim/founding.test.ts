@@ -44,7 +44,7 @@ test("the founder loses its power right after its answer: the others have the de
       );
       expect(await world.until(() => world.running().length === 1, 10_000)).toBe(true);
     });
-}, 60_000);
+});
 
 test("whoever asks right after the answer finds the deployment and its steward, on any node", async () => {
   await withFleet(1, async (world) => {
@@ -128,7 +128,7 @@ test("a founding that nobody was told of gives way to a deployment that was acce
     expectOnly(world, "r2");
   };
   for (let seed = 1; seed <= 12; seed++) await withFleet(seed, play, 5);
-}, 60_000);
+});
 
 test("its only voter looks for its fleet before it brings a founding back", async () => {
   const play = async (world: World): Promise<void> => {
@@ -171,7 +171,7 @@ test("a steward that waits for the guardians' word is not taken for one whose ch
     expectOnly(world, "r2");
   };
   for (let seed = 1; seed <= 24; seed++) await withFleet(seed, async (world) => play(world, seed), 5);
-}, 60_000);
+});
 
 test("a node that is leaving its fleet gets no vote in a new cohort", async () => {
   await withFleet(1, async (world) => {

@@ -86,4 +86,4 @@ test("ten times the deployments cost far from a hundred times the CPU, to lead t
   }
   expect(loss).toBeLessThan(20);
   expect(deletion).toBeLessThan(20);
-}, 300_000);
+});

@@ -117,5 +117,4 @@ test.each(seeds(1, 40))(
       await world.close();
     }
   },
-  120_000,
 );

@@ -95,7 +95,7 @@ test("tries, completions, the time limit and output; at rest nothing is promised
   } finally {
     await world.close();
   }
-}, 60_000);
+});
 
 interface Kind {
   readonly job: Partial<JobSpec>;
@@ -207,5 +207,4 @@ test.each(seeds(2, 10))(
       await world.close();
     }
   },
-  600_000,
 );

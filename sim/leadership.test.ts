@@ -44,5 +44,4 @@ test.each([1, 2, 3])(
       await world.close();
     }
   },
-  120_000,
 );

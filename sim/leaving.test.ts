@@ -41,7 +41,6 @@ test.each([
       await world.close();
     }
   },
-  30_000,
 );
 
 test.each([1, 2, 3, 4, 5, 6])(
@@ -71,7 +70,6 @@ test.each([1, 2, 3, 4, 5, 6])(
       await world.close();
     }
   },
-  30_000,
 );
 
 test.each([1, 2, 3, 4, 5, 6, 7, 8, 9, 10])(
@@ -105,7 +103,6 @@ test.each([1, 2, 3, 4, 5, 6, 7, 8, 9, 10])(
       await world.close();
     }
   },
-  30_000,
 );
 
 test.each([1, 2, 3, 4, 5, 6])(
@@ -133,7 +130,6 @@ test.each([1, 2, 3, 4, 5, 6])(
       await world.close();
     }
   },
-  30_000,
 );
 
 test.each([1, 2, 3])(
@@ -167,7 +163,6 @@ test.each([1, 2, 3])(
       await world.close();
     }
   },
-  30_000,
 );
 
 test("the last node of a fleet leaves at once", async () => {
@@ -218,4 +213,4 @@ test("the others know a node that leaves until its last program has ended: so lo
   } finally {
     await world.close();
   }
-}, 30_000);
+});

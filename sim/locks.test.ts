@@ -20,7 +20,7 @@ test("storms over a store", async () => {
   }
   console.log(JSON.stringify(totals));
   expect(totals.fenced).toBeGreaterThan(0);
-}, 3_600_000);
+});
 
 test("a clock at a fifth of the speed gives two holders", async () => {
   // Which seed shows it changes with each message that agents send.
@@ -28,7 +28,7 @@ test("a clock at a fifth of the speed gives two holders", async () => {
   for (let seed = 1; seed <= 40 && !problems.includes("two holders"); seed++)
     problems = (await storeStorm(seed, 0.2)).problems.join();
   expect(problems).toContain("two holders");
-}, 600_000);
+});
 
 test("the checker sees a lost write, one that counted twice, and one by an old holder", () => {
   const checker = new StoreChecker();

@@ -363,7 +363,7 @@ test("no row is lost whichever machines lose power, or their agents, at whatever
     await fleet.untilRunning();
     expect([...fleet.rows.faults]).toEqual([]);
   }
-}, 3_600_000);
+});
 
 test("no row is lost when the fleet is cut during a move, and cohorts are founded anew on either side", async () => {
   for (const seed of seeds(1, 120)) {
@@ -381,4 +381,4 @@ test("no row is lost when the fleet is cut during a move, and cohorts are founde
     await world.run(15_000);
     await fleet.expectWhole(`seed ${seed}: ${side.map(({ name }) => name).join()} at ${step}`);
   }
-}, 3_600_000);
+});

@@ -56,7 +56,7 @@ test("whoever asks for a deployment follows it, as long as there are replicas on
   } finally {
     await world.close();
   }
-}, 30_000);
+});
 
 test("a replica asks by a packet, and gets its answer from the next agent when there is none", async () => {
   const world = new World({ seed: 6, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
@@ -89,7 +89,7 @@ test("a replica asks by a packet, and gets its answer from the next agent when t
   } finally {
     await world.close();
   }
-}, 30_000);
+});
 
 test("a name leads to the addresses that its replicas listen on, also of one that begins late", async () => {
   const world = new World({ seed: 7, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
@@ -129,7 +129,7 @@ test("a name leads to the addresses that its replicas listen on, also of one tha
   } finally {
     await world.close();
   }
-}, 30_000);
+});
 
 test("a replica finds its own namespace from its first moment, whatever else its node was asked for", async () => {
   const world = new World({ seed: 7, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
@@ -151,7 +151,7 @@ test("a replica finds its own namespace from its first moment, whatever else its
   } finally {
     await world.close();
   }
-}, 30_000);
+});
 
 test("another name is known on all nodes, to the next agent at once, and no more when it is taken back", async () => {
   const world = new World({ seed: 8, nodes: 6, link: lanLink, runtimeFailures: 0, log: logDefaults });
@@ -190,4 +190,4 @@ test("another name is known on all nodes, to the next agent at once, and no more
   } finally {
     await world.close();
   }
-}, 30_000);
+});

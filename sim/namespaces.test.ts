@@ -68,7 +68,7 @@ test("namespaces of a new fleet are closed, and one node's word opens and closes
   } finally {
     await world.close();
   }
-}, 30_000);
+});
 
 test("whom a deployment allows is told with its service, and a change of it replaces no replica", async () => {
   const world = new World({ seed: 13, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
@@ -98,7 +98,7 @@ test("whom a deployment allows is told with its service, and a change of it repl
   } finally {
     await world.close();
   }
-}, 30_000);
+});
 
 test("what is private is so on every machine, and from its first moment on one that starts alone", async () => {
   const world = new World({ seed: 14, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
@@ -124,4 +124,4 @@ test("what is private is so on every machine, and from its first moment on one t
   } finally {
     await world.close();
   }
-}, 30_000);
+});

@@ -165,7 +165,7 @@ test("while machines come and go, nobody leads to one whose way is not there yet
   } finally {
     await world.close();
   }
-}, 30_000);
+});
 
 /** Milliseconds until nobody leads to a node any more whose power went; undefined when it had no replica. */
 async function leftAfterMs(seed: number): Promise<number | undefined> {
@@ -205,7 +205,7 @@ test("a node that dies has left every other node's services after a second, seld
   expect(middle).toBeLessThan(1_200);
   // Each of the others asks one at a time, and all may ask the dead one last.
   expect(worst).toBeLessThan(3_000);
-}, 60_000);
+});
 
 test("a cut between two machines takes each out of the other's services, and no third one's", async () => {
   const world = await fleetOf(3);

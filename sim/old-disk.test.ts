@@ -62,7 +62,6 @@ test.each([1, 2, 3, 4, 5, 6])(
       await world.close();
     }
   },
-  30_000,
 );
 
 test.each([1, 2, 3, 4])(
@@ -102,7 +101,6 @@ test.each([1, 2, 3, 4])(
       await world.close();
     }
   },
-  30_000,
 );
 
 test.each([2, 3, 5])(
@@ -139,7 +137,6 @@ test.each([2, 3, 5])(
       await world.close();
     }
   },
-  60_000,
 );
 
 const weights = {
@@ -170,7 +167,6 @@ test.each([1, 2, 3, 5, 6, 7, 9, 10].slice(0, rounds(3, 8)))(
     expect(problems).toEqual([]);
     expect(faults).toBeGreaterThan(0);
   },
-  60_000,
 );
 
 test("a machine is back with an older disk before anybody missed it, and what it ran runs again", async () => {
@@ -199,4 +195,4 @@ test("a machine is back with an older disk before anybody missed it, and what it
   } finally {
     await world.close();
   }
-}, 30_000);
+});

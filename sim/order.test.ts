@@ -90,26 +90,21 @@ test.each([1, 2, 3])(
       await world.close();
     }
   },
-  30_000,
 );
 
 // Seed 43 once found a follower that its steward never heard of.
-test.each([...seeds(1, 5), 43])(
-  "seed %d: a storm leaves nobody waiting for what is there",
-  async (seed) => {
-    const after = {
-      web: { "default/many": "running" },
-      shop: { "default/web": "ready" },
-      big: { "default/job": "ended" },
-    } as const;
-    const { problems } = await storm({
-      seed,
-      profile: { deployments: ["web", "shop", "job", "big", "many"], after },
-    });
-    expect(problems).toEqual([]);
-  },
-  60_000,
-);
+test.each([...seeds(1, 5), 43])("seed %d: a storm leaves nobody waiting for what is there", async (seed) => {
+  const after = {
+    web: { "default/many": "running" },
+    shop: { "default/web": "ready" },
+    big: { "default/job": "ended" },
+  } as const;
+  const { problems } = await storm({
+    seed,
+    profile: { deployments: ["web", "shop", "job", "big", "many"], after },
+  });
+  expect(problems).toEqual([]);
+});
 
 test("the other deployment may be founded later, and what it ended with is said", async () => {
   const { world, declare, view, runs } = await fleetOf(4);
@@ -133,4 +128,4 @@ test("the other deployment may be founded later, and what it ended with is said"
   } finally {
     await world.close();
   }
-}, 30_000);
+});

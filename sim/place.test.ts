@@ -57,7 +57,6 @@ test.each([1, 2, 3, 4, 5, 6, 7, 8])(
       expect(db.filter((node) => web.has(node))).toEqual([]);
       expect(checker.violations).toEqual([]);
     }),
-  60_000,
 );
 
 test.each([1, 2, 3, 4])(
@@ -87,7 +86,6 @@ test.each([1, 2, 3, 4])(
       expect(fewest).toBe(4);
       expect(new Set(whereabouts(world, "web"))).toEqual(new Set([first, third].map(String)));
     }),
-  60_000,
 );
 
 test.each([1, 2, 3, 4, 5, 6])(
@@ -134,7 +132,6 @@ test.each([1, 2, 3, 4, 5, 6])(
       await isOn("n1", "n2", "n3", "n4");
       expect(checker.violations).toEqual([]);
     }),
-  60_000,
 );
 
 test.each(seeds(2, 8))(
@@ -147,7 +144,6 @@ test.each(seeds(2, 8))(
     const profile = { nodes: 5, deployments: ["web", "shop", "log"], place, replicasMax: 3 };
     expect((await storm({ seed, profile })).problems).toEqual([]);
   },
-  120_000,
 );
 
 test.each([1, 2, 3])("seed %d: replicas are spread over zones before they are over nodes", async (seed) => {

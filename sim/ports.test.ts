@@ -73,7 +73,7 @@ test("two that were given one port at the same moment go on, each where it runs,
   } finally {
     await world.close();
   }
-}, 30_000);
+});
 
 test("a published port moves to a single address by an update, on the one machine that there is", async () => {
   const world = new World({ seed: 3, nodes: 1, link: lanLink, runtimeFailures: 0, log: logDefaults });
@@ -101,4 +101,4 @@ test("a published port moves to a single address by an update, on the one machin
   } finally {
     await world.close();
   }
-}, 30_000);
+});

@@ -113,54 +113,47 @@ test.each([1, 2, 3, 4, 5, 6])(
       await fleet.comesTo({ batch: 1, web: 4, shop: 1 });
       await fleet.staysSo(40_000);
     }),
-  60_000,
 );
 
-test.each([1, 2, 3])(
-  "seed %d: who is displaced goes where there is room",
-  async (seed) =>
-    inFleet(seed, 2, async (fleet) => {
-      await fleet.declare(bigOf("batch", 4, "low"));
-      await fleet.comesTo({ batch: 4 });
-      await fleet.world.startAgent(fleet.world.addNode());
-      await fleet.world.run(1_000);
-      const tied = { ...bigOf("shop", 1), place: { on: ["node=n2"] } } as const;
-      await fleet.declare(tied);
-      await fleet.comesTo({ batch: 4, shop: 1 });
-      await fleet.staysSo(10_000);
-    }),
-  60_000,
+test.each([1, 2, 3])("seed %d: who is displaced goes where there is room", async (seed) =>
+  inFleet(seed, 2, async (fleet) => {
+    await fleet.declare(bigOf("batch", 4, "low"));
+    await fleet.comesTo({ batch: 4 });
+    await fleet.world.startAgent(fleet.world.addNode());
+    await fleet.world.run(1_000);
+    const tied = { ...bigOf("shop", 1), place: { on: ["node=n2"] } } as const;
+    await fleet.declare(tied);
+    await fleet.comesTo({ batch: 4, shop: 1 });
+    await fleet.staysSo(10_000);
+  }),
 );
 
-test.each([1, 2, 3])(
-  "seed %d: equals leave each other alone, and so does an update",
-  async (seed) =>
-    inFleet(seed, 3, async (fleet) => {
-      await fleet.declare(bigOf("web", 4, "high"));
-      await fleet.declare(bigOf("batch", 2, "low"));
-      await fleet.comesTo({ web: 4, batch: 2 });
-      const batch = (): readonly string[] =>
-        fleet.world
-          .running()
-          .flatMap(({ deployment, promise }) => (deployment.endsWith("batch") ? [promise] : []))
-          .toSorted();
-      const before = batch();
-      const next = { ...templateOf("big", 1) };
-      await fleet.declare({ ...bigOf("web", 4, "high"), template: next });
-      const isNew = (): boolean => {
-        fleet.checker.check();
-        const running = fleet.world.nodes.flatMap(({ machine }) => machine.all());
-        const news = running.filter(
-          ({ spec, status }) => status.phase === "running" && spec.env.some((one) => one === "VERSION=1"),
-        );
-        return news.length === 4;
-      };
-      expect(await fleet.world.until(isNew, 200_000)).toBe(true);
-      expect(batch()).toEqual(before);
-      await fleet.declare(bigOf("shop", 1, "low"));
-      await fleet.staysSo(20_000);
-    }),
-  60_000,
+test.each([1, 2, 3])("seed %d: equals leave each other alone, and so does an update", async (seed) =>
+  inFleet(seed, 3, async (fleet) => {
+    await fleet.declare(bigOf("web", 4, "high"));
+    await fleet.declare(bigOf("batch", 2, "low"));
+    await fleet.comesTo({ web: 4, batch: 2 });
+    const batch = (): readonly string[] =>
+      fleet.world
+        .running()
+        .flatMap(({ deployment, promise }) => (deployment.endsWith("batch") ? [promise] : []))
+        .toSorted();
+    const before = batch();
+    const next = { ...templateOf("big", 1) };
+    await fleet.declare({ ...bigOf("web", 4, "high"), template: next });
+    const isNew = (): boolean => {
+      fleet.checker.check();
+      const running = fleet.world.nodes.flatMap(({ machine }) => machine.all());
+      const news = running.filter(
+        ({ spec, status }) => status.phase === "running" && spec.env.some((one) => one === "VERSION=1"),
+      );
+      return news.length === 4;
+    };
+    expect(await fleet.world.until(isNew, 200_000)).toBe(true);
+    expect(batch()).toEqual(before);
+    await fleet.declare(bigOf("shop", 1, "low"));
+    await fleet.staysSo(20_000);
+  }),
 );
 
 test.each(seeds(2, 8))(
@@ -170,5 +163,4 @@ test.each(seeds(2, 8))(
     const profile = { nodes: 3, nodesMax: 3, deployments: ["bank", "big", "shop"], place, replicasMax: 6 };
     expect((await storm({ seed, profile })).problems).toEqual([]);
   },
-  120_000,
 );

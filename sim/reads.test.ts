@@ -34,7 +34,6 @@ test.each([1, 2])(
       await world.close();
     }
   },
-  60_000,
 );
 
 test.each([1, 2, 3])(
@@ -65,7 +64,6 @@ test.each([1, 2, 3])(
       await world.close();
     }
   },
-  60_000,
 );
 
 test.each([

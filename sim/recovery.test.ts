@@ -136,7 +136,7 @@ test("two of three machines at once: all runs on the one that is left, can be ch
     expect((await fleet.settled()).spec.replicas).toBe(4);
     expect((await fleet.history()).filter(({ kind }) => kind === "founded")).toHaveLength(1);
   });
-}, 60_000);
+});
 
 test("one of two machines: the other one has it all, and the writes of both", async () => {
   for (const lost of [0, 1])
@@ -155,7 +155,7 @@ test("one of two machines: the other one has it all, and the writes of both", as
       await fleet.whole(4, 20_000);
       expect((await fleet.settled()).spec.replicas).toBe(4);
     });
-}, 60_000);
+});
 
 test("of two machines either one knows what a user was told, however soon the other one is lost", async () => {
   for (const lost of [0, 1])
@@ -172,7 +172,7 @@ test("of two machines either one knows what a user was told, however soon the ot
       await world.run(15_000);
       expect((await fleet.view())?.spec.replicas).toBe(1);
     });
-}, 60_000);
+});
 
 test("all voters at once: the guardians know what was declared", async () => {
   await inFleet(6, async (fleet) => {
@@ -187,7 +187,7 @@ test("all voters at once: the guardians know what was declared", async () => {
     await fleet.whole(3, 20_000);
     expect((await fleet.settled()).spec.replicas).toBe(3);
   });
-}, 60_000);
+});
 
 test("a machine that was cut off and went on alone brings what was declared there, and its surplus is gone at once", async () => {
   await inFleet(3, async (fleet) => {
@@ -210,7 +210,7 @@ test("a machine that was cut off and went on alone brings what was declared ther
     expect(world.running().map(({ promise }) => promise)).toEqual(expect.arrayContaining(before));
     expect((await fleet.settled()).spec.replicas).toBe(5);
   });
-}, 60_000);
+});
 
 test("two machines that meet again can be changed at once, by either", async () => {
   for (const founder of [0, 1])
@@ -232,7 +232,7 @@ test("two machines that meet again can be changed at once, by either", async () 
       await fleet.whole(5, 10_000);
       await fleet.settled();
     });
-}, 60_000);
+});
 
 test("what most voters have forgotten because their disks were set back is declared again", async () => {
   for (const nodes of [2, 3])
@@ -255,7 +255,7 @@ test("what most voters have forgotten because their disks were set back is decla
       await fleet.write("delete");
       await fleet.whole(0, 20_000);
     });
-}, 60_000);
+});
 
 test.each(["lost", "set back to an older disk"])(
   "the only machine that is not drained has all the votes, and is %s: the others know what was declared last",
@@ -287,7 +287,6 @@ test.each(["lost", "set back to an older disk"])(
       expect((await fleet.settled()).spec.replicas).toBe(5);
     });
   },
-  60_000,
 );
 
 test("of what was declared on both sides the majority's holds, and the history has the other", async () => {
@@ -313,7 +312,7 @@ test("of what was declared on both sides the majority's holds, and the history h
       expect.stringMatching(/conflict.*default\/web.*scale web -n default 5/),
     );
   });
-}, 60_000);
+});
 
 test("a deletion on the side that has the majority is one everywhere", async () => {
   await inFleet(3, async (fleet) => {
@@ -333,7 +332,7 @@ test("a deletion on the side that has the majority is one everywhere", async () 
     expect(lost).toEqual([expect.stringMatching(/^\S+ n3 .*"replicas":5,"images":"web"/)]);
     for (const node of world.live) expect(await fleet.view(node)).toBeUndefined();
   });
-}, 60_000);
+});
 
 test("who boots first after a power cut founds nothing, and data is never started elsewhere", async () => {
   await inFleet(3, async (fleet) => {
@@ -362,7 +361,7 @@ test("who boots first after a power cut founds nothing, and data is never starte
     await fleet.whole(1, 20_000);
     expect(world.running()[0]?.node).toBe(home);
   });
-}, 60_000);
+});
 
 test("what was declared on both sides of a cut is in the history, also where a cohort has held against others before", async () => {
   await inFleet(5, async (fleet) => {
@@ -390,7 +389,7 @@ test("what was declared on both sides of a cut is in the history, also where a c
       expect.stringContaining("muster scale web -n default 1"),
     ]);
   });
-}, 60_000);
+});
 
 test("a network parts twice: nothing runs on of what the smaller side has founded, and founded anew", async () => {
   await inFleet(5, async (fleet) => {
@@ -411,7 +410,7 @@ test("a network parts twice: nothing runs on of what the smaller side has founde
     await fleet.whole(10, 5_000);
     expect(new Set(world.running().map(({ node }) => node)).size).toBe(5);
   });
-}, 60_000);
+});
 
 test("a machine that is cut off does not say that there is no such deployment; those that can know do", async () => {
   await inFleet(5, async ({ world }) => {
@@ -427,7 +426,7 @@ test("a machine that is cut off does not say that there is no such deployment; t
       expect([await codeAt(3), await codeAt(1)]).toEqual(["no-quorum", "not-found"]);
     }
   });
-}, 60_000);
+});
 
 test("a voter that is back while the others say what is left is not lost, and nothing is founded anew", async () => {
   await inFleet(5, async (fleet) => {

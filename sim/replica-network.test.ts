@@ -55,4 +55,4 @@ test("replicas' addresses are logged, and followed", async () => {
   } finally {
     await world.close();
   }
-}, 60_000);
+});

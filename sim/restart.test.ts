@@ -50,7 +50,7 @@ test("a write waits for the election, also for one that takes over two seconds",
   for (let seed = 1; seed <= 30; seed++) answers.push(await written(seed, 0));
   expect(answers.filter(({ outcome }) => !outcome.ok)).toEqual([]);
   expect(Math.max(...answers.map(({ tookMs }) => tookMs))).toBeGreaterThan(1_950);
-}, 60_000);
+});
 
 test("so does a declaration that first reads a secret's content from the steward", async () => {
   const declare = (api: DeploymentsApi) => api.declare(specOf(4, {}), { requestId: "r2", createOnly: false });

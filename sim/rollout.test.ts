@@ -49,5 +49,4 @@ test.each(["nothing", "the steward's agent", "a machine", "a drain"] as const)(
       }
     }
   },
-  60_000,
 );

@@ -102,7 +102,7 @@ test("the number follows the load, whatever is declared again and whichever stew
     await world.close();
   }
   expect(world.failures).toEqual([]);
-}, 120_000);
+});
 
 test("a restore, a founding anew and the meeting of both sides keep the number, which goes on following the load", async () => {
   const { world, load, api, ask, view } = await fleet({ nodes: 5 });
@@ -143,7 +143,7 @@ test("a restore, a founding anew and the meeting of both sides keep the number, 
     await world.close();
   }
   expect(world.failures).toEqual([]);
-}, 120_000);
+});
 
 const job = { ...jobDefaults, schedule: "* * * * *" };
 const { scale: _scale, ...plain } = { ...web, replicas: 1 };
@@ -209,4 +209,4 @@ test("beside a machine of the last release scale and jobs are refused, and nothi
   } finally {
     await world.close();
   }
-}, 120_000);
+});

@@ -168,4 +168,4 @@ test("machines that crash as a volume begins never leave two copies of it", asyn
       await world.close();
     }
   }
-}, 120_000);
+});

@@ -65,4 +65,4 @@ test("of 30 nodes, those outside a deployment keep nothing of it but the charter
   } finally {
     await world.close();
   }
-}, 120_000);
+});

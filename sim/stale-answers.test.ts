@@ -55,4 +55,4 @@ test("over a slow and lossy network everybody names the replicas that live, two 
   } finally {
     await world.close();
   }
-}, 120_000);
+});

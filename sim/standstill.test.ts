@@ -67,7 +67,6 @@ test.each([
       await world.close();
     }
   },
-  30_000,
 );
 
 function holds(world: World, node: SimulatedNode): boolean {

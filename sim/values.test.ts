@@ -14,7 +14,7 @@ test("short storms lose no acknowledged value", async () => {
   }
   console.log(`${all.length} fleets: ${total} acknowledged writes`);
   expect(total).toBeGreaterThan(all.length);
-}, 3_600_000);
+});
 
 test("a recovery while the voter runs behind a cut loses values, and that is seen", async () => {
   const { problems } = await valueStorm(2, async (world) => {

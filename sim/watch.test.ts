@@ -55,7 +55,6 @@ function stewardOf(name: string): SimulatedNode {
 test.each(seeds(1, 48))(
   "seed %d: readers that move through a storm end with what the fleet has",
   async (seed) => expect((await storm({ seed, isWatched: true })).problems).toEqual([]),
-  120_000,
 );
 
 test("a reader whose machine dies is told only what has changed, and each event once", async () => {

@@ -58,4 +58,4 @@ test(`writes go on within 2 s of the death of the steward's machine, ${seeds} ti
     `longest gap: ${Math.round(gaps[seeds / 2] ?? 0)} ms at the median, ${Math.round(gaps.at(-1) ?? 0)} ms at worst`,
   );
   expect(gaps.at(-1)).toBeLessThan(2_000);
-}, 120_000);
+});

@@ -18,3 +18,8 @@ export function seeds(few: number, many: number): number[] {
   if (only !== undefined) return [Number(only)];
   return Array.from({ length: rounds(few, many) }, (_, index) => index + 1);
 }
+
+/** The seed of a test's random choices. `./check.sh long` draws a new one and prints it; `RUN_SEED=n` repeats that run. */
+export const runSeed = Number(process.env["RUN_SEED"] ?? 1);
+if (!Number.isSafeInteger(runSeed) || runSeed < 1)
+  throw new Error(`RUN_SEED is a positive whole number, not ${JSON.stringify(process.env["RUN_SEED"])}`);

@@ -302,6 +302,7 @@ test("every file is reached from the program, a test, a simulation, a benchmark 
     (path) =>
       isTest(path) ||
       path === "src/programs/ui/web/main.tsx" ||
+      path === "test/preload.ts" ||
       /^(src\/main|sim\/main|bench\/[^/]+|examples\/[^/]+|scripts\/[^/]+)\.ts$/.test(path),
   );
   const reached = new Set(entries);
@@ -331,7 +332,7 @@ test("a test is left out only where it prints why", () => {
 
 test("tests wait for conditions, not for time", () => {
   // Allowed are a pause between two looks at a condition, and one that makes a fault, with the reason above it.
-  const pollers = /\b(until|eventually|waitFor|waitUntil)\b/;
+  const pollers = /\bwaitFor\b/;
   const tests = code.filter((path) => isTest(path) || path.startsWith("test/"));
   const breaches = tests
     .filter((path) => path !== self)

@@ -11,8 +11,8 @@ import {
   type ContainerStatus,
   type ExecSession,
 } from "../../src/ports/container-runtime.ts";
+import { waitFor } from "../wait-for.ts";
 import { rejection } from "./runtime-rejection.ts";
-import { eventually } from "./eventually.ts";
 
 /** What a container of the suite, or a process in it, is to do. Each harness turns it into arguments. */
 export type SuiteProgram =
@@ -125,7 +125,7 @@ export function runContainerRuntimeSuite(
     const statusOf = async (id: string): Promise<ContainerStatus | undefined> =>
       (await runtime.list()).find((status) => status.id === id);
     const phase = (id: string, wanted: ContainerStatus["phase"]) =>
-      eventually(`${id} ${wanted}`, async () => {
+      waitFor(`${id} ${wanted}`, async () => {
         const status = await statusOf(id);
         return status?.phase === wanted ? status : undefined;
       });
@@ -144,7 +144,7 @@ export function runContainerRuntimeSuite(
       const running = await phase("a-0", "running");
       expect(running.exitCode).toBeUndefined();
       // A signal that arrives before the program itself is there ends runc, with an exit code of its own.
-      await eventually("the program's own words", async () => {
+      await waitFor("the program's own words", async () => {
         for await (const { text } of runtime.logs("a-0", {
           follow: false,
           signal: new AbortController().signal,
@@ -153,7 +153,7 @@ export function runContainerRuntimeSuite(
         return undefined;
       });
       // A signal that arrives before the program has its handler is lost on a real machine.
-      const ended = await eventually("a-0 exited", async () => {
+      const ended = await waitFor("a-0 exited", async () => {
         await runtime.signal("a-0", terminateSignal);
         const status = await statusOf("a-0");
         return status?.phase === "exited" ? status : undefined;
@@ -206,7 +206,7 @@ export function runContainerRuntimeSuite(
       const stop = runtime.watch((status) => seen.push(status));
       await run("c-0", { kind: "exit", code: 7 });
       expect((await phase("c-0", "exited")).exitCode).toBe(7);
-      const told = await eventually("the end told", async () => seen.find((status) => status.id === "c-0"));
+      const told = await waitFor("the end told", async () => seen.find((status) => status.id === "c-0"));
       expect(told.phase).toBe("exited");
       expect(told.exitCode).toBe(7);
       stop();
@@ -285,7 +285,7 @@ export function runContainerRuntimeSuite(
       const seen: ContainerStatus[] = [];
       runtime.watch((status) => seen.push(status));
       await runtime.signal("k-0", killSignal);
-      const told = await eventually("the end told", async () => seen.find((status) => status.id === "k-0"));
+      const told = await waitFor("the end told", async () => seen.find((status) => status.id === "k-0"));
       expect(told).toMatchObject({ phase: "exited", exitCode: 137 });
     });
 
@@ -313,7 +313,7 @@ export function runContainerRuntimeSuite(
           lines: ["one", "two"],
           errors: ["oh"],
         });
-        const lines = await eventually("three lines", async () => {
+        const lines = await waitFor("three lines", async () => {
           const now = await read("m-0");
           return now.length === 3 ? now : undefined;
         });
@@ -330,7 +330,7 @@ export function runContainerRuntimeSuite(
           lines: ["1", "2", "3", "4"],
         });
         await phase("n-0", "exited");
-        await eventually("all lines", async () => ((await read("n-0")).length === 4 ? true : undefined));
+        await waitFor("all lines", async () => ((await read("n-0")).length === 4 ? true : undefined));
         expect(await read("n-0", 2)).toEqual(["stdout: 3", "stdout: 4"]);
       });
 
@@ -341,7 +341,7 @@ export function runContainerRuntimeSuite(
         await runtime.create({ ...next, replaces: "n-0" });
         expect((await runtime.list()).map(({ id }) => id)).toEqual(["n-1"]);
         await runtime.start("n-1");
-        await eventually("both runs' lines", async () =>
+        await waitFor("both runs' lines", async () =>
           (await read("n-1")).join() === "stdout: why it ended,stdout: here again" ? true : undefined,
         );
       });

@@ -1,12 +1,8 @@
-import { setDefaultTimeout } from "bun:test";
 import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import { canRun, containerPrograms, ociPrograms } from "../integration/machine-needs.ts";
 import { makeOciRig } from "../integration/oci-rig.ts";
 import { runContainerRuntimeSuite, shellArgs } from "./container-runtime-suite.ts";
 import { runContainerStreamsSuite } from "./container-streams-suite.ts";
-
-// A gVisor sandbox takes hundreds of milliseconds to begin and to end.
-setDefaultTimeout(30_000);
 
 const setup = (runtimePath: string) => async () => {
   const rig = makeOciRig({ runtimePaths: [runtimePath] });

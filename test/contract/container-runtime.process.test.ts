@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { canRun } from "../integration/machine-needs.ts";
 import { makeProcessRig, processPrograms } from "../integration/process-rig.ts";
+import { waitFor } from "../wait-for.ts";
 import { runContainerRuntimeSuite, shellArgs, type RuntimeHarness } from "./container-runtime-suite.ts";
 import { runContainerStreamsSuite } from "./container-streams-suite.ts";
-import { eventually } from "./eventually.ts";
 
 const signalTermBit = 1n << 14n;
 
@@ -15,7 +15,7 @@ async function setup(): Promise<RuntimeHarness> {
     argsOf: shellArgs,
     layers: [],
     ignoresTerm: async (id) => {
-      await eventually(`${id} ignores SIGTERM`, async () => {
+      await waitFor(`${id} ignores SIGTERM`, async () => {
         const pid = (await runtime.list()).find((status) => status.id === id)?.pid;
         const status = pid === undefined ? "" : readFileSync(`/proc/${pid}/status`, "utf8");
         const ignored = BigInt(`0x${/^SigIgn:\s*(\w+)$/m.exec(status)?.[1] ?? "0"}`);

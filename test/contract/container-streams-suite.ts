@@ -6,9 +6,9 @@ import {
   type ContainerSpec,
   type ExecSession,
 } from "../../src/ports/container-runtime.ts";
+import { waitFor } from "../wait-for.ts";
 import { rejection } from "./runtime-rejection.ts";
 import type { RuntimeHarness, SuiteProgram } from "./container-runtime-suite.ts";
-import { eventually } from "./eventually.ts";
 
 const killSignal = 9;
 
@@ -44,7 +44,7 @@ export function runContainerStreamsSuite(
         ...changes,
       });
       await runtime.start(id);
-      await eventually(`${id} runs`, async () =>
+      await waitFor(`${id} runs`, async () =>
         (await runtime.list()).find((status) => status.id === id && status.phase === "running"),
       );
     };
@@ -75,9 +75,7 @@ export function runContainerStreamsSuite(
       expect((await rejection(runtime.attach("c-0"))).info.code).toBe("no-such-container");
       await run("c-1", { kind: "wait" });
       await runtime.signal("c-1", killSignal);
-      await eventually("c-1 ended", async () =>
-        (await runtime.list()).find(({ phase }) => phase === "exited"),
-      );
+      await waitFor("c-1 ended", async () => (await runtime.list()).find(({ phase }) => phase === "exited"));
       expect((await rejection(runtime.attach("c-1"))).info.code).toBe("not-running");
     });
 
@@ -85,7 +83,7 @@ export function runContainerStreamsSuite(
       await run("d-0", { kind: "wait" }, { memoryBytes: 64 * 1024 * 1024 });
       await run("d-1", { kind: "wait" });
       await runtime.signal("d-1", killSignal);
-      const usages = await eventually("one usage", async () => {
+      const usages = await waitFor("one usage", async () => {
         const now = await runtime.usage();
         return now.length === 1 ? now : undefined;
       });
@@ -107,7 +105,7 @@ export function runContainerStreamsSuite(
         return count;
       };
       await run("e-0", { kind: "print", lines: ["one", "two"], errors: [] });
-      await eventually("both lines", async () => ((await linesSince("e-0", 0)) === 2 ? true : undefined));
+      await waitFor("both lines", async () => ((await linesSince("e-0", 0)) === 2 ? true : undefined));
       expect(await linesSince("e-0", Date.now() + 60_000)).toBe(0);
     });
 
@@ -116,7 +114,7 @@ export function runContainerStreamsSuite(
       const session = await runtime.attach("i-0");
       const say = async (text: string): Promise<void> => {
         await session.write(Buffer.from(`${text}\n`));
-        await eventually(`${text} in the log`, async () =>
+        await waitFor(`${text} in the log`, async () =>
           (await textsOf({})).includes(text) ? true : undefined,
         );
       };

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
 import type { Guard } from "../../src/ports/guard.ts";
-import { eventually } from "./eventually.ts";
+import { waitFor } from "../wait-for.ts";
 
 export interface GuardHarness {
   readonly guard: Guard;
@@ -40,7 +40,7 @@ export function runGuardSuite(name: string, setup: () => Promise<GuardHarness>):
     const phaseOf = async (id: string): Promise<string | undefined> =>
       (await harness.runtime.list()).find((one) => one.id === id)?.phase;
     const ended = async (id: string): Promise<true> =>
-      eventually(`${id} has ended`, async () => ((await phaseOf(id)) === "running" ? undefined : true));
+      waitFor(`${id} has ended`, async () => ((await phaseOf(id)) === "running" ? undefined : true));
 
     test("ends all containers of an instance when its lease is over, and no others", async () => {
       const { guard } = harness;

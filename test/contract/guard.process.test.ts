@@ -6,8 +6,8 @@ import { isThere } from "../../src/adapters/runtimes/monitored/processes.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { silentLogger } from "../integration/oci-rig.ts";
 import { makeProcessRig, processPrograms } from "../integration/process-rig.ts";
+import { waitFor } from "../wait-for.ts";
 import { shellArgs } from "./container-runtime-suite.ts";
-import { eventually } from "./eventually.ts";
 import { runGuardSuite } from "./guard-suite.ts";
 
 const program = new URL("../../src/main.ts", import.meta.url).pathname;
@@ -53,9 +53,9 @@ if (canRun("guard contract: process", processPrograms)) {
       await guard.hold("web-0-a", guard.now() + 60_000);
       const first = pid();
       await guard.hold("web-0-a", guard.now() - 60_000);
-      await eventually("no guard", async () => (isThere(first) ? undefined : true));
+      await waitFor("no guard", async () => (isThere(first) ? undefined : true));
       await guard.hold("web-0-a", guard.now() + 60_000);
-      const next = await eventually("another guard", async () => (pid() === first ? undefined : pid()));
+      const next = await waitFor("another guard", async () => (pid() === first ? undefined : pid()));
       expect(isThere(next)).toBe(true);
     } finally {
       await dispose();
@@ -68,7 +68,7 @@ if (canRun("guard contract: process", processPrograms)) {
       await guard.hold("web-0-a", guard.now() + 60_000);
       const first = pid();
       process.kill(first, "SIGKILL");
-      const next = await eventually("another guard", async () => (pid() === first ? undefined : pid()));
+      const next = await waitFor("another guard", async () => (pid() === first ? undefined : pid()));
       expect(readFileSync(`/proc/${next}/comm`, "utf8")).toBe("muster-guard\n");
     } finally {
       await dispose();

@@ -1,6 +1,6 @@
 /** Copies and sessions with a replica of another node, whose end stops reading. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { eventually } from "./eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
 import { StreamEnd } from "../../src/adapters/transports/stream-end.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
@@ -15,7 +15,7 @@ let copying = 0;
 beforeAll(async () => {
   const copyIn = async (id: string, path: string, archive: AsyncIterable<Uint8Array>): Promise<void> => {
     if (path === "/read-only") {
-      await eventually("a full window", async () => sent > 0 || undefined);
+      await waitFor("a full window", async () => sent > 0 || undefined);
       throw new RuntimeError("read-only", { code: "bad-path", id, path, detail: "read-only" });
     }
     copying += 1;
@@ -39,11 +39,11 @@ test("a copy that is refused ends with the reason, however much is left to send"
 test("a copy whose source breaks off ends at both ends", async () => {
   const archive = async function* (): AsyncGenerator<Uint8Array> {
     yield megabyte;
-    await eventually("the copy begins", async () => copying === 1 || undefined);
+    await waitFor("the copy begins", async () => copying === 1 || undefined);
     throw new Error("the caller went away");
   };
   await node.agent.containers.copyIn(key, {}, { path: "/", archive: archive() }).catch(() => undefined);
-  await eventually("the copy ends", async () => copying === 0 || undefined);
+  await waitFor("the copy ends", async () => copying === 0 || undefined);
 });
 
 /** A program that says nothing, behind a stream. */
@@ -79,7 +79,7 @@ test("a program that has closed its input goes on, and its end leaves no stream 
   await session.closeInput();
   await Array.fromAsync(session.output);
   expect(await session.exitCode).toBe(0);
-  await eventually("both ends end", async () => open.size === 0 || undefined);
+  await waitFor("both ends end", async () => open.size === 0 || undefined);
 });
 
 test("a program that does not read its input is ended all the same", async () => {
@@ -87,4 +87,4 @@ test("a program that does not read its input is ended all the same", async () =>
   await session.write(megabyte);
   session.kill();
   expect(await exitCode).toBe(137);
-}, 20_000);
+});

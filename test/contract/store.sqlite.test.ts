@@ -17,7 +17,7 @@ import { join } from "node:path";
 import { SqliteStore, storeFileName } from "../../src/adapters/stores/sqlite-store.ts";
 import { StoreError } from "../../src/ports/store.ts";
 import { rounds } from "../rounds.ts";
-import { eventually } from "./eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { runStoreSuite } from "./store-suite.ts";
 
 const root = mkdtempSync(join(tmpdir(), "muster-store-"));
@@ -178,7 +178,7 @@ describe("sqlite store", () => {
       for (let version = 0; version < 5; version++) await put(`PASSWORD=hunter2 ${version}`);
       await put("deleted");
       expect(isKept()).toBe(true);
-      await eventually("it is written over", async () => (isKept() ? undefined : true));
+      await waitFor("it is written over", async () => (isKept() ? undefined : true));
       await put("later");
       cpSync(directory, copy, { recursive: true });
     } finally {
@@ -241,7 +241,7 @@ describe("sqlite store", () => {
       expect(entries.at(-1)?.index).toBe(last);
       expect(entries.length).toBe(last);
     }
-  }, 60_000);
+  });
 });
 
 const writerPath = join(import.meta.dir, "store.sqlite-writer.ts");

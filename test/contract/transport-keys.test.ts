@@ -20,7 +20,7 @@ import { openKeyring } from "../../src/node/identity/own-keyring.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import { TransportError, type PeerAddress } from "../../src/ports/transport.ts";
 import { AwakeClock } from "../awake-clock.ts";
-import { eventually, untilSo } from "./eventually.ts";
+import { waitFor } from "../wait-for.ts";
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
 
@@ -150,7 +150,7 @@ test("members call each other without a failure while their keys change; the for
   /** Until calls have been answered, both ways, that began after this one. */
   const talkOn = async (): Promise<void> => {
     const enough = answers.length + 4;
-    await eventually("they talk on", async () => (answers.length >= enough ? true : undefined));
+    await waitFor("they talk on", async () => (answers.length >= enough ? true : undefined));
   };
   const chain = await without(n1, n3, [n1, n2]);
   expect(await n2.keyring.adopt(chain)).toBe(true);
@@ -164,7 +164,7 @@ test("members call each other without a failure while their keys change; the for
 
   n3.transport.datagram(n1.peer.addresses[0] ?? "", new TextEncoder().encode("from n3"));
   n2.transport.datagram(n1.peer.addresses[0] ?? "", new TextEncoder().encode("from n2"));
-  await untilSo("n1 has heard something", () => n1.heard.length > 0);
+  await waitFor("n1 has heard something", () => n1.heard.length > 0);
   expect(n1.heard).toEqual(["from n2"]);
   expect(await call(n3, n1)).toContain("the fleet has forgotten n3");
   expect(await call(n1, n3)).toContain("the fleet has forgotten n3");

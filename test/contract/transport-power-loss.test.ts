@@ -20,20 +20,16 @@ const canEnter =
   Bun.which("ip") !== null;
 if (!isInside && !canEnter) console.log("skipped: power loss needs root, unshare, ip and nft");
 
-test.skipIf(isInside || !canEnter)(
-  "a silent machine, in a namespace",
-  async () => {
-    const test = [process.execPath, "test", "--timeout", "60000", import.meta.path];
-    const child = Bun.spawn(["unshare", "--net", ...test], {
-      env: { ...process.env, MUSTER_TEST_NAMESPACE: "1" },
-      stdout: "pipe",
-      stderr: "pipe",
-    });
-    const output = await new Response(child.stderr).text();
-    expect(await child.exited, output).toBe(0);
-  },
-  180_000,
-);
+test.skipIf(isInside || !canEnter)("a silent machine, in a namespace", async () => {
+  const test = [process.execPath, "test", "--timeout", "60000", import.meta.path];
+  const child = Bun.spawn(["unshare", "--net", ...test], {
+    env: { ...process.env, MUSTER_TEST_NAMESPACE: "1" },
+    stdout: "pipe",
+    stderr: "pipe",
+  });
+  const output = await new Response(child.stderr).text();
+  expect(await child.exited, output).toBe(0);
+});
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
 const dead = "127.0.0.2";
@@ -142,7 +138,7 @@ describe.skipIf(!isInside)("inside", () => {
     expect(await a.transport.probe(b.peer, { timeoutMs: 200 })).toBe("timeout");
     expect(await codeOf(stream.incoming[Symbol.asyncIterator]().next())).toBe("unreachable");
     expect(clock.now()).toBeLessThan(8_000);
-  }, 20_000);
+  });
 
   test("back at the same address after a restart, posts and calls get through within a second", async () => {
     for (const offMs of [300, 1_500, 5_000]) {
@@ -164,7 +160,7 @@ describe.skipIf(!isInside)("inside", () => {
       );
       for (const transport of open.splice(0)) await transport.close();
     }
-  }, 40_000);
+  });
 
   test("a cut that heals: what waited is answered, posts stay in order", async () => {
     const { a, b, posts } = await pair();
@@ -185,7 +181,7 @@ describe.skipIf(!isInside)("inside", () => {
     expect(backMs).toBeLessThan(1_500);
     expect(posts).toEqual(posts.toSorted((x, y) => x - y));
     expect(new Set(posts).size).toBe(posts.length);
-  }, 20_000);
+  });
 
   test("no route and no neighbour are unreachable, not refusals", async () => {
     const { a } = await pair();
@@ -211,5 +207,5 @@ describe.skipIf(!isInside)("inside", () => {
       "refused refused",
       "refused refused",
     ]);
-  }, 20_000);
+  });
 });

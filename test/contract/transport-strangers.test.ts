@@ -220,6 +220,7 @@ test("a probe that was refused says so, also when its own process stood still un
   ];
   await gone.transport.close();
   const outcome = asking.transport.probe(gone.peer, { timeoutMs: 50 });
+  // The fault: this process stalls for longer than the timeout.
   Bun.sleepSync(100);
   expect(await outcome).toBe("refused");
 });
@@ -232,6 +233,7 @@ test("a probe that was accepted says so, also when its own process stood still u
     { id: "a".repeat(32), addresses: [`127.0.0.1:${mute.port}`] },
     { timeoutMs: 50 },
   );
+  // The fault: this process stalls for longer than the timeout.
   Bun.sleepSync(100);
   expect(await outcome).toBe("accepted");
 });
@@ -246,6 +248,7 @@ test("a call is answered, also when its own process stood still until its time w
     asking.transport.call(asked.peer, "echo", Uint8Array.of(7), { timeoutMs });
   await call(20_000);
   const answer = call(500);
+  // The fault: this process stalls for longer than the timeout.
   Bun.sleepSync(700);
   expect([...(await answer)]).toEqual([7]);
 });

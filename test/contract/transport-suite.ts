@@ -9,6 +9,7 @@ import {
   type Transport,
   type TransportHandlers,
 } from "../../src/ports/transport.ts";
+import { waitFor } from "../wait-for.ts";
 
 export interface SuiteNode {
   readonly transport: Transport;
@@ -36,15 +37,6 @@ export const deaf: TransportHandlers = {
 
 const text = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
 const bytesOf = (content: string): Uint8Array => new TextEncoder().encode(content);
-
-/** Resolves when `holds` does; checked after every turn of the event loop. */
-export async function until(holds: () => boolean, limitMs = 10_000): Promise<void> {
-  const end = performance.now() + limitMs;
-  while (!holds()) {
-    if (performance.now() > end) throw new Error(`not so within ${limitMs} ms: ${holds.toString()}`);
-    await new Promise((resolve) => setTimeout(resolve, 1));
-  }
-}
 
 export async function codeOf(promise: Promise<unknown>): Promise<string> {
   try {
@@ -109,15 +101,15 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       const to = b.peer.addresses[0] ?? "";
       c.transport.datagram(to, bytesOf("hello"));
       c.transport.datagram(to, new Uint8Array(datagramBytesMax));
-      await until(() => datagrams.length === 2);
+      await waitFor("two datagrams arrive", () => datagrams.length === 2);
       expect(datagrams[0]?.payload).toBe("hello");
       b.transport.datagram(datagrams[0]?.from ?? "", bytesOf("back"));
-      await until(() => answers.length === 1);
+      await waitFor("the reply arrives", () => answers.length === 1);
       expect(() => c.transport.datagram(to, new Uint8Array(datagramBytesMax + 1))).toThrow(TransportError);
       c.transport.datagram(await harness.silentAddress(), bytesOf("lost"));
       c.transport.datagram(await harness.refusingAddress(), bytesOf("lost"));
       c.transport.datagram(to, bytesOf("after"));
-      await until(() => datagrams.length === 3);
+      await waitFor("the third datagram arrives", () => datagrams.length === 3);
     });
 
     test("posts arrive in order, each once, from the node that sent them, whatever their size", async () => {
@@ -128,7 +120,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
           "raft",
           new Uint8Array([i >> 8, i & 255, ...(i % 50 === 0 ? new Uint8Array(100_000) : [])]),
         );
-      await until(() => posts.length === 500);
+      await waitFor("all posts arrive", () => posts.length === 500);
       expect(posts.map(({ payload }) => (payload[0] ?? 0) * 256 + (payload[1] ?? 0))).toEqual(
         Array.from({ length: 500 }, (_, i) => i),
       );
@@ -220,7 +212,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       expect(await a.transport.probe(wrong, { timeoutMs: 300 })).toBe("timeout");
       a.transport.post(wrong, "raft", bytesOf("for c"));
       a.transport.post(b.peer, "raft", bytesOf("for b"));
-      await until(() => posts.length > 0);
+      await waitFor("a post arrives", () => posts.length > 0);
       expect(posts.map(({ payload }) => text(payload))).toEqual(["for b"]);
     });
 
@@ -285,7 +277,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
         }
       })();
       const broken = codeOf(writing);
-      await until(() => written >= 512 * 1024);
+      await waitFor("the stream has taken 512 KiB", () => written >= 512 * 1024);
       expect(text(await a.transport.call(b.peer, "echo", bytesOf("x"), quick))).toBe("x");
       const before = written;
       for (let i = 0; i < 20; i++) await a.transport.call(b.peer, "echo", bytesOf("x"), quick);
@@ -325,7 +317,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       const again = await b.restart(handlers);
       expect(text(await a.transport.call(again.peer, "echo", bytesOf("3"), quick))).toBe("3");
       a.transport.post(again.peer, "raft", bytesOf("there"));
-      await until(() => posts.length > 0);
+      await waitFor("a post arrives", () => posts.length > 0);
       expect(posts.map(({ payload }) => text(payload))).toEqual(["there"]);
     });
 

@@ -3,13 +3,12 @@ import { afterAll, expect, test } from "bun:test";
 import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Task } from "../../src/programs/tasks/task.ts";
-import { eventually } from "../contract/eventually.ts";
 import { canRun } from "../integration/machine-needs.ts";
-import { until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
 import { Fleet, registryHost } from "./fleet.ts";
 
 let fleet: Fleet | undefined;
-afterAll(async () => fleet?.down(), 60_000);
+afterAll(async () => fleet?.down());
 
 test.skipIf(!canRun("a shipped program in a lab", ["curl", "skopeo"]))(
   "tasks is added, answers as Orion does, follows its agent's build, and is removed",
@@ -26,7 +25,7 @@ test.skipIf(!canRun("a shipped program in a lab", ["curl", "skopeo"]))(
 
     expect(await lab.text("n1", "add", "tasks")).toBe("tasks/tasks: running, 1 replica\n");
     for (const machine of lab.machines) {
-      const nodes = await eventually(`the port is open on ${machine}`, () =>
+      const nodes = await waitFor(`the port is open on ${machine}`, () =>
         curl(machine, "localhost:8000/nodes").catch(() => undefined),
       );
       expect(JSON.parse(nodes)).toContainEqual({
@@ -42,21 +41,19 @@ test.skipIf(!canRun("a shipped program in a lab", ["curl", "skopeo"]))(
     const posted = await curl("n1", "-X", "POST", "localhost:8000/tasks", "-d", body, "-w", "%{http_code}");
     expect(posted).toEndWith("\n201");
     const { ID }: Task = JSON.parse(posted.slice(0, -3));
-    await until("the task runs", 30_000, async () =>
-      (await raft()).tasks[0]?.State === 2 ? undefined : "not yet",
-    );
+    await waitFor("the task runs", async () => (await raft()).tasks[0]?.State === 2);
     const inside = () => lab.text("n1", "exec", "tasks/tasks", "--", "muster", "ps");
     expect(await inside()).toContain(`task-${ID}`);
 
     const added = await lab.withInput("n1", "sesame\n", "add", "tasks", "token=-");
     expect(added.errors).not.toContain("muster:");
-    await until("the token is asked for", 20_000, async () => {
+    await waitFor("the token is asked for", async () => {
       const said = await curl("n2", "localhost:8000/raft").catch(String);
-      return said.includes("Bearer") && lab.containers("tasks").length === 1 ? undefined : said;
+      return (said.includes("Bearer") && lab.containers("tasks").length === 1) || notYet(said);
     });
 
     const replica = async () => (await lab.inspect("n1", "tasks/tasks")).replicas.find(({ ready }) => ready);
-    const before = await eventually("the replica is ready", replica);
+    const before = await waitFor("the replica is ready", replica);
     const sources = join(lab.directory, "muster");
     writeFileSync(
       sources,
@@ -65,12 +62,13 @@ test.skipIf(!canRun("a shipped program in a lab", ["curl", "skopeo"]))(
     chmodSync(sources, 0o755);
     await lab.lab("kill-agent", before.nodeName);
     await lab.lab("start-agent", before.nodeName, "--program", sources);
-    await until("the replica runs the sources, in place", 40_000, async () => {
+    await waitFor("the replica runs the sources, in place", async () => {
       const now = await replica().catch(() => undefined);
       const isNew = now?.containers[0]?.imageDigest !== before.containers[0]?.imageDigest;
-      return now?.promise === before.promise && now.restarts === 1 && isNew
-        ? undefined
-        : JSON.stringify(now ?? "not ready");
+      return (
+        (now?.promise === before.promise && now.restarts === 1 && isNew) ||
+        notYet(JSON.stringify(now ?? "not ready"))
+      );
     });
     await lab.text(before.nodeName, "image", "prune", "--all");
     expect(await inside()).toContain(`task-${ID}`);
@@ -80,5 +78,4 @@ test.skipIf(!canRun("a shipped program in a lab", ["curl", "skopeo"]))(
     expect(await lab.text("n1", "remove", "tasks")).toBe("tasks/tasks: gone\n");
     expect(lab.containers("tasks")).toEqual([]);
   },
-  240_000,
 );

@@ -7,7 +7,8 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { PromiseView } from "../../src/model/views.ts";
 import { rounds } from "../rounds.ts";
-import { missingTools, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools } from "./binary.ts";
 import { Fleet, type Container } from "./fleet.ts";
 import { pictureOf, type MachinePicture } from "./machine-picture.ts";
 
@@ -24,7 +25,6 @@ function dice(limit: number): number {
 }
 
 const machine = "n1";
-const perKillMs = 3_000;
 
 describe.skipIf(missing.length > 0)("one machine", () => {
   let fleet: Fleet;
@@ -37,8 +37,8 @@ describe.skipIf(missing.length > 0)("one machine", () => {
     await fleet.text(machine, "delete", "first", "--wait");
     await untilNothingPromised();
     before = await pictureOf(fleet, machine);
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   /** Scales, makes and deletes without pause, whatever is answered; the last acknowledged size, or -1 when nobody knows. */
   class Load {
@@ -73,11 +73,11 @@ describe.skipIf(missing.length > 0)("one machine", () => {
   }
 
   async function untilNothingPromised(): Promise<void> {
-    await until("nothing is promised", 60_000, async () => {
+    await waitFor("nothing is promised", async () => {
       const said = await fleet.on(machine, "promises", "--node", "--json");
-      if (said.code !== 0) return said.errors;
+      if (said.code !== 0) return notYet(said.errors);
       const { promises }: { readonly promises: readonly PromiseView[] } = JSON.parse(said.out);
-      return promises.length === 0 ? undefined : said.out;
+      return promises.length === 0 || notYet(said.out);
     });
   }
 
@@ -89,62 +89,58 @@ describe.skipIf(missing.length > 0)("one machine", () => {
 
   async function untilSettled(load: Load): Promise<void> {
     let desired = -1;
-    await until("the size of tide is known", 30_000, async () => {
+    await waitFor("the size of tide is known", async () => {
       const said = await fleet.on(machine, "inspect", "tide", "--json");
-      if (said.code !== 0) return said.errors;
+      if (said.code !== 0) return notYet(said.errors);
       desired = JSON.parse(said.out).desired;
-      return undefined;
+      return true;
     });
     if (load.acknowledged > 0) expect(desired).toBe(load.acknowledged);
-    await fleet.untilExactly(machine, "tide", desired, 60_000);
+    await fleet.untilExactly(machine, "tide", desired);
   }
 
   async function untilAsBefore(): Promise<void> {
     for (const { name } of await fleet.json<readonly { readonly name: string }[]>(machine, "ps"))
-      await until(`${name} is deleted`, 30_000, async () => {
+      await waitFor(`${name} is deleted`, async () => {
         const said = await fleet.on(machine, "delete", name, "--wait");
-        return said.code === 0 || /no deployment/.test(said.errors) ? undefined : said.errors;
+        return said.code === 0 || /no deployment/.test(said.errors) || notYet(said.errors);
       });
     await untilNothingPromised();
     let after: MachinePicture | undefined;
-    await until("the machine is as it was", 40_000, async () => {
+    await waitFor("the machine is as it was", async () => {
       after = await pictureOf(fleet, machine);
-      return Bun.deepEquals(after, before) ? undefined : "not yet";
+      return Bun.deepEquals(after, before);
     }).catch(() => undefined);
     expect(after).toEqual(before);
   }
 
-  test(
-    "its agent is killed at any moment under load: nothing is lost, doubled or left behind",
-    async () => {
-      await fleet.text(machine, "run", fleet.image, "--name", "rock", "-r", "3", "-p", "80", "--wait");
-      await fleet.text(machine, "run", fleet.image, "--name", "tide", "-r", "2", "--wait");
-      const rocks = fleet.containers("rock");
-      const load = new Load();
-      try {
-        for (let round = 0; round < kills; round++) {
-          // Short waits meet a start, long ones a step of a container.
-          await Bun.sleep(dice(round % 3 === 0 ? 40 : 400));
-          await fleet.lab("kill-agent", machine);
-          // As of an agent that was killed between making a container's directory and writing what it is.
-          if (round === 0) mkdirSync(join(fleet.dataDirectory(machine), "containers/containers/lost-0"));
-          expect(fleet.containers("rock")).toEqual(rocks);
-          expectNoDoubles("tide");
-          await fleet.lab("start-agent", machine);
-          expect(fleet.containers("rock")).toEqual(rocks);
-          expectNoDoubles("tide");
-        }
-      } finally {
-        await load.stop();
+  test("its agent is killed at any moment under load: nothing is lost, doubled or left behind", async () => {
+    await fleet.text(machine, "run", fleet.image, "--name", "rock", "-r", "3", "-p", "80", "--wait");
+    await fleet.text(machine, "run", fleet.image, "--name", "tide", "-r", "2", "--wait");
+    const rocks = fleet.containers("rock");
+    const load = new Load();
+    try {
+      for (let round = 0; round < kills; round++) {
+        // Short waits meet a start, long ones a step of a container.
+        await Bun.sleep(dice(round % 3 === 0 ? 40 : 400));
+        await fleet.lab("kill-agent", machine);
+        // As of an agent that was killed between making a container's directory and writing what it is.
+        if (round === 0) mkdirSync(join(fleet.dataDirectory(machine), "containers/containers/lost-0"));
+        expect(fleet.containers("rock")).toEqual(rocks);
+        expectNoDoubles("tide");
+        await fleet.lab("start-agent", machine);
+        expect(fleet.containers("rock")).toEqual(rocks);
+        expectNoDoubles("tide");
       }
-      await untilSettled(load);
-      expect(fleet.containers("rock")).toEqual(rocks);
-      const restarts = (await fleet.inspect(machine, "rock")).replicas.map((replica) => replica.restarts);
-      expect(restarts).toEqual([0, 0, 0]);
-      await untilAsBefore();
-    },
-    60_000 + kills * perKillMs + 120_000,
-  );
+    } finally {
+      await load.stop();
+    }
+    await untilSettled(load);
+    expect(fleet.containers("rock")).toEqual(rocks);
+    const restarts = (await fleet.inspect(machine, "rock")).replicas.map((replica) => replica.restarts);
+    expect(restarts).toEqual([0, 0, 0]);
+    await untilAsBefore();
+  });
 
   test("it loses power under load: what was promised returns, and nothing else", async () => {
     await fleet.text(machine, "run", fleet.image, "--name", "rock", "-p", "18090:80", "--wait");
@@ -156,9 +152,9 @@ describe.skipIf(missing.length > 0)("one machine", () => {
       await load.stop();
       expect([...fleet.containers("rock"), ...fleet.containers("tide")]).toEqual([]);
       await fleet.lab("start", machine);
-      await fleet.untilExactly(machine, "rock", 1, 30_000);
+      await fleet.untilExactly(machine, "rock", 1);
       await untilSettled(load);
     }
     await untilAsBefore();
-  }, 240_000);
+  });
 });

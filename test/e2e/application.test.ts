@@ -3,8 +3,9 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentView } from "../../src/model/views.ts";
+import { notYet, waitFor } from "../wait-for.ts";
 import { applicationPrograms, pushApplicationImages } from "./application-images.ts";
-import { missingTools, run, until, type Ran } from "./binary.ts";
+import { missingTools, run, type Ran } from "./binary.ts";
 import { Fleet, registryHost } from "./fleet.ts";
 
 const missing = [...missingTools(), ...applicationPrograms.filter((program) => Bun.which(program) === null)];
@@ -41,8 +42,8 @@ describe.skipIf(missing.length > 0)("an application", () => {
     await pushApplicationImages(fleet);
     path = join(fleet.directory, "shop/compose.yaml");
     await Bun.write(path, composeFile);
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   /** Asks for a page by the port that each machine publishes; the answer may be an error of curl. */
   const ask = (machine: string, page: string, ...flags: readonly string[]): Promise<Ran> => {
@@ -60,22 +61,22 @@ describe.skipIf(missing.length > 0)("an application", () => {
     defined((await services(machine)).get(service)?.replicas[0]?.nodeName, service);
   /** Through the web server to the queue, to the worker and back. */
   const deliver = async (machine: string, order: string): Promise<void> => {
-    await until(`${order} is taken`, 30_000, async () => {
+    await waitFor(`${order} is taken`, async () => {
       const { out, errors } = await ask(machine, "cgi-bin/orders", "--data", order);
-      return /^\d+$/m.test(out) ? undefined : out + errors;
+      return /^\d+$/m.test(out) || notYet(out + errors);
     });
     await untilDelivered(machine, order);
   };
-  const untilDelivered = (machine: string, order: string): Promise<void> =>
-    until(`${order} is delivered`, 30_000, async () => {
+  const untilDelivered = (machine: string, order: string): Promise<unknown> =>
+    waitFor(`${order} is delivered`, async () => {
       const { out, errors } = await ask(machine, "cgi-bin/orders");
-      return out.split("\n").includes(order) ? undefined : out + errors;
+      return out.split("\n").includes(order) || notYet(out + errors);
     });
 
   test("runs from its file as it is", async () => {
     await fleet.text("n1", "apply", "-f", path, "--wait");
     await deliver("n3", "first");
-  }, 60_000);
+  });
 
   test("goes on elsewhere without a machine that has none of its data", async () => {
     // Where the queue's machine runs everything, another one takes the web server over.
@@ -98,7 +99,7 @@ describe.skipIf(missing.length > 0)("an application", () => {
     console.log(`    an order is delivered ${Math.round(performance.now() - startedAt)} ms after the cut`);
     await fleet.lab("start", lost);
     await fleet.untilWhole();
-  }, 90_000);
+  });
 
   test("waits for the machine that has its data, says so, and finds them there", async () => {
     const lost = await holderOf("n1", "queue");
@@ -107,7 +108,7 @@ describe.skipIf(missing.length > 0)("an application", () => {
       "one that lives",
     );
     await fleet.lab("kill", lost);
-    await until("all but the queue run", 30_000, async () => {
+    await waitFor("all but the queue run", async () => {
       const page = await ask(alive, "");
       const said = await fleet.text(alive, "ps", "-n", "shop");
       const isSo =
@@ -115,13 +116,13 @@ describe.skipIf(missing.length > 0)("an application", () => {
         /web +1\/1 .* ok$/m.test(said) &&
         /worker +1\/1 .* ok$/m.test(said) &&
         said.includes(`waits for ${lost}, which has the data (volume orders); start ${lost} again`);
-      return isSo ? undefined : said + page.errors;
+      return isSo || notYet(said + page.errors);
     });
     await fleet.lab("start", lost);
     await untilDelivered(alive, "first");
     await deliver(alive, "third");
     await fleet.untilWhole();
-  }, 90_000);
+  });
 
   test("is changed, deleted and applied again, and has what it had", async () => {
     await Bun.write(path, composeFile.replaceAll("worker:", "delivery:"));
@@ -135,5 +136,5 @@ describe.skipIf(missing.length > 0)("an application", () => {
     await deliver("n2", "fifth");
     const { out } = await ask("n3", "cgi-bin/orders");
     expect(out.trim().split("\n")).toEqual(["fifth", "fourth", "third", "second", "first"]);
-  }, 90_000);
+  });
 });

@@ -7,7 +7,8 @@ import { writeBackup } from "../../src/edge/backup/backup-file.ts";
 import { containerResourcesDefault, singleContainer } from "../../src/model/template.ts";
 import type { DeploymentView, StatusView } from "../../src/model/views.ts";
 import { createFleet } from "../../src/node/identity/found.ts";
-import { binaryPath, buildIfOld, missingTools, run, until, type Ran } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, buildIfOld, missingTools, run, type Ran } from "./binary.ts";
 import { Fleet, registryHost } from "./fleet.ts";
 
 const missing = missingTools();
@@ -31,8 +32,8 @@ describe.skipIf(missing.length > 0)("a backup", () => {
         `name: api\nnamespace: shop\nimage: ${fleet.image}\nreplicas: 2\nenv: {GREETING: hello}\n`,
       ].join("---\n"),
     );
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   /** Like a machine that has just been installed: no agent, nothing on its disk. */
   async function renew(machine: string): Promise<void> {
@@ -75,11 +76,11 @@ describe.skipIf(missing.length > 0)("a backup", () => {
 
   /** Everything as the manifest says, once. */
   async function untilAllRuns(machine: string): Promise<void> {
-    await fleet.untilExactly(machine, "web", 3, 40_000);
-    await until("api runs", 40_000, async () => {
+    await fleet.untilExactly(machine, "web", 3);
+    await waitFor("api runs", async () => {
       const view = await fleet.inspect(machine, "shop/api");
       const live = fleet.containers("api");
-      return view.running === 2 && live.length === 2 ? undefined : JSON.stringify([view, live]);
+      return (view.running === 2 && live.length === 2) || notYet(JSON.stringify([view, live]));
     });
   }
 
@@ -125,7 +126,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     );
     expect(applied.map(({ changed }) => changed)).toEqual([false, false]);
     expect(fleet.containers("web")).toEqual(before);
-  }, 120_000);
+  });
 
   test("is refused while its fleet lives, and on a machine that has one; nothing is touched", async () => {
     await renew("n3");
@@ -136,7 +137,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     const over = await up("n2", "--restore", file);
     expect([over.code, over.errors]).toEqual([1, expect.stringContaining("is a member of a fleet already")]);
     expect((await up("n2")).errors).toBe("");
-  }, 60_000);
+  });
 
   test("restored on both sides of a cut: one of each deployment is left when they meet", async () => {
     await fleet.lab("cut", "n3");
@@ -146,7 +147,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     await untilAllRuns("n1");
     await untilAllRuns("n3");
     expect((await fleet.cohort("n3", "web")).group).toBe((await fleet.cohort("n1", "web")).group);
-  }, 120_000);
+  });
 
   test("restored while a part of the old fleet is out of reach: that gives way when it is back", async () => {
     const second = `${file}.2`;
@@ -166,7 +167,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     expect(new Set(fleet.containers("web").map(({ machine }) => machine))).toEqual(new Set(["n1"]));
     await fleet.text("n1", "restart", "web", "--wait");
     expect(new Set(fleet.containers("web").map(({ machine }) => machine)).size).toBeGreaterThan(1);
-  }, 120_000);
+  });
 
   test("of the one machine that is left rebuilds the fleet in its place, with what its volumes hold", async () => {
     const last = `${file}.3`;
@@ -175,14 +176,14 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     const left = db?.machine ?? "";
     await fleet.text(left, "exec", "db", "--", "sh", "-c", "echo kept > /data/file");
     await Promise.all(fleet.machines.filter((one) => one !== left).map((one) => fleet.lab("kill", one)));
-    await until("the others are missed", 20_000, async () => {
+    await waitFor("the others are missed", async () => {
       const { alive } = (await fleet.json<StatusView>(left, "status")).members;
-      return alive === 1 ? undefined : `${alive} alive`;
+      return alive === 1 || notYet(`${alive} alive`);
     });
     // Until it leads them all, it has no word that is a backup.
-    await until("a backup of what is left", 30_000, async () => {
+    await waitFor("a backup of what is left", async () => {
       const { code, errors } = await backup(left, last);
-      return code === 0 ? undefined : errors;
+      return code === 0 || notYet(errors);
     });
     await fleet.text(left, "down");
     const directory = fleet.dataDirectory(left);
@@ -192,7 +193,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     await untilAllRuns(left);
     await fleet.untilExactly(left, "db", 1);
     expect(await fleet.text(left, "exec", "db", "--", "cat", "/data/file")).toBe("kept\n");
-  }, 120_000);
+  });
 });
 
 describe.skipIf(missing.length > 0)("a restore that is killed", () => {
@@ -227,8 +228,9 @@ describe.skipIf(missing.length > 0)("a restore that is killed", () => {
         "127.0.0.1:0",
       ];
       const agent = Bun.spawn([...words, "--restore", file], { stdio: ["ignore", "ignore", "ignore"] });
-      await until(`${moment} is there`, 20_000, async () =>
-        existsSync(join(data, moment)) || agent.exitCode !== null ? undefined : "not yet",
+      await waitFor(
+        `${moment} is there`,
+        async () => existsSync(join(data, moment)) || agent.exitCode !== null,
       );
       agent.kill("SIGKILL");
       await agent.exited;
@@ -245,5 +247,5 @@ describe.skipIf(missing.length > 0)("a restore that is killed", () => {
       } finally {
         await run([binaryPath, "--data-dir", data, "down"]);
       }
-    }, 60_000);
+    });
 });

@@ -74,19 +74,3 @@ export async function mustRun(
   if (code !== 0) throw new Error(`${words.join(" ")}: exit code ${code}\n${out}${errors}`);
   return out;
 }
-
-/** Asks again until `probe` says undefined: nothing is missing. The last reason is in the error. */
-export async function until(
-  what: string,
-  timeoutMs: number,
-  probe: () => Promise<string | undefined>,
-): Promise<void> {
-  const giveUpAt = performance.now() + timeoutMs;
-  for (;;) {
-    const missing = await probe();
-    if (missing === undefined) return;
-    if (performance.now() > giveUpAt)
-      throw new Error(`still not so after ${timeoutMs} ms: ${what}: ${missing}`);
-    await Bun.sleep(20);
-  }
-}

@@ -2,7 +2,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { killProcess } from "../../src/lab/processes.ts";
-import { binaryPath, missingTools, run, until } from "./binary.ts";
+import { waitFor } from "../wait-for.ts";
+import { binaryPath, missingTools, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = missingTools();
@@ -25,8 +26,8 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
   beforeAll(async () => {
     fleet = await Fleet.up("chaos", 3);
     await fleet.text("n1", "run", fleet.image, "--name", "web", "-r", "3", "--wait");
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   test("an agent alone: nothing stops, and nothing is moved", async () => {
     const said = await chaos(fleet, "--kill", "agent");
@@ -35,7 +36,7 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
       /^the agent of n\d killed, away for \d+ ms: nothing stopped, its container ran on\n$/,
     );
     expect(await fleet.text("n1", "events", "web")).not.toContain("broken");
-  }, 60_000);
+  });
 
   test("most voters, and all machines but one: whole after the set wait, and the others come back", async () => {
     const said = await chaos(fleet, "--kill", "majority", "all-but-one", "--json");
@@ -53,7 +54,7 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
     await fleet.untilExactly("n1", "web", 3);
     const events = await fleet.text("n1", "events", "web");
     expect(events.match(/founded anew/g)?.length).toBe(2);
-  }, 180_000);
+  });
 });
 
 describe.skipIf(missing.length > 0)("chaos on one machine", () => {
@@ -61,8 +62,8 @@ describe.skipIf(missing.length > 0)("chaos on one machine", () => {
   beforeAll(async () => {
     fleet = await Fleet.up("alone", 1);
     await fleet.text("n1", "run", fleet.image, "--name", "web", "--wait");
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   test("leaves it its power, and says that none would be left", async () => {
     for (const kind of ["majority", "all-but-one"]) {
@@ -70,16 +71,14 @@ describe.skipIf(missing.length > 0)("chaos on one machine", () => {
       expect([said.code, said.errors]).toEqual([1, expect.stringContaining("the lab has one machine")]);
     }
     expect((await fleet.status()).map(({ power }) => power)).toEqual(["on"]);
-  }, 60_000);
+  });
 
   test("says so when a container ends while its agent is away, and gives the machine its agent back", async () => {
     const round = chaos(fleet, "--kill", "agent");
-    await until("the agent is gone", 20_000, async () =>
-      fleet.agentPids("n1").length === 0 ? undefined : "it runs",
-    );
+    await waitFor("the agent is gone", async () => fleet.agentPids("n1").length === 0);
     for (const pid of fleet.containers("web").flatMap(({ pids }) => pids)) killProcess(pid);
     const said = await round;
     expect([said.code, said.errors]).toEqual([1, expect.stringContaining("replica 0 ended on n1")]);
     expect((await fleet.status())[0]?.agent).toBe("running");
-  }, 60_000);
+  });
 });

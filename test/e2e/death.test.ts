@@ -6,7 +6,8 @@ import { ProblemError } from "../../src/model/problem.ts";
 import type { NodeView } from "../../src/model/views.ts";
 import type { WriteAnswer } from "../../src/node/node-api.ts";
 import { rounds } from "../rounds.ts";
-import { binaryPath, missingTools, mustRun, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, missingTools, mustRun } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = missingTools();
@@ -43,7 +44,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
   beforeAll(async () => {
     console.log(`    E2E_SEED=${seed}`);
     fleet = await Fleet.up("death", 3);
-  }, 120_000);
+  });
   afterEach(async () => {
     // Each test finds all machines on and linked, whatever the one before it did.
     await fleet.lab("heal");
@@ -54,8 +55,8 @@ describe.skipIf(missing.length > 0)("deaths", () => {
     await fleet.untilWhole();
     for (const view of await fleet.json<readonly { name: string }[]>("n1", "ps"))
       await fleet.text("n1", "delete", view.name, "--wait");
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   const other = (machine: string) => fleet.machines.filter((one) => one !== machine);
   const anyOf = (from: readonly string[]): string => from[dice(from.length)] ?? "n1";
@@ -79,7 +80,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
       expect(Math.min(...each)).toBeLessThan(10_000);
     }
     await fleet.untilExactly("n2", "web", 3);
-  }, 180_000);
+  });
 
   test("agents die at any moment under load: what runs goes on, is adopted, and is not doubled", async () => {
     await run("rock", 3);
@@ -117,12 +118,12 @@ describe.skipIf(missing.length > 0)("deaths", () => {
     expect(fleet.containers("rock")).toEqual(before);
     const { desired } = await fleet.inspect("n1", "tide");
     if (acknowledged > 0) expect(desired).toBe(acknowledged);
-    await fleet.untilExactly("n1", "tide", desired, 30_000);
+    await fleet.untilExactly("n1", "tide", desired);
     const [rock, tide] = [await fleet.inspect("n2", "rock"), await fleet.inspect("n2", "tide")];
     expect(rock.replicas.map((replica) => replica.restarts)).toEqual([0, 0, 0]);
     const addresses = [...rock.replicas, ...tide.replicas].map((replica) => replica.ipv4);
     expect(addresses).toEqual([...new Set(addresses)]);
-  }, 180_000);
+  });
 
   test("an acknowledged write outlives the agents that have it, killed as its answer comes", async () => {
     await run("ledger", 1);
@@ -152,7 +153,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
       .map((line): HistoryEvent => JSON.parse(line))
       .filter((one) => one.kind === "scaled");
     expect(scaled.length).toBeGreaterThanOrEqual(changes);
-  }, 600_000);
+  });
 
   test("an acknowledged write outlives the power of the steward's machine, lost right after it", async () => {
     await run("ledger", 1);
@@ -167,19 +168,19 @@ describe.skipIf(missing.length > 0)("deaths", () => {
       await fleet.lab("start", steward);
       await fleet.untilWhole();
     }
-  }, 240_000);
+  });
 
   const ledger = { namespace: "default", name: "ledger" };
 
   /** A fleet that elects may refuse for a moment; each refusal says so. */
   async function answered(write: () => Promise<WriteAnswer>): Promise<WriteAnswer> {
     let answer: WriteAnswer | undefined;
-    await until("a write is answered", 20_000, async () => {
+    await waitFor("a write is answered", async () => {
       try {
         answer = await write();
-        return undefined;
+        return true;
       } catch (error) {
-        if (error instanceof ProblemError) return error.message;
+        if (error instanceof ProblemError) return notYet(error.message);
         throw error;
       }
     });
@@ -189,23 +190,24 @@ describe.skipIf(missing.length > 0)("deaths", () => {
 
   /** The processes of the killed one may still be going. */
   async function startAgent(machine: string): Promise<void> {
-    await until(`the agent of ${machine} is gone`, 5_000, async () =>
-      fleet.agentPids(machine).length === 0 ? undefined : "it still ends",
+    await waitFor(
+      `the agent of ${machine} is gone`,
+      async () => fleet.agentPids(machine).length === 0 || notYet("it still ends"),
     );
     await fleet.lab("start-agent", machine);
   }
 
   async function stewardOf(name: string): Promise<string> {
     let steward = "";
-    await until(`${name} has a steward`, 20_000, async () => {
+    await waitFor(`${name} has a steward`, async () => {
       for (const machine of fleet.machines) {
         const said = await fleet.on(machine, "cohort", "show", name, "--json");
         if (said.code !== 0) continue;
         const members: readonly { name: string; roles: readonly string[] }[] = JSON.parse(said.out).members;
         steward = members.find((member) => member.roles.includes("steward"))?.name ?? "";
-        if (steward !== "") return undefined;
+        if (steward !== "") return true;
       }
-      return "nobody says";
+      return notYet("nobody says");
     });
     return steward;
   }
@@ -213,13 +215,13 @@ describe.skipIf(missing.length > 0)("deaths", () => {
   /** From the steward's own word, once there is one again. */
   async function expectDesired(machine: string, name: string, wanted: number): Promise<void> {
     let desired = -1;
-    await until(`a steward of ${name} answers`, 20_000, async () => {
+    await waitFor(`a steward of ${name} answers`, async () => {
       const said = await fleet.on(machine, "inspect", name, "--json");
-      if (said.code !== 0) return said.errors;
+      if (said.code !== 0) return notYet(said.errors);
       const view = JSON.parse(said.out);
-      if (view.freshness.source !== "steward") return `known from ${view.freshness.source}`;
+      if (view.freshness.source !== "steward") return notYet(`known from ${view.freshness.source}`);
       desired = view.desired;
-      return undefined;
+      return true;
     });
     expect(desired).toBe(wanted);
   }
@@ -240,21 +242,21 @@ describe.skipIf(missing.length > 0)("deaths", () => {
       const kept = fleet.containers("web").filter((one) => one.machine === victim);
       const cutAt = performance.now();
       await fleet.lab("cut", victim);
-      await until("three run on the others", 20_000, async () => {
+      await waitFor("three run on the others", async () => {
         const there = fleet.containers("web").filter((one) => one.machine !== victim);
-        return there.length === 3 ? undefined : `${there.length} run there`;
+        return there.length === 3 || notYet(`${there.length} run there`);
       });
       const movedMs = Math.round(performance.now() - cutAt);
       // A node keeps what it promised while it is cut off from everybody.
       expect(fleet.containers("web").filter((one) => one.machine === victim)).toEqual(kept);
-      await until(`${victim} takes the others for dead`, 20_000, async () => {
+      await waitFor(`${victim} takes the others for dead`, async () => {
         const dead = (await fleet.nodes(victim)).filter(({ status }) => status === "dead");
-        return dead.length === 2 ? undefined : `${dead.length} are`;
+        return dead.length === 2 || notYet(`${dead.length} are`);
       });
       const others = runningBut(victim);
       const healedAt = performance.now();
       await fleet.lab("heal");
-      await fleet.untilExactly(witness, "web", 3, 30_000);
+      await fleet.untilExactly(witness, "web", 3);
       console.log(
         `    moved after ${movedMs} ms, single again ${Math.round(performance.now() - healedAt)} ms after healing`,
       );
@@ -262,7 +264,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
       // Nobody believes what the victim thought of those that never lost each other.
       expect(runningBut(victim)).toEqual(others);
     }
-  }, 180_000);
+  });
 
   test("delete sticks when a dead machine comes back", async () => {
     await run("gone", 3);
@@ -271,36 +273,37 @@ describe.skipIf(missing.length > 0)("deaths", () => {
       if (fleet.containers("gone").length === 0) await run("gone", 3);
       const witness = anyOf(other(victim));
       await fleet.lab("kill", victim);
-      await until(`${victim} is dead`, 20_000, async () => {
+      await waitFor(`${victim} is dead`, async () => {
         const nodes: readonly NodeView[] = await fleet.nodes(witness);
-        return nodes.find((node) => node.name === victim)?.status === "dead" ? undefined : "not yet";
+        return nodes.find((node) => node.name === victim)?.status === "dead";
       });
-      await until("deleted", 20_000, async () => {
+      await waitFor("deleted", async () => {
         const said = await fleet.on(witness, "delete", "gone");
-        return said.code === 0 ? undefined : said.errors;
+        return said.code === 0 || notYet(said.errors);
       });
-      await until("nothing runs", 20_000, async () =>
-        fleet.containers("gone").length === 0 ? undefined : "something runs",
+      await waitFor(
+        "nothing runs",
+        async () => fleet.containers("gone").length === 0 || notYet("something runs"),
       );
       await fleet.lab("start", victim);
       await fleet.untilWhole();
-      await until("nothing of it is left anywhere", 20_000, async () => {
+      await waitFor("nothing of it is left anywhere", async () => {
         const live = fleet.containers("gone").length;
-        if (live > 0) return `${live} containers run`;
+        if (live > 0) return notYet(`${live} containers run`);
         for (const machine of fleet.machines) {
           const { promises } = await fleet.json<{ promises: readonly unknown[] }>(
             machine,
             "promises",
             "--node",
           );
-          if (promises.length > 0) return `${machine} holds ${JSON.stringify(promises)}`;
+          if (promises.length > 0) return notYet(`${machine} holds ${JSON.stringify(promises)}`);
           const listed = await fleet.json<readonly unknown[]>(machine, "ps");
-          if (listed.length > 0) return `${machine} lists ${JSON.stringify(listed)}`;
+          if (listed.length > 0) return notYet(`${machine} lists ${JSON.stringify(listed)}`);
         }
-        return undefined;
+        return true;
       });
     }
-  }, 120_000);
+  });
 
   test("all machines lose power at once and come back: everything runs again", async () => {
     await run("web", 3);
@@ -308,15 +311,15 @@ describe.skipIf(missing.length > 0)("deaths", () => {
     expect(fleet.containers("web")).toEqual([]);
     const [missing = "", ...others] = fleet.machines.toReversed();
     await Promise.all(others.map((machine) => fleet.lab("start", machine)));
-    await until("the others miss the machine that stays off, and its replica", 30_000, async () => {
+    await waitFor("the others miss the machine that stays off, and its replica", async () => {
       const one = (await fleet.json<readonly NodeView[]>("n1", "nodes")).find(({ name }) => name === missing);
       const { running } = await fleet.inspect("n1", "web");
-      return one?.status === "dead" && running < 3
-        ? undefined
-        : `${missing} is ${one?.status}, ${running} run`;
+      return (
+        (one?.status === "dead" && running < 3) || notYet(`${missing} is ${one?.status}, ${running} run`)
+      );
     });
     await fleet.lab("start", missing);
     await fleet.untilWhole();
-    await fleet.untilExactly("n1", "web", 3, 30_000);
-  }, 120_000);
+    await fleet.untilExactly("n1", "web", 3);
+  });
 });

@@ -6,7 +6,8 @@ import { existsSync } from "node:fs";
 import { cp, mkdir, mkdtemp, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { mustRun, type Ran, run, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { mustRun, type Ran, run } from "./binary.ts";
 import { cacheDirectory } from "./cache.ts";
 
 const release = "bookworm";
@@ -56,8 +57,9 @@ export class DebianRoot implements AsyncDisposable {
     });
     const started = new DebianRoot(work, outer, await childOf(outer.pid));
     // Until then, the root is still the machine's own.
-    await until("the root is in place", 10_000, async () =>
-      started.exists("/run/in-place") ? undefined : "its first process has not said so",
+    await waitFor(
+      "the root is in place",
+      async () => started.exists("/run/in-place") || notYet("its first process has not said so"),
     );
     await mustRun(["nsenter", `--target=${started.#pid}`, "--net", "ip", "link", "set", "lo", "up"]);
     return started;
@@ -98,9 +100,7 @@ export class DebianRoot implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#outer.kill("SIGKILL");
     await this.#outer.exited;
-    await until("the processes of the root are gone", 10_000, async () =>
-      existsSync(`/proc/${this.#pid}`) ? "its first one is there" : undefined,
-    );
+    await waitFor("the processes of the root are gone", async () => !existsSync(`/proc/${this.#pid}`));
     await rm(this.#work, { recursive: true, force: true });
   }
 
@@ -130,9 +130,9 @@ export class DebianRoot implements AsyncDisposable {
 /** The process inside, of which `unshare` is the parent. */
 async function childOf(pid: number): Promise<number> {
   let child = 0;
-  await until("the root has a first process", 10_000, async () => {
+  await waitFor("the root has a first process", async () => {
     child = Number((await readFile(`/proc/${pid}/task/${pid}/children`, "utf8")).trim());
-    return child === 0 ? "unshare has no child" : undefined;
+    return child !== 0;
   });
   return child;
 }

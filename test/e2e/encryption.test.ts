@@ -5,7 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
 import type { NetworkView } from "../../src/model/network/network-views.ts";
-import { binaryPath, missingTools, mustRun, run, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, missingTools, mustRun, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 import { Requests } from "./requests.ts";
 
@@ -36,10 +37,10 @@ describe.skipIf(missing.length > 0)("encryption", () => {
     await fleet.lab("kill-agent", machine);
     await fleet.lab("start-agent", machine, "--program", agentWith(encryption));
   };
-  const untilNetwork = async (what: string, isSo: (view: NetworkView) => boolean): Promise<void> =>
-    until(what, 90_000, async () => {
+  const untilNetwork = (what: string, isSo: (view: NetworkView) => boolean) =>
+    waitFor(what, async () => {
       const view = await fleet.json<NetworkView>("n1", "net");
-      return isSo(view) ? undefined : JSON.stringify(view.nodes);
+      return isSo(view) || notYet(JSON.stringify(view.nodes));
     });
   const networkOf = (replica: number): string => {
     const container = fleet.containers("web").find((one) => one.replica === replica);
@@ -66,11 +67,11 @@ describe.skipIf(missing.length > 0)("encryption", () => {
       ...server,
     );
     await fleet.untilExactly("n1", "web", 3);
-  }, 120_000);
+  });
   afterAll(async () => {
     await fleet?.down();
     rmSync(directory, { recursive: true });
-  }, 60_000);
+  });
 
   test("it comes to a fleet machine by machine, and nothing is lost", async () => {
     await untilNetwork("the machines are joined", ({ nodes }) =>
@@ -86,12 +87,12 @@ describe.skipIf(missing.length > 0)("encryption", () => {
     // A replica without a probe counts as running before it listens, and its port comes to the machines a moment later.
     for (const url of urls) {
       const heard = new Set<string>();
-      await until(`all replicas answer at ${url}`, 20_000, async () => {
+      await waitFor(`all replicas answer at ${url}`, async () => {
         await fleet.inSwitch("curl", "-fsS", "--max-time", "2", url).then(
           (name) => heard.add(name),
           () => heard.clear(),
         );
-        return heard.size === 3 ? undefined : [...heard].join();
+        return heard.size === 3 || notYet([...heard].join());
       });
     }
     const requests = new Requests(fleet, urls);
@@ -106,7 +107,7 @@ describe.skipIf(missing.length > 0)("encryption", () => {
       await connection.stdin.end();
       expect(await new Response(connection.stdout).text()).toBe("whole\n");
     }
-  }, 180_000);
+  });
 
   test("a machine that does not encrypt changes nothing between the others", async () => {
     await restart("n3", "off");
@@ -121,10 +122,10 @@ describe.skipIf(missing.length > 0)("encryption", () => {
     );
     const address = await addressOf(2);
     for (const replica of [0, 1])
-      await until("it is reached", 20_000, async () => {
+      await waitFor("it is reached", async () => {
         const asked = ["curl", "-sS", "--max-time", "2", `http://[${address}]/hostname`];
         const { out, errors } = await run(["nsenter", networkOf(replica), ...asked]);
-        return out.trim() === "web-2" ? undefined : `${out}${errors}`;
+        return out.trim() === "web-2" || notYet(`${out}${errors}`);
       });
-  }, 120_000);
+  });
 });

@@ -7,7 +7,8 @@ import { dirname, join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
 import type { StoreView } from "../../src/model/store.ts";
 import { isLong } from "../rounds.ts";
-import { binaryPath, run, until, type Ran } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, run, type Ran } from "./binary.ts";
 import { EntranceLab, missingForEntrance } from "./entrance-lab.ts";
 import { exampleImages, pushExampleImages } from "./example-images.ts";
 
@@ -39,19 +40,19 @@ describe.skipIf(missing.length > 0)("the entrance's guide in a lab of two", () =
     return out;
   }
   const untilSeen = (machine: string, what: string, isSo: (text: string) => boolean) =>
-    until(`${see} ${what}`, 60_000, async () => {
+    waitFor(`${see} ${what}`, async () => {
       const { out, errors } = await type(machine, see);
-      if (isSo(out + errors)) return undefined;
+      if (isSo(out + errors)) return true;
       await Bun.sleep(500);
-      return out + errors;
+      return notYet(out + errors);
     });
 
   beforeAll(async () => {
     lab = await EntranceLab.up("entr2", 2, isLong ? { lifeSeconds: 400 } : {});
     const images = Object.entries(exampleImages).filter(([name]) => /postgres|wiki/.test(name));
     await Promise.all([lab.pushProxy(), pushExampleImages(lab.fleet, Object.fromEntries(images))]);
-  }, 120_000);
-  afterAll(async () => lab?.down(), 60_000);
+  });
+  afterAll(async () => lab?.down());
 
   test("a wiki gets a name and HTTPS by one line of its Compose file", async () => {
     expect(unused).toEqual([]);
@@ -64,7 +65,7 @@ describe.skipIf(missing.length > 0)("the entrance's guide in a lab of two", () =
     await untilSeen("n1", "lists the wiki", (text) => /wiki\.example\.org.*wiki\/wiki/.test(text));
     expect(await mustType("n1", visit)).toBe(wikiPage);
     expect((await lab.curl("--location", `http://${host}`)).out).toBe(wikiPage);
-  }, 240_000);
+  });
 
   test("the voter dies: visitors notice nothing, and the command that is named brings certificates back", async () => {
     const { fleet } = lab;
@@ -106,12 +107,12 @@ describe.skipIf(missing.length > 0)("the entrance's guide in a lab of two", () =
       await mustType(other, recover);
       await lab.untilServed(second, [other]);
       await untilSeen(other, "is content", (text) => text.includes(host) && !text.includes(recover));
-      if (isLong) await lab.untilServed(host, [other], serial, 400_000);
+      if (isLong) await lab.untilServed(host, [other], serial);
     } finally {
       over.abort();
       await visiting;
     }
     console.log(`${answers.length} visits`);
     expect([...new Set(answers)]).toEqual([wikiPage]);
-  }, 600_000);
+  });
 });

@@ -6,7 +6,8 @@ import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
 import { machineAddress4, switchAddress4 } from "../../src/lab/switch.ts";
-import { binaryPath, missingTools, mustRun, run, until, type Ran } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, missingTools, mustRun, run, type Ran } from "./binary.ts";
 import { pushExampleImages } from "./example-images.ts";
 import { Fleet, registryHost } from "./fleet.ts";
 
@@ -149,18 +150,12 @@ export class EntranceLab {
   }
 
   /** Until these machines serve one trusted certificate, other than `former`; the answer is its serial number. */
-  async untilServed(
-    host: string,
-    machines = this.fleet.machines,
-    former?: string,
-    timeoutMs = 100_000,
-  ): Promise<string> {
+  async untilServed(host: string, machines = this.fleet.machines, former?: string): Promise<string> {
     let serials: readonly (string | undefined)[] = [];
-    await until(`${machines.join(", ")} serve a new certificate of ${host}`, timeoutMs, async () => {
+    await waitFor(`${machines.join(", ")} serve a new certificate of ${host}`, async () => {
       serials = await Promise.all(machines.map((machine) => this.serialAt(machine, host)));
-      if (serials.every((one) => one !== undefined && one !== former && one === serials[0])) return undefined;
-      await Bun.sleep(500);
-      return serials.join();
+      if (serials.every((one) => one !== undefined && one !== former && one === serials[0])) return true;
+      return notYet(serials.join());
     }).catch(async (error: unknown) => {
       const { out, errors } = await this.fleet.on(machines[0] ?? "n1", "entrance");
       throw new Error(`${String(error)}\n${out}${errors}`);
@@ -226,8 +221,11 @@ export class EntranceLab {
   async #startDns(): Promise<void> {
     const off = ["defaultIPv4", "defaultIPv6", "http01", "https01", "tlsalpn01"].map((flag) => `-${flag}=`);
     this.#serve(["pebble-challtestsrv", `-dns01=${switchAddress4}:53`, `-management=${dnsControl}`, ...off]);
-    await until("DNS listens", 20_000, () =>
-      this.#tellDns("clear-a", { host: "example.org" }).then(() => undefined, String),
+    await waitFor("DNS listens", () =>
+      this.#tellDns("clear-a", { host: "example.org" }).then(
+        () => true,
+        (error: unknown) => notYet(String(error)),
+      ),
     );
   }
 
@@ -249,9 +247,9 @@ export class EntranceLab {
       PEBBLE_AUTHZREUSE: "0",
     });
     const fetchRoot = ["--fail", "--cacert", this.authorityCaFile, "--output", this.rootFile];
-    await until("the authority listens", 30_000, async () => {
+    await waitFor("the authority listens", async () => {
       const got = await run(this.#onSwitch(...curl, ...fetchRoot, `https://${authorityControl}/roots/0`));
-      return got.code === 0 ? undefined : got.errors;
+      return got.code === 0 || notYet(got.errors);
     });
   }
 }

@@ -4,7 +4,8 @@ import { join } from "node:path";
 import { switchAddress4 } from "../../src/lab/switch.ts";
 import { defined } from "../../src/model/assert.ts";
 import { rounds } from "../rounds.ts";
-import { mustRun, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { mustRun } from "./binary.ts";
 import { EntranceLab, missingForEntrance, proxyByHand, selfSigned, shippedTag } from "./entrance-lab.ts";
 import { linesOf, siteManifest, visitsDuring } from "./entrance/visitors.ts";
 
@@ -25,8 +26,8 @@ describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
     await Promise.all([lab.pushProxy(), lab.point(host)]);
     const parameters = ["mail=ann@example.org", ...lab.authorityParameters];
     await lab.fleet.text("n1", "add", "entrance", ...parameters, "--timeout", "2m");
-  }, 180_000);
-  afterAll(async () => lab?.down(), 60_000);
+  });
+  afterAll(async () => lab?.down());
 
   test("one order, and three machines serve its certificate", async () => {
     await lab.apply(await siteManifest([host], version));
@@ -36,7 +37,7 @@ describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
       const { out } = await lab.curlAt(machine, `https://${host}/`, "--header", "X-Forwarded-For: 192.0.2.7");
       expect(JSON.parse(out)).toEqual({ version: "1", visitor: switchAddress4, body: "" });
     }
-  }, 180_000);
+  });
 
   test("the ordering machine dies half-way: another one ends the order, and new requests succeed at the next address", async () => {
     const { fleet } = lab;
@@ -58,9 +59,7 @@ describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
       { host, machines, streams: false },
       async (betweenRequests) => {
         await lab.apply(await siteManifest([host, second], version), survivor);
-        await until("the proof has begun", 60_000, async () =>
-          (await lab.authorityCounts()).proofs < 2 ? "not yet" : undefined,
-        );
+        await waitFor("the proof has begun", async () => (await lab.authorityCounts()).proofs >= 2);
         // The cable first, for the exact moment.
         await betweenRequests(async () => {
           await onSwitch("ip", "link", "set", `p${orderer.slice(1)}`, "down");
@@ -81,22 +80,18 @@ describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
     // Some request was led to the dead replica, and waited until the death was noticed.
     expect(longestMs).toBeGreaterThan(200);
     expect(counts).toEqual({ orders: 2, proofs: 2, certificates: 2 });
-  }, 240_000);
+  });
 
-  test(
-    "replicas are replaced without a pause: no request fails, and only their program closes streams",
-    async () => {
-      const { failures, done, goodbyes, versions } = await visitsDuring(lab, everywhere(), async () => {
-        for (let round = 0; round < rounds(2, 20); round += 1)
-          await lab.apply(await siteManifest([host], ++version, { isBusy: round % 2 === 0 }));
-      });
-      console.log(`${JSON.stringify(done)}; goodbyes ${JSON.stringify(goodbyes)}`);
-      expect(linesOf(failures)).toEqual([]);
-      expect(versions).toContain(String(version));
-      expect(Math.min(goodbyes.socket, goodbyes.events)).toBeGreaterThanOrEqual(6);
-    },
-    rounds(180_000, 900_000),
-  );
+  test("replicas are replaced without a pause: no request fails, and only their program closes streams", async () => {
+    const { failures, done, goodbyes, versions } = await visitsDuring(lab, everywhere(), async () => {
+      for (let round = 0; round < rounds(2, 20); round += 1)
+        await lab.apply(await siteManifest([host], ++version, { isBusy: round % 2 === 0 }));
+    });
+    console.log(`${JSON.stringify(done)}; goodbyes ${JSON.stringify(goodbyes)}`);
+    expect(linesOf(failures)).toEqual([]);
+    expect(versions).toContain(String(version));
+    expect(Math.min(goodbyes.socket, goodbyes.events)).toBeGreaterThanOrEqual(6);
+  });
 
   test("TLS is passed on by its name, and the PROXY protocol tells the visitor's address", async () => {
     const mail = "mail.example.org";
@@ -109,29 +104,25 @@ describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
       programs: { entrance: [{ host: mail, protocol: "tls", proxyProtocol: "v2" }] },
     });
     for (const machine of lab.fleet.machines) {
-      await until(`${machine} passes ${mail} on`, 30_000, async () => {
+      await waitFor(`${machine} passes ${mail} on`, async () => {
         const { out, errors } = await lab.curlAt(machine, `https://${mail}/`, "--cacert", trusted);
-        return out === switchAddress4 ? undefined : out + errors;
+        return out === switchAddress4 || notYet(out + errors);
       });
       // The same port still ends TLS for other names.
       expect(JSON.parse((await lab.curlAt(machine, `https://${host}/`)).out).visitor).toBe(switchAddress4);
     }
-  }, 120_000);
+  });
 
-  test(
-    "the entrance's own replicas are replaced: no connection is refused",
-    async () => {
-      const { failures, done } = await visitsDuring(lab, { ...everywhere(), streams: false }, async () => {
-        for (let round = 0; round < rounds(1, 5); round += 1)
-          await lab.fleet.text("n1", "restart", "muster/entrance", "--wait", "--timeout", "3m");
-      });
-      console.log(JSON.stringify(done));
-      expect(linesOf(failures)).toEqual([]);
-    },
-    rounds(240_000, 900_000),
-  );
+  test("the entrance's own replicas are replaced: no connection is refused", async () => {
+    const { failures, done } = await visitsDuring(lab, { ...everywhere(), streams: false }, async () => {
+      for (let round = 0; round < rounds(1, 5); round += 1)
+        await lab.fleet.text("n1", "restart", "muster/entrance", "--wait", "--timeout", "3m");
+    });
+    console.log(JSON.stringify(done));
+    expect(linesOf(failures)).toEqual([]);
+  });
 
   test("the certificate is renewed, and three machines serve the same new one", async () => {
     expect(await lab.untilServed(host, lab.fleet.machines, firstSerial)).not.toBe(firstSerial);
-  }, 120_000);
+  });
 });

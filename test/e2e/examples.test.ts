@@ -8,7 +8,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { missingTools, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools } from "./binary.ts";
 import { examplePrograms, pushExampleImages } from "./example-images.ts";
 import { Fleet, registryHost } from "./fleet.ts";
 
@@ -30,15 +31,15 @@ function apply(file: string): Promise<string> {
 }
 
 /** Until the page, as a program of the machine gets it from `localhost`, is as wanted. */
-const untilPage = (machine: string, page: string, isWanted: (text: string) => boolean): Promise<void> =>
-  until(`${page} on ${machine}`, 30_000, async () => {
+const untilPage = (machine: string, page: string, isWanted: (text: string) => boolean): Promise<unknown> =>
+  waitFor(`${page} on ${machine}`, async () => {
     const curl = ["curl", "--silent", "--show-error", "--max-time", "5", `http://localhost:${page}`];
     const text = await fleet.lab("exec", machine, "--", ...curl).catch(String);
-    return isWanted(text) ? undefined : text.slice(0, 1000);
+    return isWanted(text) || notYet(text.slice(0, 1000));
   });
 
 /** Until Prometheus finds so many series for the query, or any. */
-const untilFound = (machine: string, query: string, count = "> 0"): Promise<void> =>
+const untilFound = (machine: string, query: string, count = "> 0"): Promise<unknown> =>
   untilPage(machine, `9090/api/v1/query?query=${encodeURIComponent(`count(${query}) ${count}`)}`, (text) =>
     text.includes('"value"'),
   );
@@ -111,14 +112,14 @@ describe.skipIf(missing.length > 0)("the examples", () => {
       Promise.allSettled(applied.values()),
       fleet.text("n1", ...shop.split(" "), "sh", "-c", page),
     ]);
-  }, 180_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   for (const [file, check] of Object.entries(checks))
     test(`${file} does what it says`, async () => {
       await applied.get(file);
       await check();
-    }, 60_000);
+    });
 
   test(`${recipe} is taken`, async () => {
     const { out } = await fleet.on("n1", "plan", "-f", join(directory, recipe));
@@ -129,7 +130,7 @@ describe.skipIf(missing.length > 0)("the examples", () => {
     await untilFound("n1", 'up{job="muster",instance=~"n[123]"} == 1', "== 3");
     await untilFound("n1", 'muster_build_info{node=~"n[123]",exported_node=""}', "== 3");
     await untilFound("n1", 'shop_orders{namespace="shop",deployment="till",replica="0"} == 7');
-  }, 60_000);
+  });
 
   test("an alert fires when a machine loses power, and every query of the dashboard finds something", async () => {
     const home = fleet.containers("prometheus")[0]?.machine ?? "";
@@ -162,5 +163,5 @@ describe.skipIf(missing.length > 0)("the examples", () => {
     await untilPage(home, `9090/api/v1/query?query=${encodeURIComponent(empty.join(" or "))}`, (text) =>
       text.includes('"result":[]'),
     );
-  }, 90_000);
+  });
 });

@@ -11,7 +11,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { binaryPath, buildIfOld, missingTools, run } from "./binary.ts";
 
 const missing = [...missingTools(), ...(Bun.which("setpriv") === null ? ["setpriv"] : [])];
@@ -67,7 +67,7 @@ describe.skipIf(isSkipped)("first steps", () => {
       detached: true,
     });
     // The store is there, the fleet is not: its keys are being made.
-    await eventually("the store is open", async () => existsSync(join(data, "muster.db")) || undefined);
+    await waitFor("the store is open", async () => existsSync(join(data, "muster.db")) || undefined);
     process.kill(-agent.pid, "SIGINT");
     const [errors, code] = await Promise.all([agent.stderr.text(), agent.exited]);
     expect([code, errors]).toEqual([0, expect.stringContaining("agent ended")]);

@@ -6,7 +6,8 @@ import { join } from "node:path";
 import type { HistoryEvent } from "../../src/model/event.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentView, NodeView } from "../../src/model/views.ts";
-import { binaryPath, missingTools, mustRun, run, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, missingTools, mustRun, run } from "./binary.ts";
 import { Fleet, registryHost } from "./fleet.ts";
 
 const missing = missingTools();
@@ -27,8 +28,8 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     const startedAt = performance.now();
     fleet = await Fleet.up("fleet", 3);
     formedAfterMs = performance.now() - startedAt;
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   /** All that could have changed: deployments, promises, and what runs. */
   async function everything(): Promise<string> {
@@ -91,7 +92,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     }
     const piped = await fleet.withInput("n3", "through all of it\n", "exec", "-i", "web/0", "--", "cat");
     expect(piped).toMatchObject({ code: 0, out: "through all of it\n" });
-  }, 60_000);
+  });
 
   test("is scaled and deleted from any node", async () => {
     await fleet.text("n2", "scale", "web", "5", "--wait");
@@ -113,7 +114,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
       if (said.code === 0) expect(JSON.parse(said.out)).toMatchObject({ status: "deleted", replicas: [] });
       else expect(JSON.parse(said.errors).problem.code).toBe("not-found");
     }
-  }, 60_000);
+  });
 
   test("an update replaces every replica, and says so", async () => {
     const manifest = (marker: string) =>
@@ -138,7 +139,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     );
     expect(same).toMatchObject({ changed: false });
     await fleet.text("n1", "delete", "app", "--wait");
-  }, 90_000);
+  });
 
   test("a version that does not run is taken back, and whoever waits hears why", async () => {
     const file = join(fleet.directory, "site.yaml");
@@ -155,7 +156,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     await fleet.untilExactly("n1", "site", 3);
     expect(await fleet.text("n3", "rollout", "history", "site")).toMatch(/^2 +.* failed: /m);
     await fleet.text("n1", "delete", "site", "--wait");
-  }, 90_000);
+  });
 
   test("strangers do not get in", async () => {
     const join1 = async (invite: string) =>
@@ -189,15 +190,13 @@ describe.skipIf(missing.length > 0)("fleet", () => {
 
     const { token } = await fleet.json<{ token: string }>("n3", "invite", "--ttl", "1s");
     const until1 = performance.now() + 1_100;
-    await until("the invite has expired", 5_000, async () =>
-      performance.now() > until1 ? undefined : "not yet",
-    );
+    await waitFor("the invite has expired", async () => performance.now() > until1);
     const expired = await join1(token);
     expect(expired.code).not.toBe(0);
     expect(expired.code).not.toBe(124);
     expect(expired.errors).toMatch(/invite ended at .*ask for a new one/);
     for (const machine of fleet.machines) expect((await fleet.nodes(machine)).length).toBe(3);
-  }, 60_000);
+  });
 
   test("a deletion that is asked for again goes on, and ends for both", async () => {
     const deaf = "trap '' TERM; while :; do sleep 1; done";
@@ -206,17 +205,17 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     await fleet.text("n1", "delete", "slow");
     expect(await fleet.text("n2", "delete", "slow", "--wait")).toBe("default/slow: gone\n");
     expect((await fleet.on("n3", "delete", "slow")).errors).toContain("there is no deployment default/slow");
-  }, 30_000);
+  });
 
   describe("refuses, and nothing has changed", () => {
     let before = "";
     beforeAll(async () => {
       await fleet.text("n1", "run", fleet.image, "--name", "held", "-p", "8080:80", "--wait");
       before = await everything();
-    }, 30_000);
+    });
     afterAll(async () => {
       await fleet.text("n1", "delete", "held", "--wait");
-    }, 30_000);
+    });
 
     test("a bad manifest, with its place", async () => {
       const path = join(fleet.directory, "bad.yaml");
@@ -269,14 +268,14 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     const most = `${Math.floor((defined(node, "a node").capacity.memoryBytes * 0.6) / 2 ** 20)}Mi`;
     await fleet.text("n1", "run", fleet.image, "--name", "large", "-r", "3", "--memory", most, "--wait");
     await fleet.text("n3", "scale", "large", "4");
-    await until("it says why", 10_000, async () => {
+    await waitFor("it says why", async () => {
       const { unplaced } = await fleet.inspect("n2", "large");
-      return unplaced.some((reason) => /not enough memory/.test(reason)) ? undefined : unplaced.join();
+      return unplaced.some((reason) => /not enough memory/.test(reason)) || notYet(unplaced.join());
     });
     await fleet.text("n2", "delete", "large", "--wait");
     await fleet.text("n1", "run", fleet.image, "--name", "late", "-p", "8081:80", "--wait");
     await fleet.text("n2", "delete", "late", "--wait");
-  }, 90_000);
+  });
 
   test("publishes more replicas than there are machines, by ports that the nodes choose", async () => {
     await fleet.text("n1", "run", fleet.image, "--name", "many", "-p", "auto:80", "-r", "4", "--wait");
@@ -285,7 +284,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     expect(new Set(places).size).toBe(4);
     expect(places.filter((place) => / \d+$/.test(place))).toHaveLength(4);
     await fleet.text("n2", "delete", "many", "--wait");
-  }, 60_000);
+  });
 
   test("takes nothing from a registry that lies", async () => {
     const layout = join(fleet.directory, "lie");
@@ -311,7 +310,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     bytes[bytes.length - 1] = (bytes.at(-1) ?? 0) ^ 1;
     await Bun.write(blob, bytes);
     await refusesToRun("lie", `${registryHost}/lie:1`, /digest|sha256/i);
-  }, 60_000);
+  });
 
   test("lets no image write outside of its root", async () => {
     const outside = join(fleet.directory, "escaped");
@@ -339,15 +338,15 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     await refusesToRun("escape", reference, /outside|escape|\.\./i);
     expect(readdirSync(fleet.directory)).not.toContain("escaped");
     expect(await Bun.file(outside).exists()).toBe(false);
-  }, 60_000);
+  });
 
   /** The image is not to be had: the deployment says so by each of its replicas, and can be deleted. */
   async function refusesToRun(name: string, image: string, why: RegExp): Promise<void> {
     await fleet.text("n1", "run", image, "--name", name, "-r", "2");
-    await until(`${name} says why`, 15_000, async () => {
+    await waitFor(`${name} says why`, async () => {
       const { replicas } = await fleet.inspect("n2", name);
       const said = replicas.map((replica) => replica.message ?? "");
-      return said.length > 0 && said.every((message) => why.test(message)) ? undefined : said.join(" | ");
+      return (said.length > 0 && said.every((message) => why.test(message))) || notYet(said.join(" | "));
     });
     expect(fleet.containers(name)).toEqual([]);
     await fleet.text("n3", "delete", name, "--wait");
@@ -358,30 +357,26 @@ describe.skipIf(missing.length > 0)("small fleets", () => {
   test.each([
     [1, 0, /loss/i],
     [2, 0, /two nodes/],
-  ])(
-    "%d nodes say what they tolerate",
-    async (machines, tolerates, words) => {
-      const fleet = await Fleet.up(`sml${machines}`, machines);
-      try {
-        const [written] = await fleet.json<readonly Written[]>(
-          "n1",
-          "run",
-          fleet.image,
-          "--name",
-          "web",
-          "-r",
-          "2",
-          "--wait",
-        );
-        expect(written?.notes.join()).toMatch(words);
-        const cohort = await fleet.cohort("n1", "web");
-        expect(cohort.tolerates).toBe(tolerates);
-        await fleet.untilExactly("n1", "web", 2);
-        await fleet.text("n1", "delete", "web", "--wait");
-      } finally {
-        await fleet.down();
-      }
-    },
-    60_000,
-  );
+  ])("%d nodes say what they tolerate", async (machines, tolerates, words) => {
+    const fleet = await Fleet.up(`sml${machines}`, machines);
+    try {
+      const [written] = await fleet.json<readonly Written[]>(
+        "n1",
+        "run",
+        fleet.image,
+        "--name",
+        "web",
+        "-r",
+        "2",
+        "--wait",
+      );
+      expect(written?.notes.join()).toMatch(words);
+      const cohort = await fleet.cohort("n1", "web");
+      expect(cohort.tolerates).toBe(tolerates);
+      await fleet.untilExactly("n1", "web", 2);
+      await fleet.text("n1", "delete", "web", "--wait");
+    } finally {
+      await fleet.down();
+    }
+  });
 });

@@ -6,9 +6,9 @@ import type { CohortView, DeploymentView, NodeView } from "../../src/model/views
 import { MusterClient } from "../../src/edge/client/muster-client.ts";
 import { processesByContainer } from "../../src/lab/cgroups.ts";
 import { allPids, argumentsOf } from "../../src/lab/processes.ts";
-import { eventually } from "../contract/eventually.ts";
 import { buildBusyboxImage } from "../integration/registry.ts";
-import { binaryPath, buildIfOld, labName, mustRun, run, until, type Ran } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, buildIfOld, labName, mustRun, run, type Ran } from "./binary.ts";
 
 export const registryHost = "10.99.255.254:5000";
 
@@ -161,7 +161,7 @@ export class Fleet {
 
   /** As its steward knows it: where the machine under the lab is busy that one may not answer in time, and an older view is shown. */
   inspect(machine: string, name: string): Promise<DeploymentView> {
-    return eventually(`the steward of ${name} answers ${machine}`, async () => {
+    return waitFor(`the steward of ${name} answers ${machine}`, async () => {
       const view = await this.json<DeploymentView>(machine, "inspect", name);
       return view.freshness.source === "steward" ? view : undefined;
     });
@@ -196,30 +196,30 @@ export class Fleet {
   }
 
   /** Until exactly `count` replicas run, each once, and the steward says so. */
-  async untilExactly(machine: string, name: string, count: number, timeoutMs = 20_000): Promise<void> {
-    await until(`${count} of ${name} run`, timeoutMs, async () => {
+  async untilExactly(machine: string, name: string, count: number): Promise<void> {
+    await waitFor(`${count} of ${name} run`, async () => {
       const live = this.containers(name);
       const slots = new Set(live.map((one) => one.replica));
       if (live.length !== count || slots.size !== count)
-        return `running: ${live.map((one) => `${one.container} on ${one.machine}`).join(", ")}`;
+        return notYet(`running: ${live.map((one) => `${one.container} on ${one.machine}`).join(", ")}`);
       const said = await this.on(machine, "inspect", name, "--json");
-      if (said.code !== 0) return said.errors;
+      if (said.code !== 0) return notYet(said.errors);
       const view: DeploymentView = JSON.parse(said.out);
-      return view.running === count && view.replicas.length === count ? undefined : said.out;
+      return (view.running === count && view.replicas.length === count) || notYet(said.out);
     });
   }
 
   /** Until every machine that has power sees all of them alive. */
-  async untilWhole(timeoutMs = 20_000): Promise<void> {
-    await until("all machines see each other", timeoutMs, async () => {
+  async untilWhole(): Promise<void> {
+    await waitFor("all machines see each other", async () => {
       for (const machine of this.machines) {
         const said = await this.on(machine, "nodes", "--json");
-        if (said.code !== 0) return `${machine}: ${said.errors}`;
+        if (said.code !== 0) return notYet(`${machine}: ${said.errors}`);
         const nodes: readonly NodeView[] = JSON.parse(said.out);
         const alive = nodes.filter((node) => node.status === "alive").length;
-        if (alive < this.machines.length) return `${machine} sees ${alive}`;
+        if (alive < this.machines.length) return notYet(`${machine} sees ${alive}`);
       }
-      return undefined;
+      return true;
     });
   }
 
@@ -229,12 +229,12 @@ export class Fleet {
    */
   async untilListed(machine: string, names: readonly string[], program = binaryPath): Promise<void> {
     const wanted = names.map((name) => `${name} alive`).join();
-    await until(`${machine} lists ${wanted}`, 20_000, async () => {
+    await waitFor(`${machine} lists ${wanted}`, async () => {
       const said = await run([program, "nodes", "--json"], this.#env(machine));
-      if (said.code !== 0) return said.errors;
+      if (said.code !== 0) return notYet(said.errors);
       const nodes: readonly NodeView[] = JSON.parse(said.out);
       const listed = nodes.map(({ name, status }) => `${name} ${status}`).join();
-      return listed === wanted ? undefined : listed;
+      return listed === wanted || notYet(listed);
     });
   }
 
@@ -278,7 +278,7 @@ export class Fleet {
     const namespace = `/run/netns/muster-${this.name}-sw`;
     const words = ["nsenter", `--net=${namespace}`, "docker-registry", "serve", config];
     this.#registry = Bun.spawn(words, { stdio: ["ignore", "ignore", "ignore"] });
-    await until("the registry listens", 10_000, async () => {
+    await waitFor("the registry listens", async () => {
       if (this.#registry?.exitCode !== null) throw new Error("docker-registry ended at once");
       const words = [
         "nsenter",
@@ -287,7 +287,7 @@ export class Fleet {
         "-c",
         `: </dev/tcp/${registryHost.replace(":", "/")}`,
       ];
-      return (await run(words)).code === 0 ? undefined : "refused";
+      return (await run(words)).code === 0 || notYet("refused");
     });
   }
 

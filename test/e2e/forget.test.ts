@@ -1,7 +1,8 @@
 /** A machine is stolen: the others change their keys under load, and it gets in nowhere. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import type { NodeView, StatusView } from "../../src/model/views.ts";
-import { missingTools, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 import { Requests } from "./requests.ts";
 
@@ -15,15 +16,15 @@ describe.skipIf(missing.length > 0)("a machine that never comes back", () => {
   let fleet: Fleet;
   beforeAll(async () => {
     fleet = await Fleet.up("forg", 4);
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   const membersOf = async (machine: string): Promise<readonly string[]> =>
     (await fleet.json<readonly NodeView[]>(machine, "nodes")).map(({ name, status }) => `${name} ${status}`);
   const isDead = (name: string) =>
-    until(`${name} is dead`, 20_000, async () => {
+    waitFor(`${name} is dead`, async () => {
       const members = await membersOf("n1");
-      return members.includes(`${name} dead`) ? undefined : members.join(", ");
+      return members.includes(`${name} dead`) || notYet(members.join(", "));
     });
 
   test("no request fails while the keys change, who was away comes in by itself, and the forgotten one does not", async () => {
@@ -39,9 +40,7 @@ describe.skipIf(missing.length > 0)("a machine that never comes back", () => {
       await fleet.lab("kill", machine);
       await isDead(machine);
     }
-    await until("web is whole again", 20_000, async () =>
-      (await fleet.inspect("n1", "web")).running === 4 ? undefined : "not yet",
-    );
+    await waitFor("web is whole again", async () => (await fleet.inspect("n1", "web")).running === 4);
     const addresses = (await fleet.status())
       .slice(0, 2)
       .map(({ address }) => `http://${address}:${port}/passwd`);
@@ -60,11 +59,12 @@ describe.skipIf(missing.length > 0)("a machine that never comes back", () => {
     await fleet.untilExactly("n1", "store", 4);
 
     await fleet.lab("start", "n3");
-    await until("n3 is told why", 20_000, async () =>
-      (await fleet.json<StatusView>("n3", "status")).refusal === undefined ? "not yet" : undefined,
+    await waitFor(
+      "n3 is told why",
+      async () => (await fleet.json<StatusView>("n3", "status")).refusal !== undefined,
     );
     expect((await fleet.json<StatusView>("n3", "status")).refusal).toContain("the fleet has forgotten n3");
     const staying = ["n1", "n2", "n4"];
     for (const machine of staying) await fleet.untilListed(machine, staying);
-  }, 180_000);
+  });
 });

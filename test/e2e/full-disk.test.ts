@@ -5,7 +5,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { statfsSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { missingTools, mustRun, run, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools, mustRun, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = missingTools();
@@ -30,12 +31,12 @@ describe.skipIf(missing.length > 0)("a full disk", () => {
     await mustRun(["mount", "-t", "tmpfs", "-o", `size=${diskMiB}m,mode=0700`, "muster-e2edisk", disk]);
     await mustRun(["cp", "-a", `${copy}/.`, disk]);
     await fleet.lab("start", machine);
-  }, 120_000);
+  });
   afterAll(async () => {
     if (fleet !== undefined) await fleet.lab("kill", machine);
     if (disk !== "") await run(["umount", disk]);
     await fleet?.down();
-  }, 60_000);
+  });
 
   /** Until nothing more can be written. */
   const fill = () =>
@@ -52,9 +53,9 @@ describe.skipIf(missing.length > 0)("a full disk", () => {
     // Its first process, beside the one that sleeps.
     const shells = () => fleet.containers("talk").map(({ container, pids }) => [container, pids[0]]);
     const talker = shells();
-    await until("the store has set room aside", 20_000, async () => {
+    await waitFor("the store has set room aside", async () => {
       const { size } = statSync(join(disk, "muster.db-wal"));
-      return size >= 6 * 1024 * 1024 ? undefined : `its log has ${size} bytes`;
+      return size >= 6 * 1024 * 1024 || notYet(`its log has ${size} bytes`);
     });
     const hog =
       "while :; do dd if=/dev/zero bs=64k >>/fill; dd if=/dev/zero bs=512 >>/fill; usleep 100000; done";
@@ -72,9 +73,9 @@ describe.skipIf(missing.length > 0)("a full disk", () => {
       "-c",
       hog,
     );
-    await until("the disk is full", 30_000, async () => {
+    await waitFor("the disk is full", async () => {
       const { bfree } = statfsSync(disk);
-      return bfree === 0 ? undefined : `${bfree} blocks are free`;
+      return bfree === 0 || notYet(`${bfree} blocks are free`);
     });
 
     const refused = await fleet.on(machine, "run", fleet.image, "--name", "late");
@@ -97,7 +98,7 @@ describe.skipIf(missing.length > 0)("a full disk", () => {
     // Nothing of what was refused is half there.
     const listed = await fleet.json<readonly { readonly name: string }[]>(machine, "ps");
     expect(listed.map(({ name }) => name).toSorted()).toEqual(["rock", "talk"]);
-  }, 120_000);
+  });
 
   test("an agent that is killed while the disk is full comes back to what it had", async () => {
     const rocks = fleet.containers("rock");
@@ -109,27 +110,27 @@ describe.skipIf(missing.length > 0)("a full disk", () => {
     expect(fleet.containers("rock")).toEqual(rocks);
     await clear();
     if ((await fleet.on(machine, "status")).code !== 0) await fleet.lab("start-agent", machine);
-    await fleet.untilExactly(machine, "rock", 3, 30_000);
+    await fleet.untilExactly(machine, "rock", 3);
     expect(fleet.containers("rock")).toEqual(rocks);
     await untilTalks();
     const restarts = (await fleet.inspect(machine, "rock")).replicas.map((replica) => replica.restarts);
     expect(restarts).toEqual([0, 0, 0]);
-  }, 120_000);
+  });
 
   test("a machine with a full disk can stop what it runs, and leave", async () => {
     await fill();
     expect(await fleet.text(machine, "stop", "talk", "--wait", "--timeout", "20s")).toContain("talk");
     await fleet.text(machine, "down");
     expect([...fleet.containers("rock"), ...fleet.containers("talk")]).toEqual([]);
-  }, 60_000);
+  });
 
   async function untilTalks(): Promise<void> {
     const lastLine = async (): Promise<string | undefined> =>
       (await fleet.on(machine, "logs", "talk", "--tail", "1")).out.trim().split("\n").at(-1);
     const before = await lastLine();
-    await until("its log goes on", 20_000, async () => {
+    await waitFor("its log goes on", async () => {
       const now = await lastLine();
-      return now !== undefined && now !== "" && now !== before ? undefined : `still ${before}`;
+      return (now !== undefined && now !== "" && now !== before) || notYet(`still ${before}`);
     });
   }
 });

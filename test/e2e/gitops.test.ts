@@ -4,7 +4,8 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { GitRepository } from "../git-repository.ts";
 import { canRun } from "../integration/machine-needs.ts";
-import { mustRun, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { mustRun } from "./binary.ts";
 import { pushExampleImages } from "./example-images.ts";
 import { Fleet, registryHost } from "./fleet.ts";
 
@@ -67,9 +68,9 @@ async function labOf(machines: number) {
         ...[`key=@${fleet.directory}/key`, `host-key=@${fleet.directory}/${hostKey}.pub`],
       );
     const shows = (machine: string, words: RegExp, command = "gitops") =>
-      until(`${command} says ${words}`, 60_000, async () => {
+      waitFor(`${command} says ${words}`, async () => {
         const { out, errors } = await fleet.on(machine, ...command.split(" "), "-n", "shop");
-        return words.test(out + errors) ? undefined : out + errors;
+        return words.test(out + errors) || notYet(out + errors);
       });
     const push = async (replicas: number): Promise<RegExp> => {
       const commit = await repository.commit({ "web.yaml": web(replicas), "once.yaml": job });
@@ -108,7 +109,6 @@ test.skipIf(!isPossible)(
     ];
     expect(shown.join()).not.toContain(keyLine);
   },
-  180_000,
 );
 
 test.skipIf(!isPossible)(
@@ -132,5 +132,4 @@ test.skipIf(!isPossible)(
     await shows(other, second);
     expect(await lab.runs(other)).toHaveLength(1);
   },
-  180_000,
 );

@@ -2,7 +2,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { RunsView, RunView } from "../../src/model/jobs/job.ts";
-import { missingTools, until, type Ran } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools, type Ran } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = missingTools();
@@ -22,11 +23,11 @@ describe.skipIf(missing.length > 0)("jobs", () => {
   const runsOf = async (name: string): Promise<readonly RunView[]> =>
     (await fleet.json<RunsView>("n1", "runs", name)).runs.toReversed();
   const untilRun = (name: string, number: number, result: string) =>
-    until(`run ${number} of ${name} is ${result}`, 90_000, async () => {
+    waitFor(`run ${number} of ${name} is ${result}`, async () => {
       const { runs } = await fleet.client("n1").runs({ namespace: "default", name });
-      return runs.some((run) => run.number === number && run.result === result)
-        ? undefined
-        : JSON.stringify(runs);
+      return (
+        runs.some((run) => run.number === number && run.result === result) || notYet(JSON.stringify(runs))
+      );
     });
 
   // What waits for the clock is declared first, and looked at when the other tests have passed the time.
@@ -45,8 +46,8 @@ describe.skipIf(missing.length > 0)("jobs", () => {
       }),
     ]);
     for (const { code, errors } of declared) expect(code, errors).toBe(0);
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   test("a job runs once for each template, and the output of earlier runs stays", async () => {
     const apply = (script: string) => declare("once", { tries: 1 }, script, {}, "--wait");
@@ -61,7 +62,7 @@ describe.skipIf(missing.length > 0)("jobs", () => {
     expect((await muster("logs", "once", "--run", "1")).out).toBe("once/0 | first\n");
     expect((await muster("ps")).out).toContain("run 2 failed: exited with 7");
     expect((await muster("events", "once")).out).toContain("run 2 failed: exited with 7");
-  }, 60_000);
+  });
 
   test("the metrics that the alert asks for tell when runs have ended", async () => {
     const unix = join(fleet.dataDirectory(await fleet.steward("n1", "once")), "muster.sock");
@@ -71,13 +72,13 @@ describe.skipIf(missing.length > 0)("jobs", () => {
       return Number(text.split(sample)[1]?.split("\n")[0]);
     });
     expect(told).toEqual((await runsOf("once")).map(({ endedMs = 0 }) => endedMs / 1_000));
-  }, 60_000);
+  });
 
   test("an undo goes back to the template that has not failed", async () => {
     expect(await declare("once", { tries: 1 }, "exit 8", {}, "--wait")).toMatchObject({ code: 1 });
     expect(await muster("rollout", "undo", "once", "--wait")).toMatchObject({ code: 0 });
     expect((await muster("logs", "once", "--run", "4")).out).toBe("once/0 | first\n");
-  }, 60_000);
+  });
 
   test("each completion is done once", async () => {
     const job = { completions: 5, parallel: 2 };
@@ -86,14 +87,14 @@ describe.skipIf(missing.length > 0)("jobs", () => {
     });
     expect((await muster("logs", "many")).out.match(/(?<=piece )\d/g)?.join("")).toBe("01234");
     expect((await muster("logs", "many/3")).errors).toContain("no output of a replica 3");
-  }, 60_000);
+  });
 
   test("a try is stopped at its time limit, and a failed one is followed by the next", async () => {
     const slow = await declare("slow", { tries: 1, timeLimit: "1s" }, undefined, {}, "--wait");
     expect([slow.code, slow.errors]).toEqual([1, expect.stringContaining("reached its time limit")]);
     await untilRun("retry", 1, "ok");
     expect((await muster("logs", "retry")).out).toBe("retry/0 | try 1\nretry/0 | try 2\n");
-  }, 120_000);
+  });
 
   test("a due time brings a run, which is told in the job's zone", async () => {
     await untilRun("minutely", 1, "ok");
@@ -102,14 +103,14 @@ describe.skipIf(missing.length > 0)("jobs", () => {
     expect((await muster("logs", "minutely", "--run", "1")).out).toBe(`minutely/0 | due ${dueMs / 1_000}\n`);
     const inKolkata = new Date(dueMs + 5.5 * 3_600_000).toISOString().slice(11, 16);
     expect((await muster("runs", "minutely")).out).toMatch(new RegExp(`^1 .* ${inKolkata} `, "m"));
-  }, 120_000);
+  });
 
   test("a time that is due beside a run is skipped, waits or replaces it; a stop ends both run and schedule", async () => {
     await untilRun("skip", 2, "skipped");
     await untilRun("replace", 1, "ended");
-    await until("a run waits", 90_000, async () => {
+    await waitFor("a run waits", async () => {
       const runs = await runsOf("wait");
-      return runs.at(-1)?.result === "waiting" ? undefined : JSON.stringify(runs);
+      return runs.at(-1)?.result === "waiting" || notYet(JSON.stringify(runs));
     });
     expect(await muster("runs", "end", "wait", "--wait")).toMatchObject({ code: 0 });
     expect((await runsOf("wait")).map(({ result }) => result)).toContain("working");
@@ -118,16 +119,16 @@ describe.skipIf(missing.length > 0)("jobs", () => {
       expect(await fleet.json<RunsView>("n1", "runs", name)).not.toHaveProperty("nextDueMs");
       expect(fleet.containers(name)).toEqual([]);
     }
-  }, 180_000);
+  });
 
   test("with its machine a run of one try is lost, and the end of an earlier run's output is not", async () => {
     const script = "echo run $MUSTER_RUN; [ $MUSTER_RUN = 1 ] || sleep 1000";
     const place = { on: ["node=n3"] };
     expect(await declare("far", { tries: 1 }, script, { place }, "--wait")).toMatchObject({ code: 0 });
     await fleet.text("n1", "runs", "begin", "far");
-    await until("run 2 writes", 20_000, async () => {
+    await waitFor("run 2 writes", async () => {
       const { out } = await muster("logs", "far");
-      return out.includes("run 2") ? undefined : out;
+      return out.includes("run 2") || notYet(out);
     });
     await fleet.lab("kill", "n3");
     await untilRun("far", 2, "lost");
@@ -135,5 +136,5 @@ describe.skipIf(missing.length > 0)("jobs", () => {
       out: "far/0 | run 1\n",
       errors: expect.stringContaining("no answer from n3"),
     });
-  }, 120_000);
+  });
 });

@@ -5,7 +5,8 @@ import { copyFile, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { isAlive } from "../../src/lab/processes.ts";
-import { binaryPath, buildIfOld, labName, missingTools, mustRun, run, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, buildIfOld, labName, missingTools, mustRun, run } from "./binary.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -47,11 +48,11 @@ describe.skipIf(missing.length > 0)("lab", () => {
     await buildIfOld();
     directory = await mkdtemp(join(tmpdir(), "muster-e2e-lab-"));
     await lab("down");
-  }, 60_000);
+  });
   afterAll(async () => {
     await lab("down");
     await rm(directory, { recursive: true, force: true });
-  }, 30_000);
+  });
 
   test("makes nothing without being told which, and says what to do", async () => {
     const { code, errors } = await lab("status");
@@ -109,7 +110,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
 
     // What daemonises is adopted and reaped by the machine's first process.
     await mustLab("exec", "n2", "--", "sh", "-c", "(setsid sh -c 'sleep 0' &) ; true");
-    await until("no zombies", 5_000, async () => {
+    await waitFor("no zombies", async () => {
       const states = await mustLab(
         "exec",
         "n2",
@@ -118,7 +119,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
         "-c",
         "cat /proc/[0-9]*/stat 2>/dev/null | cut -d')' -f2 | cut -c2 | sort | uniq -c",
       );
-      return states.includes("Z") ? states : undefined;
+      return states.includes("Z") ? notYet(states) : true;
     });
 
     await mustLab("kill", "n2");
@@ -129,7 +130,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
     expect(await statusOf("n2")).toMatchObject({ power: "on", agent: "running" });
     expect(await mustLab("exec", "n2", "--", "ls", "/run")).not.toContain("marker");
     expect((await lab("start", "n2")).code).toBe(1);
-  }, 60_000);
+  });
 
   test("the agent alone dies and comes back", async () => {
     await mustLab("kill-agent", "n1");
@@ -138,7 +139,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
     await mustLab("start-agent", "n1");
     expect(await statusOf("n1")).toMatchObject({ power: "on", agent: "running" });
     expect((await lab("start-agent", "n1")).code).toBe(1);
-  }, 30_000);
+  });
 
   test("a machine runs the build that it is given, also after it lost power", async () => {
     const programOf = async (machine: string): Promise<string> => {
@@ -158,14 +159,14 @@ describe.skipIf(missing.length > 0)("lab", () => {
     await mustLab("kill-agent", "n1");
     await mustLab("start-agent", "n1", "--program", binaryPath);
     expect(await programOf("n1")).toBe(binaryPath);
-  }, 60_000);
+  });
 
   test("a machine whose agent stands still loses its power too", async () => {
     await mustLab("exec", "n2", "--", "sh", "-c", "kill -STOP $(pidof muster)");
     await mustLab("kill", "n2");
     expect(await statusOf("n2")).toMatchObject({ power: "off", agent: "stopped" });
     await mustLab("start", "n2");
-  }, 30_000);
+  });
 
   test("whoever loses power, the switch and the others keep their hardware addresses", async () => {
     const addressOf = async (place: string, link: string): Promise<string | undefined> =>
@@ -178,25 +179,25 @@ describe.skipIf(missing.length > 0)("lab", () => {
       await mustLab("start", machine);
     }
     expect([await addressOf("switch", "br0"), await addressOf("n1", "eth0")]).toEqual(before);
-  }, 60_000);
+  });
 
   test("links are cut and healed", async () => {
     const reaches = async (): Promise<boolean> =>
       (await lab("exec", "n1", "--", "timeout", "0.3", "bash", "-c", ": </dev/tcp/10.99.0.2/7440")).code ===
       0;
-    await until("reached", 5_000, async () => ((await reaches()) ? undefined : "not yet"));
+    await waitFor("reached", async () => await reaches());
     await mustLab("cut", "n1", "n2");
     expect(await statusOf("n2")).toMatchObject({ cutFrom: ["n1"] });
     expect(await reaches()).toBe(false);
     await mustLab("heal", "n2", "n1");
-    await until("healed", 5_000, async () => ((await reaches()) ? undefined : "cut"));
+    await waitFor("healed", async () => (await reaches()) || notYet("cut"));
     await mustLab("cut", "n2");
     expect(await statusOf("n1")).toMatchObject({ cutFrom: ["n2"] });
     await mustLab("heal");
     expect(await statusOf("n1")).toMatchObject({ cutFrom: [] });
     expect((await lab("cut", "n9")).errors).toContain("it has n1, n2");
     expect((await lab("cut", "n1", "n1")).code).toBe(1);
-  }, 30_000);
+  });
 
   test("chaos of a deployment that nobody knows is refused at once", async () => {
     const { code, errors } = await run([
@@ -209,18 +210,18 @@ describe.skipIf(missing.length > 0)("lab", () => {
       join(directory, "lab"),
     ]);
     expect([code, errors]).toEqual([1, expect.stringContaining("no machine of the lab knows default/gone")]);
-  }, 30_000);
+  });
 
   test("down leaves nothing, and twice is harmless", async () => {
     const server = "sleep 600 >/dev/null 2>&1 & echo $!";
     const onSwitch = Number(await mustLab("exec", "switch", "--", "sh", "-c", server));
     expect(isAlive(onSwitch)).toBe(true);
     await mustLab("down");
-    await until("its end", 5_000, async () => (isAlive(onSwitch) ? "it runs" : undefined));
+    await waitFor("its end", async () => !isAlive(onSwitch));
     expect(leftovers()).toEqual([]);
     expect(existsSync(join(directory, "lab"))).toBe(false);
     expect(await mustLab("down")).toContain("there was no lab");
-  }, 30_000);
+  });
 
   test("down takes away what a killed up had made, at any moment of it", async () => {
     for (const delayMs of [15, 40, 70, 110, 160, 250, 400]) {
@@ -234,5 +235,5 @@ describe.skipIf(missing.length > 0)("lab", () => {
       expect(leftovers()).toEqual([]);
       expect(existsSync(join(directory, "lab"))).toBe(false);
     }
-  }, 60_000);
+  });
 });

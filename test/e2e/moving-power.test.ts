@@ -5,7 +5,8 @@ import { join } from "node:path";
 import { deploymentIdOf } from "../../src/wire/digest.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { isLong } from "../rounds.ts";
-import { missingTools, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 import { WrittenDatabase } from "./written-database.ts";
 
@@ -48,8 +49,8 @@ describe.skipIf(missing.length > 0 || !canRun("a database that moves", ["sqlite3
   beforeAll(async () => {
     fleet = await Fleet.up("mpow", 3);
     database = await WrittenDatabase.up(fleet, { megabytes: 4, pauseMs: 20 });
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   for (const [end, step] of cases)
     test(`the ${end} loses power when ${step}`, async () => {
@@ -67,29 +68,26 @@ describe.skipIf(missing.length > 0 || !canRun("a database that moves", ["sqlite3
         // Cutting the power takes longer than a step.
         for (const pid of agent) process.kill(pid, "SIGSTOP");
         await fleet.lab("kill", ends[end]);
-        await until("the fleet misses the machine", 30_000, async () => {
+        await waitFor("the fleet misses the machine", async () => {
           const lost = (await fleet.client("n3").nodes()).find(({ name }) => name === ends[end]);
-          return lost?.status === "dead" ? undefined : `it is ${lost?.status}`;
+          return lost?.status === "dead" || notYet(`it is ${lost?.status}`);
         });
         await fleet.lab("start", ends[end]);
-        await until(
-          "one machine has the volume and runs the database, and no copy is left",
-          90_000,
-          async () => {
-            const holders = fleet.machines.filter((machine) => has(machine, /^(\.incoming|\.whole|data$)/));
-            const isOver = (await fleet.client("n3").moves(sourceId)).moves.every(({ stage }) =>
-              /moved|given-up/.test(stage),
-            );
-            if (isOver && holders.length === 1 && holders.join() === database.machines.join())
-              return undefined;
-            return `it runs on [${database.machines.join()}]; ${fleet.machines.map((one) => `${one} has ${namesOn(one).join(" ")}`).join("; ")}`;
-          },
-        );
-        await fleet.untilExactly("n3", "db", 1, 60_000);
+        await waitFor("one machine has the volume and runs the database, and no copy is left", async () => {
+          const holders = fleet.machines.filter((machine) => has(machine, /^(\.incoming|\.whole|data$)/));
+          const isOver = (await fleet.client("n3").moves(sourceId)).moves.every(({ stage }) =>
+            /moved|given-up/.test(stage),
+          );
+          if (isOver && holders.length === 1 && holders.join() === database.machines.join()) return true;
+          return notYet(
+            `it runs on [${database.machines.join()}]; ${fleet.machines.map((one) => `${one} has ${namesOn(one).join(" ")}`).join("; ")}`,
+          );
+        });
+        await fleet.untilExactly("n3", "db", 1);
         await database.untilWritten();
         expect(await database.check("n3")).toEqual({ integrity: "ok", missing: [] });
       } finally {
         command.kill("SIGKILL");
       }
-    }, 180_000);
+    });
 });

@@ -3,7 +3,8 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { copyFileSync } from "node:fs";
 import { join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
-import { missingTools, mustRun, run, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools, mustRun, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 import { pictureOf } from "./machine-picture.ts";
 import { Requests } from "./requests.ts";
@@ -22,8 +23,8 @@ describe.skipIf(missing.length > 0)("names", () => {
     await fleet.text("n1", "run", "--name", "web", fleet.image);
     await fleet.untilExactly("n1", "db", 3);
     await fleet.untilExactly("n1", "web", 1);
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   /** A program of this machine with its C library, in the network of the replica of `web` and with its resolvers. */
   const asWeb = (...command: readonly string[]): readonly string[] => {
@@ -52,13 +53,13 @@ describe.skipIf(missing.length > 0)("names", () => {
 
   test("a replica reaches a deployment, and each replica of it", async () => {
     const reached = new Set<string>();
-    await until("the service leads to all replicas", 20_000, async () => {
+    await waitFor("the service leads to all replicas", async () => {
       reached.add(await hostAt("db"));
-      return ["db-0", "db-1", "db-2"].every((one) => reached.has(one)) ? undefined : [...reached].join(", ");
+      return ["db-0", "db-1", "db-2"].every((one) => reached.has(one)) || notYet([...reached].join(", "));
     });
     for (const name of ["2.db", "db-2.db", "2.db.default", "2.db.default.svc.cluster.local"])
       expect(await hostAt(name)).toBe("db-2");
-  }, 60_000);
+  });
 
   test("names are answered while the agent is killed and starts again", async () => {
     const { machine } = defined(fleet.containers("web")[0], "the replica of web");
@@ -68,7 +69,7 @@ describe.skipIf(missing.length > 0)("names", () => {
     const asked = Array.from({ length: 20 }, lookUp);
     await fleet.lab("start-agent", machine);
     for (const out of await Promise.all([...asked, lookUp()])) expect(out).toMatch(/^10\.223\./m);
-  }, 60_000);
+  });
 
   test("no request fails while replicas are replaced, get fewer and more, and a machine leaves", async () => {
     const file = join(fleet.directory, "page.yaml");
@@ -99,5 +100,5 @@ describe.skipIf(missing.length > 0)("names", () => {
     const { links, routes, rules, mounts } = await pictureOf(fleet, "n3");
     expect({ links, rules, mounts }).toEqual({ links: ["lo", "eth0"], rules: [], mounts: [] });
     expect(routes.filter((route) => !/ dev eth0\b/.test(route))).toEqual([]);
-  }, 120_000);
+  });
 });

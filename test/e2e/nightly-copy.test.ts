@@ -4,7 +4,8 @@ import { readFileSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { canRun } from "../integration/machine-needs.ts";
 import { isLong } from "../rounds.ts";
-import { binaryPath, mustRun, until } from "./binary.ts";
+import { waitFor } from "../wait-for.ts";
+import { binaryPath, mustRun } from "./binary.ts";
 import { pushExampleImages } from "./example-images.ts";
 import { Fleet, registryHost } from "./fleet.ts";
 
@@ -14,7 +15,7 @@ const [setUp = "", restore = ""] = [...page.matchAll(/^```sh\n(.*?)^```/gms)].ma
 const programs = { restic: "restic", rclone: "rclone", sqlite3: "sqlite3" };
 
 let fleet: Fleet | undefined;
-afterAll(async () => fleet?.down(), 60_000);
+afterAll(async () => fleet?.down());
 
 test.skipIf(!isLong || !canRun("the recipe for nightly copies", Object.keys(programs)))(
   "a copy is made, and restored on another machine when the first is lost",
@@ -37,15 +38,12 @@ test.skipIf(!isLong || !canRun("the recipe for nightly copies", Object.keys(prog
     expect(await type("n1", setUp)).toContain("1 snapshots");
     const [lost, store, first] = [machineOf("shopdb"), machineOf("store"), await firstOrder("n1")];
     await lab.lab("kill", lost);
-    await until(`${lost} is dead`, 30_000, async () =>
-      (await lab.nodes(store)).some(({ name, status }) => name === lost && status === "dead")
-        ? undefined
-        : "not yet",
+    await waitFor(`${lost} is dead`, async () =>
+      (await lab.nodes(store)).some(({ name, status }) => name === lost && status === "dead"),
     );
     expect(await type(store, restore.replace("n1", lost))).toContain("restored");
     expect([lost, store, machineOf("shopdb")].toSorted()).toEqual([...lab.machines]);
     expect(await firstOrder(store)).toBe(first);
     await type(store, "muster runs begin nightly --wait");
   },
-  600_000,
 );

@@ -1,6 +1,7 @@
 /** `muster run --rm` and `--from`: streams, exit codes and signals, and what a run takes from a deployment. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { binaryPath, missingTools, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = missingTools();
@@ -11,10 +12,10 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
   beforeAll(async () => {
     fleet = await Fleet.up("once", 3);
     await fleet.untilWhole();
-  }, 120_000);
+  });
   afterAll(async () => {
     await fleet?.down();
-  }, 60_000);
+  });
 
   const onN2 = (...flags: readonly string[]) => [
     "run",
@@ -37,7 +38,7 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
     const ran = await fleet.withInput("n1", "x".repeat(1_000_000), ...onN2("-i"), "sh", "-c", script);
     expect([ran.code, ran.out.slice(0, 5), ran.out.length]).toEqual([7, "first", 20_000_005]);
     expect(ran.errors).toContain("1000000\n");
-  }, 60_000);
+  });
 
   test("what cannot be started ends with 125 and its reason", async () => {
     const [image, program, place] = await Promise.all([
@@ -48,7 +49,7 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
     expect(image).toMatchObject({ code: 125, errors: expect.stringContaining("idle:1-none") });
     expect(program).toMatchObject({ code: 125, errors: expect.stringContaining("/no/program") });
     expect(place).toMatchObject({ code: 125, errors: expect.stringContaining("memory") });
-  }, 60_000);
+  });
 
   test("the first interrupt is the program's, and the second ends it", async () => {
     const { child, reader } = await begun(
@@ -58,7 +59,7 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
     expect(Buffer.from((await reader.read()).value ?? []).toString()).toBe("heard\n");
     child.kill("SIGINT");
     expect([130, 137]).toContain(await child.exited);
-  }, 60_000);
+  });
 
   test("a shell has the caller's terminal", async () => {
     let said = "";
@@ -70,11 +71,11 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
         data: (_terminal, data) => void (said += Buffer.from(data).toString()),
       },
     });
-    await until("a prompt", 20_000, async () => (said.includes("# ") ? undefined : said));
+    await waitFor("a prompt", async () => said.includes("# ") || notYet(said));
     child.terminal?.write("stty size; exit 3\n");
     expect(await child.exited).toBe(3);
     expect(said).toContain("33 91");
-  }, 60_000);
+  });
 
   test("a run from a deployment has its variables, secrets, data and rights, and leaves its data", async () => {
     const { image } = fleet;
@@ -97,11 +98,11 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
     const script = "echo -n $A$B' ' | cat - /secret >/data/note; busybox wget -qO- http://db >>/data/note";
     await fleet.text("n1", "run", "--from", "wiki", "-e", "B=c", "sh", "-c", script);
     expect(await fleet.text("n1", "exec", "wiki", "cat", "/data/note")).toBe("ac hush rows\n");
-    await until("nothing is left of the runs", 20_000, async () => {
+    await waitFor("nothing is left of the runs", async () => {
       const listed = await fleet.text("n1", "ps");
-      return listed.includes("-run-") ? listed : undefined;
+      return listed.includes("-run-") ? notYet(listed) : true;
     });
-  }, 60_000);
+  });
 
   test("a machine that dies under a run is named", async () => {
     const { child } = await begun("echo up; sleep 99", "--name", "halfway");
@@ -109,5 +110,5 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
     expect(await child.exited).toBe(125);
     expect(await new Response(child.stderr).text()).toContain("n2 was lost under default/halfway");
     expect(fleet.containers("halfway")).toEqual([]);
-  }, 60_000);
+  });
 });

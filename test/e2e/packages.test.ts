@@ -6,7 +6,8 @@ import { tmpdir } from "node:os";
 import { dirname, join, normalize } from "node:path";
 import { version } from "../../package.json";
 import { buildBusyboxImage } from "../integration/registry.ts";
-import { missingTools, mustRun, packIfOld, run, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools, mustRun, packIfOld, run } from "./binary.ts";
 import { DebianRoot, rootPrograms } from "./debian-root.ts";
 import { buildRelease, missingRelease } from "./last-release.ts";
 
@@ -22,8 +23,6 @@ const release = await missingRelease();
 if (release !== undefined) missing.push(release);
 if (missing.length > 0) console.log(`packages are left out; missing: ${missing.join(", ")}`);
 const isSkipped = missing.length > 0 && process.env["CI"] !== "true";
-/** The first run makes the root, and downloads what is installed. */
-const slowMs = 900_000;
 
 /** By bash alone: the system has no curl. */
 const fetchPage = String.raw`exec 3< <(exec muster ui --web </dev/null); trap "kill $!" EXIT
@@ -66,7 +65,7 @@ describe.skipIf(isSkipped)("packages", () => {
     await debian.copy(join(work, "image"), "/root/image");
     for (const name of [debianPackage, archive]) await debian.copy(join(dist, name), `/root/${name}`);
     await debian.install("apt-get", "update");
-  }, slowMs);
+  });
   afterAll(async () => {
     await debian?.[Symbol.asyncDispose]();
     if (work !== "") await rm(work, { recursive: true });
@@ -79,8 +78,9 @@ describe.skipIf(isSkipped)("packages", () => {
     await muster("image", "load", "/root/image", "--name", "busybox:1");
     const program = ["sh", "-c", "trap exit TERM; echo runs; while :; do sleep 1; done"];
     await muster("run", "busybox:1", "--name", "web", "--wait", "--", ...program);
-    await until("the container speaks", 10_000, async () =>
-      (await muster("logs", "web")).includes("runs") ? undefined : "it said nothing",
+    await waitFor(
+      "the container speaks",
+      async () => (await muster("logs", "web")).includes("runs") || notYet("it said nothing"),
     );
     return containerPid();
   }
@@ -122,109 +122,96 @@ describe.skipIf(isSkipped)("packages", () => {
     expect((await debian.run("sh", "-c", "command -v bun muster")).out).toBe("");
   });
 
-  test(
-    "apt install: the package brings what an agent needs, starts nothing, and is purged with its data",
-    async () => {
-      await debian.install("apt-get", "install", "--yes", `./${debianPackage}`);
-      expect((await debian.run("muster", "status")).code).toBe(3);
-      expect(debian.exists("/etc/systemd/system/multi-user.target.wants/muster.service")).toBe(false);
-      for (const completion of [
-        "bash-completion/completions/muster",
-        "zsh/vendor-completions/_muster",
-        "fish/vendor_completions.d/muster.fish",
-      ])
-        expect(await debian.read(`/usr/share/${completion}`)).toContain("--replicas");
-      // Units of the machine stand for those that the service is ordered by.
-      await debian.copy("/lib/systemd/system", "/lib/systemd/system");
-      const verify = ["systemd-analyze", "verify", "--man=no", `--root=${debian.root}`, "muster.service"];
-      expect(await run(verify)).toEqual({ code: 0, out: "", errors: "" });
-      await foundFleet();
-      await debian.write("/var/lib/muster/volume", "");
-      const said = await debian.install("apt-get", "purge", "--yes", "muster");
-      expect(said).toContain("removing /var/lib/muster");
-      expect(await debian.mustRun("ls", "-A", "/var/lib/muster")).toBe("");
-    },
-    slowMs,
-  );
+  test("apt install: the package brings what an agent needs, starts nothing, and is purged with its data", async () => {
+    await debian.install("apt-get", "install", "--yes", `./${debianPackage}`);
+    expect((await debian.run("muster", "status")).code).toBe(3);
+    expect(debian.exists("/etc/systemd/system/multi-user.target.wants/muster.service")).toBe(false);
+    for (const completion of [
+      "bash-completion/completions/muster",
+      "zsh/vendor-completions/_muster",
+      "fish/vendor_completions.d/muster.fish",
+    ])
+      expect(await debian.read(`/usr/share/${completion}`)).toContain("--replicas");
+    // Units of the machine stand for those that the service is ordered by.
+    await debian.copy("/lib/systemd/system", "/lib/systemd/system");
+    const verify = ["systemd-analyze", "verify", "--man=no", `--root=${debian.root}`, "muster.service"];
+    expect(await run(verify)).toEqual({ code: 0, out: "", errors: "" });
+    await foundFleet();
+    await debian.write("/var/lib/muster/volume", "");
+    const said = await debian.install("apt-get", "purge", "--yes", "muster");
+    expect(said).toContain("removing /var/lib/muster");
+    expect(await debian.mustRun("ls", "-A", "/var/lib/muster")).toBe("");
+  });
 
-  test(
-    "npm install -g: of the archive and of a clone",
-    async () => {
-      await debian.install("npm", "install", "--global", `./${archive}`);
-      await foundFleet();
-      const unit = await muster("install", "--dry-run");
-      expect(unit).toMatch(/^ExecStart=\/\S+\/bun .*\/src\/main\.ts up --data-dir \/var\/lib\/muster$/m);
-      await debian.install("npm", "uninstall", "--global", "muster");
-      expect(debian.exists("/usr/local/bin/muster")).toBe(false);
-      await mustRun(["git", "clone", "--quiet", "--depth=1", `file://${project}`, join(work, "clone")]);
-      await debian.copy(join(work, "clone"), "/root/clone");
-      await debian.install("npm", "install", "--global", "git+file:///root/clone");
-      await rm(join(work, "clone"), { recursive: true });
-      await debian.mustRun("rm", "-r", "/root/clone");
-      await foundFleet();
-      await debian.install("npm", "uninstall", "--global", "muster");
-    },
-    slowMs,
-  );
+  test("npm install -g: of the archive and of a clone", async () => {
+    await debian.install("npm", "install", "--global", `./${archive}`);
+    await foundFleet();
+    const unit = await muster("install", "--dry-run");
+    expect(unit).toMatch(/^ExecStart=\/\S+\/bun .*\/src\/main\.ts up --data-dir \/var\/lib\/muster$/m);
+    await debian.install("npm", "uninstall", "--global", "muster");
+    expect(debian.exists("/usr/local/bin/muster")).toBe(false);
+    await mustRun(["git", "clone", "--quiet", "--depth=1", `file://${project}`, join(work, "clone")]);
+    await debian.copy(join(work, "clone"), "/root/clone");
+    await debian.install("npm", "install", "--global", "git+file:///root/clone");
+    await rm(join(work, "clone"), { recursive: true });
+    await debian.mustRun("rm", "-r", "/root/clone");
+    await foundFleet();
+    await debian.install("npm", "uninstall", "--global", "muster");
+  });
 
-  test(
-    "an upgrade restarts the agent and leaves its containers alone, whoever made the service",
-    async () => {
-      await debian.mustRun("mkdir", "-p", "/run/systemd/system");
-      await debian.write("/usr/bin/systemctl", systemctl, 0o755);
-      await debian.copy(await buildRelease(), "/usr/local/bin/muster");
-      await muster("install", "--", "--zone", "up", "--label", "disk=ssd");
-      await until(
-        "the last release's agent answers",
-        20_000,
-        async () => (await debian.run("muster", "status")).errors || undefined,
-      );
-      const container = await runContainer();
-      const agent = async (): Promise<string> => (await debian.read("/run/muster.pid")).trim();
-      const programOf = async (pid: string): Promise<string> =>
-        (await debian.mustRun("readlink", `/proc/${pid}/exe`)).trim();
-      const old = await agent();
-      expect(await programOf(old)).toBe("/usr/local/bin/muster");
-      const install = ["apt-get", "install", "--yes", "--reinstall", `./${debianPackage}`];
+  test("an upgrade restarts the agent and leaves its containers alone, whoever made the service", async () => {
+    await debian.mustRun("mkdir", "-p", "/run/systemd/system");
+    await debian.write("/usr/bin/systemctl", systemctl, 0o755);
+    await debian.copy(await buildRelease(), "/usr/local/bin/muster");
+    await muster("install", "--", "--zone", "up", "--label", "disk=ssd");
+    await waitFor("the last release's agent answers", async () => {
+      const { errors } = await debian.run("muster", "status");
+      return errors === "" || notYet(errors);
+    });
+    const container = await runContainer();
+    const agent = async (): Promise<string> => (await debian.read("/run/muster.pid")).trim();
+    const programOf = async (pid: string): Promise<string> =>
+      (await debian.mustRun("readlink", `/proc/${pid}/exe`)).trim();
+    const old = await agent();
+    expect(await programOf(old)).toBe("/usr/local/bin/muster");
+    const install = ["apt-get", "install", "--yes", "--reinstall", `./${debianPackage}`];
 
-      const said = await debian.install(...install);
-      expect(said).toContain("/usr/local/bin/muster is another copy");
-      await debian.mustRun("rm", "/usr/local/bin/muster");
-      const current = await agent();
-      expect([current === old, await programOf(current)]).toEqual([false, "/usr/bin/muster"]);
-      expect(await debian.read("/etc/systemd/system/muster.service")).toContain(
-        "ExecStart=/usr/bin/muster up --data-dir /var/lib/muster --zone up --label disk=ssd\n",
-      );
-      expect(await containerPid()).toBe(container);
+    const said = await debian.install(...install);
+    expect(said).toContain("/usr/local/bin/muster is another copy");
+    await debian.mustRun("rm", "/usr/local/bin/muster");
+    const current = await agent();
+    expect([current === old, await programOf(current)]).toEqual([false, "/usr/bin/muster"]);
+    expect(await debian.read("/etc/systemd/system/muster.service")).toContain(
+      "ExecStart=/usr/bin/muster up --data-dir /var/lib/muster --zone up --label disk=ssd\n",
+    );
+    expect(await containerPid()).toBe(container);
 
-      await debian.install(...install);
-      expect(await agent()).not.toBe(current);
-      await debian.write("/usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n", 0o755);
-      const kept = await agent();
-      await debian.install(...install);
-      expect(await agent()).toBe(kept);
-      await debian.mustRun("rm", "/usr/sbin/policy-rc.d");
-      expect(await containerPid()).toBe(container);
+    await debian.install(...install);
+    expect(await agent()).not.toBe(current);
+    await debian.write("/usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n", 0o755);
+    const kept = await agent();
+    await debian.install(...install);
+    expect(await agent()).toBe(kept);
+    await debian.mustRun("rm", "/usr/sbin/policy-rc.d");
+    expect(await containerPid()).toBe(container);
 
-      expect(await debian.install("apt-get", "remove", "--yes", "muster")).toContain(
-        "containers that run go on",
-      );
-      expect(debian.exists(`/proc/${kept}`)).toBe(false);
-      expect(await debian.install("apt-get", "purge", "--yes", "muster")).toContain("containers still run");
-      expect(await containerPid()).toBe(container);
-      expect(debian.exists("/etc/systemd/system/muster.service")).toBe(false);
+    expect(await debian.install("apt-get", "remove", "--yes", "muster")).toContain(
+      "containers that run go on",
+    );
+    expect(debian.exists(`/proc/${kept}`)).toBe(false);
+    expect(await debian.install("apt-get", "purge", "--yes", "muster")).toContain("containers still run");
+    expect(await containerPid()).toBe(container);
+    expect(debian.exists("/etc/systemd/system/muster.service")).toBe(false);
 
-      await debian.install(...install);
-      await muster("up", "--detach");
-      await until("the container is adopted", 10_000, async () => {
-        const deployments = await muster("ps");
-        return /web +1\/1/.test(deployments) ? undefined : deployments;
-      });
-      expect(await containerPid()).toBe(container);
-      await muster("down");
-      await debian.install("apt-get", "purge", "--yes", "muster");
-      expect(await debian.mustRun("ls", "-A", "/var/lib/muster")).toBe("");
-    },
-    slowMs,
-  );
+    await debian.install(...install);
+    await muster("up", "--detach");
+    await waitFor("the container is adopted", async () => {
+      const deployments = await muster("ps");
+      return /web +1\/1/.test(deployments) || notYet(deployments);
+    });
+    expect(await containerPid()).toBe(container);
+    await muster("down");
+    await debian.install("apt-get", "purge", "--yes", "muster");
+    expect(await debian.mustRun("ls", "-A", "/var/lib/muster")).toBe("");
+  });
 });

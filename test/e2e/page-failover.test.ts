@@ -1,6 +1,7 @@
 /** A browser on a laptop, whose `muster ui --web` asks a context. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { missingTools, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools } from "./binary.ts";
 import { Browser, linkOf, missingBrowser } from "./browser.ts";
 import { Fleet } from "./fleet.ts";
 import { Laptop } from "./sshd.ts";
@@ -28,19 +29,19 @@ describe.skipIf(missing.length > 0)("the page on a laptop", () => {
     ]);
     await laptop.text("context", "add", "lab", "ssh://root@n1", "ssh://root@n2");
     server = laptop.start("--context", "lab", "ui", "--web");
-  }, 120_000);
+  });
   afterAll(async () => {
     server?.kill();
     await Promise.all([browser?.close(), server?.exited]);
     await fleet?.down();
-  }, 60_000);
+  });
 
   test("goes on with another machine when the asked one loses power, and so does its log", async () => {
     const page = await browser.open(await linkOf(server));
-    const untilText = (words: string): Promise<void> =>
-      until(`the page says ${words}`, 60_000, async () => {
+    const untilText = (words: string): Promise<unknown> =>
+      waitFor(`the page says ${words}`, async () => {
         const text = await page.locator("body").innerText();
-        return text.includes(words) ? undefined : text;
+        return text.includes(words) || notYet(text);
       });
     const numbers = async (): Promise<readonly number[]> =>
       [...(await page.locator("body").innerText()).matchAll(/line-(\d+)-/g)].map(([, one]) => Number(one));
@@ -59,5 +60,5 @@ describe.skipIf(missing.length > 0)("the page on a laptop", () => {
     expect(browser.faults).toEqual([]);
     server.kill("SIGINT");
     expect(await server.exited).toBe(0);
-  }, 120_000);
+  });
 });

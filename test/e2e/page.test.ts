@@ -2,7 +2,8 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { Locator, Page } from "playwright-core";
-import { missingTools, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools } from "./binary.ts";
 import { accessibilityFaults, Browser, linkOf, missingBrowser } from "./browser.ts";
 import { Fleet } from "./fleet.ts";
 
@@ -32,18 +33,18 @@ describe.skipIf(missing.length > 0)("the page", () => {
     ]);
     link = await serve();
     page = await browser.open(link, { viewport: { width: 1200, height: 800 } });
-  }, 120_000);
+  });
   afterAll(async () => {
     for (const server of servers) server.kill();
     await Promise.all([browser?.close(), ...servers.map(({ exited }) => exited)]);
     await fleet?.down();
-  }, 60_000);
+  });
   afterEach(() => expect(browser.faults.splice(0)).toEqual([]));
 
-  const shows = (place: Locator, words: string): Promise<void> =>
-    until(`the page says ${words}`, 40_000, async () => {
+  const shows = (place: Locator, words: string): Promise<unknown> =>
+    waitFor(`the page says ${words}`, async () => {
       const text = (await place.allInnerTexts()).join("\n");
-      return text.includes(words) ? undefined : text;
+      return text.includes(words) || notYet(text);
     });
   const hasFocus = (selector: string): Promise<void> =>
     page.locator(`${selector}:focus`).waitFor({ state: "attached" });
@@ -72,7 +73,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await page.getByRole("img", { name: "n1: replica 0 running, leads" }).waitFor();
     await shows(page.locator("header [aria-live=polite]"), "Two of three deployments need you.");
     await isAccessible();
-  }, 120_000);
+  });
 
   test("by keys alone: sees a trouble, finds out why, reads the log and restarts", async () => {
     await page.keyboard.press("j");
@@ -102,7 +103,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await shows(page.getByRole("log"), "no route to the mail server");
     await page.keyboard.press("Escape");
     await hasFocus(".matrix a[href$=mailer]");
-  }, 120_000);
+  });
 
   test("a question that is asked right after another one was dismissed stays open", async () => {
     await page.keyboard.press("Enter");
@@ -120,7 +121,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     }
     await page.keyboard.press("Escape");
     await hasFocus(".matrix a[href$=mailer]");
-  }, 120_000);
+  });
 
   test("users' text stays text, and a log is found in, selected and downloaded", async () => {
     await shows(page.locator(".needs"), markup);
@@ -147,7 +148,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     ]);
     expect(await Bun.file(await download.path()).text()).toMatch(/^\S+Z 0 0{20000}needle\n$/);
     await isAccessible();
-  }, 120_000);
+  });
 
   test("scales after one question, and says why it is refused", async () => {
     await page.getByRole("button", { name: "Scale" }).click();
@@ -160,7 +161,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await dialog.getByRole("button", { name: "Scale" }).click();
     await shows(page.locator("h1"), "web 2 replicas run");
     await shows(page.locator(".tools"), "2 of 1204 lines");
-  }, 120_000);
+  });
 
   test("a shell is loaded when it is opened, and the keyboard gets out of it", async () => {
     const scripts =
@@ -177,7 +178,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await page.keyboard.press("Tab");
     await page.keyboard.type("exit 7\n");
     await shows(page.locator(".tools"), "The shell has ended with 7.");
-  }, 120_000);
+  });
 
   test("a used link says what to do, a page that only looks has no buttons, and a phone needs no wider page", async () => {
     const phone = await browser.open(link, { viewport: { width: 360, height: 740 } });
@@ -196,7 +197,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await shows(phone.locator("header"), "no answer since");
     await phone.locator("main.stale").waitFor();
     expect(await accessibilityFaults(phone)).toEqual([]);
-  }, 120_000);
+  });
 
   test("a deployment's names are links, and a fleet without an entrance is told how to get one", async () => {
     const named = await browser.open(await serve(), { viewport: { width: 1200, height: 800 } });
@@ -219,5 +220,5 @@ describe.skipIf(missing.length > 0)("the page", () => {
     expect(await accessibilityFaults(named)).toEqual([]);
     await named.locator(".names").getByRole("link", { name: "default/shop:80" }).click();
     await shows(named.getByRole("list", { name: "Host names" }), "shop.example.org/api");
-  }, 120_000);
+  });
 });

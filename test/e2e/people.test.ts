@@ -12,7 +12,8 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { tarArchive } from "../integration/tar-archive.ts";
-import { binaryPath, missingTools, mustRun, run, until, type Ran } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, missingTools, mustRun, run, type Ran } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = missingTools();
@@ -57,7 +58,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
   }
 
   const untilSockets = (machine: string, ...wanted: readonly string[]) =>
-    until(`${machine} has ${wanted.join(", ")}`, 20_000, async () => {
+    waitFor(`${machine} has ${wanted.join(", ")}`, async () => {
       const listed = await inside(
         machine,
         "find",
@@ -68,7 +69,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
         "%f %U %m\n",
       );
       const found = listed.trim().split("\n").toSorted().join();
-      return found === [...wanted, "root.sock 0 600"].join() ? undefined : found;
+      return found === [...wanted, "root.sock 0 600"].join() || notYet(found);
     });
   const socket = (person: Person): string => `${person}.sock ${uids[person]} 600`;
 
@@ -85,11 +86,11 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     await fleet.text("n1", "run", fleet.image, "--name", "web", "-n", "shop", "--wait");
     await fleet.text("n1", "access", "add", "ann", "--role", "viewer", "-n", "shop");
     await fleet.text("n1", "access", "add", "bob", "--role", "editor", "-n", "shop");
-  }, 120_000);
+  });
   afterAll(async () => {
     await fleet?.down();
     if (open !== undefined) rmSync(open, { recursive: true, force: true });
-  }, 60_000);
+  });
 
   test("a viewer sees the shop and cannot delete it; a stranger is told who can help", async () => {
     await untilSockets("n2", socket("ann"));
@@ -100,7 +101,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     expect([stranger.code, stranger.errors]).toEqual([3, expect.stringContaining("muster access add eve")]);
     const borrowed = await as("eve", "n2", "ps", "--socket", "/run/muster/people/ann.sock");
     expect(borrowed.errors).toContain("may not open");
-  }, 60_000);
+  });
 
   test("an editor whose account comes later releases the shop under his name, and cannot touch machines", async () => {
     appendFileSync(passwd("n2"), account("bob", uids.bob));
@@ -114,7 +115,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     const log = readFileSync((await fleet.status())[1]?.log ?? "", "utf8");
     expect(log).toMatch(/a person asked for a change.*bob.*shop\/cart\/restart/);
     expect(log).toMatch(/a person was refused.*bob/);
-  }, 60_000);
+  });
 
   test("containers that an editor can enter make no device files, which his shell could open", async () => {
     const mknod = ["--", "busybox", "mknod", "/dev/made", "c", "1", "5"];
@@ -123,7 +124,7 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     expect([refused.code, refused.errors]).toEqual([1, expect.stringContaining("not permitted")]);
     await fleet.text("n1", "run", fleet.image, "--name", "own", "-n", "roots", "--wait");
     expect(await fleet.on("n1", "exec", "own", "-n", "roots", ...mknod)).toMatchObject({ code: 0 });
-  }, 60_000);
+  });
 
   test("in a fleet with an editor an image brings no disk, and a spec still gives its device", async () => {
     const [layout, layer] = [join(fleet.directory, "idle"), join(fleet.directory, "disk.tar")];
@@ -133,18 +134,18 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     await fleet.text("n1", "run", image, "--name", "disk", "--device", "/dev/zero:/dev/given", "--wait");
     const kinds = await fleet.text("n1", "exec", "disk", "--", "stat", "-c", "%F", "/disk", "/dev/given");
     expect(kinds.trim().split("\n")).toEqual(["regular empty file", "character special file"]);
-  }, 60_000);
+  });
 
   test("the sockets return after the agent is killed, without that of an account which went meanwhile", async () => {
     await fleet.text("n1", "access", "add", "eve", "--role", "viewer");
     await untilSockets("n2", socket("ann"), socket("bob"), socket("eve"));
     for (const pid of fleet.agentPids("n2")) process.kill(pid, "SIGKILL");
     writeFileSync(passwd("n2"), root + account("ann", uids.ann) + account("bob", uids.bob));
-    await until("the agent is gone", 20_000, async () => fleet.agentPids("n2").join() || undefined);
+    await waitFor("the agent is gone", () => fleet.agentPids("n2").length === 0);
     await fleet.lab("start-agent", "n2");
     await untilSockets("n2", socket("ann"), socket("bob"));
     await fleet.untilWhole();
-  }, 60_000);
+  });
 
   test("access that is taken back or narrowed on one machine ends streams and sessions on the other", async () => {
     const logs = await startAs("ann", "n2", "logs", "-f", "web");
@@ -157,10 +158,10 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     expect(await shell.exited).not.toBe(0);
     expect(await shell.stderr.text()).toContain("the access of bob has changed");
     expect(await fleet.text("n1", "exec", "web", "-n", "shop", "--", "ps")).not.toContain("sleep 600");
-  }, 60_000);
+  });
 
   test("an account that gets another uid takes its socket along", async () => {
     writeFileSync(passwd("n2"), root + account("bob", 61_009));
     await untilSockets("n2", "bob.sock 61009 600");
-  }, 60_000);
+  });
 });

@@ -2,7 +2,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
-import { binaryPath, missingTools, mustRun, run, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, missingTools, mustRun, run } from "./binary.ts";
 import { pushExampleImages } from "./example-images.ts";
 import { Fleet, registryHost } from "./fleet.ts";
 
@@ -26,9 +27,9 @@ describe.skipIf(missing.length > 0)("programs", () => {
       ...["--", "sh", "-c", `${askSelf}; echo; exec "$@"`, "first", ...idle],
     );
   const untilSaid = (name: string, words: string) =>
-    until(`${name} says ${words}`, 30_000, async () => {
+    waitFor(`${name} says ${words}`, async () => {
       const { out, errors } = await fleet.on("n1", "logs", name);
-      return out.includes(words) ? undefined : out + errors;
+      return out.includes(words) || notYet(out + errors);
     });
   async function restartAgent(): Promise<void> {
     await fleet.lab("kill-agent", "n1");
@@ -47,10 +48,10 @@ describe.skipIf(missing.length > 0)("programs", () => {
         settings: ["env=PYTHONHOME=/usr"],
       },
     });
-  }, 120_000);
+  });
   afterAll(async () => {
     await fleet?.down();
-  }, 60_000);
+  });
 
   const kinds = [
     ["plain", "runc", ["--read-only"]],
@@ -125,9 +126,9 @@ describe.skipIf(missing.length > 0)("programs", () => {
     const before = fleet.containers("plain").map(({ container }) => container);
     await restartAgent();
     for (const [name] of usable)
-      await until(`${name} is answered`, 20_000, async () => {
+      await waitFor(`${name} is answered`, async () => {
         const { out, errors } = await fleet.on("n1", "exec", `shop/${name}/0`, "--", "sh", "-c", askSelf);
-        return out.includes(`shop/${name}/0`) ? undefined : errors;
+        return out.includes(`shop/${name}/0`) || notYet(errors);
       });
     expect(fleet.containers("plain").map(({ container }) => container)).toEqual(before);
   });
@@ -148,17 +149,17 @@ describe.skipIf(missing.length > 0)("programs", () => {
     const probes = { readiness: { exec: ["test", "-e", "/well"], period: "1s" } };
     await muster("apply", "-f", await written("ill.json", { name: "ill", image, command: idle, probes }));
     await untilSaid(name, "default/ill has 0 of 1 replicas");
-    await until("the outage is stored", 20_000, async () => {
+    await waitFor("the outage is stored", async () => {
       const value = await fleet.client("n1").stores.get({ namespace: "outages", name: "outages" }, "since");
       const text = new TextDecoder().decode(value?.bytes);
-      return text.includes("default/ill") ? undefined : text;
+      return text.includes("default/ill") || notYet(text);
     });
     await muster("restart", name, "--wait");
     await untilSaid(name, "watching");
     await restartAgent();
-    await until("ill is made well", 20_000, async () => {
+    await waitFor("ill is made well", async () => {
       const { code, errors } = await fleet.on("n1", "exec", "ill", "--", "touch", "/well");
-      return code === 0 ? undefined : errors;
+      return code === 0 || notYet(errors);
     });
     await untilSaid(name, "default/ill is whole after");
     expect(await muster("logs", name)).not.toContain("default/ill has");

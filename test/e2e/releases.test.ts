@@ -3,7 +3,8 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { runsKept, type Run } from "../../src/model/jobs/job.ts";
 import { rounds } from "../rounds.ts";
-import { missingTools, until, type Ran } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools, type Ran } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = missingTools();
@@ -82,8 +83,8 @@ describe.skipIf(missing.length > 0)("releases with migrations", () => {
   let fleet: Fleet;
   beforeAll(async () => {
     fleet = await Fleet.up("rel", 3);
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   /** Asks the addresses without a pause for as long as `work` takes. */
   async function underLoad(
@@ -135,7 +136,6 @@ describe.skipIf(missing.length > 0)("releases with migrations", () => {
         Array.from({ length: releases }, (_, at) => (at + 1 === broken ? "failed" : "ok")).slice(-runsKept),
       );
     },
-    600_000,
   );
 
   test("a held update goes on when its apply is killed and its steward's machine dies", async () => {
@@ -154,8 +154,8 @@ describe.skipIf(missing.length > 0)("releases with migrations", () => {
 
     await write(2, "until [ -e /go ]; do sleep 0.2; done");
     const killed = fleet.start("n2", "apply", "-f", file, "--wait");
-    await until("the update is held", 30_000, async () => {
-      return (await fleet.inspect("n1", "web")).heldUpdate === undefined ? "none is" : undefined;
+    await waitFor("the update is held", async () => {
+      return (await fleet.inspect("n1", "web")).heldUpdate !== undefined;
     });
     killed.kill("SIGKILL");
     await killed.exited;
@@ -165,21 +165,21 @@ describe.skipIf(missing.length > 0)("releases with migrations", () => {
     const steward = await fleet.steward("n1", "web");
     const other = steward === "n1" ? "n2" : "n1";
     await fleet.lab("kill", steward);
-    await until("a successor holds the update", 60_000, async () => {
+    await waitFor("a successor holds the update", async () => {
       const { freshness, heldUpdate, templateHash } = await fleet.inspect(other, "web");
       expect(templateHash).toBe(before.templateHash);
-      return freshness.source === "steward" && heldUpdate !== undefined ? undefined : freshness.source;
+      return (freshness.source === "steward" && heldUpdate !== undefined) || notYet(freshness.source);
     });
-    await until("the migration is let end", 90_000, async () => {
+    await waitFor("the migration is let end", async () => {
       const { code, errors } = await fleet.on(other, "exec", "migrate", "--", "sh", "-c", ": > /go");
-      return code === 0 ? undefined : errors;
+      return code === 0 || notYet(errors);
     });
-    await until("the update has happened", 60_000, async () => {
+    await waitFor("the update has happened", async () => {
       const { templateHash, replicas } = await fleet.inspect(other, "web");
-      if (templateHash === before.templateHash) return "the version before is wanted";
-      return replicas.some((one) => one.templateHash === templateHash && one.ready) ? undefined : "not ready";
+      if (templateHash === before.templateHash) return notYet("the version before is wanted");
+      return replicas.some((one) => one.templateHash === templateHash && one.ready) || notYet("not ready");
     });
     const { runs } = await fleet.json<{ runs: Run[] }>(other, "runs", "migrate");
     expect(runs.map(({ result }) => result)).toEqual(["ok", "ok"]);
-  }, 300_000);
+  });
 });

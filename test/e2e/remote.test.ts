@@ -4,7 +4,8 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readBackup } from "../../src/edge/backup/backup-file.ts";
 import { allPids, argumentsOf } from "../../src/lab/processes.ts";
-import { missingTools, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 import { Laptop } from "./sshd.ts";
 
@@ -23,16 +24,17 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     const run = ["run", fleet.image, "--name", "count", "--constraint", "node=n3", "--wait"];
     await fleet.text("n3", ...run, "--", "sh", "-c", counting);
     await laptop.text("context", "add", "lab", "ssh://n1", "ssh://ann@n2", "ssh://n3:22");
-    await until("ann has a socket on each machine", 20_000, async () => {
+    await waitFor("ann has a socket on each machine", async () => {
       const all = await Promise.all(
         fleet.machines.map((name) => laptop.run("--host", `ssh://${name}`, "ps")),
       );
-      return all.find(({ code }) => code !== 0)?.errors;
+      const failed = all.find(({ code }) => code !== 0);
+      return failed === undefined || notYet(failed.errors);
     });
-  }, 120_000);
+  });
   afterAll(async () => {
     await fleet?.down();
-  }, 60_000);
+  });
 
   const leftBehind = (): readonly string[] => [
     ...readdirSync(join(laptop.home, "run")),
@@ -48,10 +50,10 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
       for await (const piece of command.stdout) text += Buffer.from(piece).toString();
     })();
     const lines = (): readonly string[] => text.split("\n").slice(0, -1);
-    const untilLine = (count: number): Promise<void> =>
-      until(`line ${count}`, 60_000, async () => {
+    const untilLine = (count: number): Promise<unknown> =>
+      waitFor(`line ${count}`, async () => {
         if (command.exitCode !== null) throw new Error(await command.stderr.text());
-        return lines().length >= count ? undefined : `${lines().length} lines`;
+        return lines().length >= count || notYet(`${lines().length} lines`);
       });
     return { command, lines, untilLine };
   }
@@ -89,7 +91,7 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     const { code, errors } = await laptop.run(...host, "doctor", "--config", odd);
     expect([code, errors]).toEqual([2, expect.stringContaining(odd)]);
     expect(leftBehind()).toEqual([]);
-  }, 60_000);
+  });
 
   test("a context asks no machine of another fleet than its own", async () => {
     await laptop.text("context", "add", "other", "ssh://root@n2", "ssh://root@n3");
@@ -104,7 +106,10 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     const { command, untilLine } = follow();
     await untilLine(1).finally(() => command.kill(signal));
     await command.exited;
-    await until("ssh and its directory are gone", 10_000, async () => leftBehind()[0]);
+    await waitFor(
+      "ssh and its directory are gone",
+      () => leftBehind().length === 0 || notYet(leftBehind().join()),
+    );
   });
 
   test("a log, the events and a wait go on when their machine dies, without a gap or a line twice", async () => {
@@ -119,21 +124,22 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     const waiting = laptop.start("--context", "lab", "apply", "-f", manifest, "--wait");
     try {
       await Promise.all([untilLine(1), events.untilLine(1)]);
-      await until("gate runs", 30_000, async () => (fleet.containers("gate").length > 0 ? undefined : "no"));
+      await waitFor("gate runs", async () => fleet.containers("gate").length > 0);
       await fleet.lab("kill", "n1");
-      await until("gate is ready", 30_000, async () => {
+      await waitFor("gate is ready", async () => {
         const { code, errors } = await fleet.on("n3", "exec", "gate", "--", "touch", "/go");
-        return code === 0 ? undefined : errors;
+        return code === 0 || notYet(errors);
       });
       expect([await waiting.exited, await waiting.stderr.text()]).toEqual([
         0,
         expect.stringContaining("going on with"),
       ]);
       await untilLine(lines().length + 20);
-      await until("the death is told", 60_000, async () =>
-        events.lines().some((line) => line.includes("n1 is dead, last heard"))
-          ? undefined
-          : events.lines().join("\n"),
+      await waitFor(
+        "the death is told",
+        async () =>
+          events.lines().some((line) => line.includes("n1 is dead, last heard")) ||
+          notYet(events.lines().join("\n")),
       );
     } finally {
       waiting.kill();
@@ -145,7 +151,7 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     expect(await command.exited).toBe(0);
     expect(lines()).toEqual(lines().map((_, index) => `${index + 1}`));
     expect(await command.stderr.text()).toContain("going on with ssh://ann@n2");
-  }, 90_000);
+  });
 
   test("ps, exec and cp work beside the dead machine, which costs time only once", async () => {
     await laptop.text("context", "use", "lab");
@@ -163,5 +169,5 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     await laptop.text("cp", "count/0:/note", join(laptop.home, "back"));
     expect(readFileSync(join(laptop.home, "back"), "utf8")).toBe("from the laptop\n");
     expect(leftBehind()).toEqual([]);
-  }, 60_000);
+  });
 });

@@ -2,7 +2,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
-import { missingTools, mustRun, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools, mustRun } from "./binary.ts";
 import { pushExampleImages } from "./example-images.ts";
 import { Fleet, registryHost } from "./fleet.ts";
 
@@ -41,11 +42,11 @@ describe.skipIf(missing.length > 0)("routes", () => {
     times: number,
   ): Promise<{ log: string; found: readonly number[] }> {
     let [log, found] = ["", [0]];
-    await until(`the proxy says ${pattern.source}`, 20_000, async () => {
+    await waitFor(`the proxy says ${pattern.source}`, async () => {
       const { out, errors } = await fleet.on("n1", "logs", "muster/proxy");
       log = out + errors;
       found = [...log.matchAll(pattern)].map(([, number]) => Number(number));
-      return found.length >= times ? undefined : log.slice(-1_000);
+      return found.length >= times || notYet(log.slice(-1_000));
     });
     return { log, found };
   }
@@ -59,10 +60,10 @@ describe.skipIf(missing.length > 0)("routes", () => {
     await pushExampleImages(fleet, {
       [`library/${image}`]: { programs: { python3: python }, trees, settings: ["env=PYTHONHOME=/usr"] },
     });
-  }, 120_000);
+  });
   afterAll(async () => {
     await fleet?.down();
-  }, 60_000);
+  });
 
   test("a proxy that needs 300 ms loses no request in an update, and neither does one that needs 2.5 s", async () => {
     await web(3, 1, 300);
@@ -81,7 +82,7 @@ describe.skipIf(missing.length > 0)("routes", () => {
     console.log(`with a slow proxy: ${slow.found[3]} ms`);
     expect(slow.log.match(/failed|cause.*/g)).toBeNull();
     expect(slow.found[3]).toBeGreaterThanOrEqual(2_500);
-  }, 120_000);
+  });
 
   test("the proxy is shut out once the deployment names it no more", async () => {
     // The proxy of this test takes no `gone`, so it goes on to the addresses that it has.
@@ -96,5 +97,5 @@ describe.skipIf(missing.length > 0)("routes", () => {
     await saidOnce(/(cause: )/g, failed + 3);
     expect(await answers()).toBe(answered);
     expect(fleet.containers("web")).toEqual(before);
-  }, 60_000);
+  });
 });

@@ -1,6 +1,7 @@
 /** Secrets and configs through the built program, in a lab of three. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { missingTools, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = missingTools();
@@ -44,8 +45,8 @@ describe.skipIf(missing.length > 0)("secrets", () => {
     await set("config", "conf", "a long first line\n");
     const { code, errors } = await apply();
     expect(code, errors).toBe(0);
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   test("a changed password replaces the replicas that use it, and no others", async () => {
     const [users, readers] = [await promises("user"), await promises("reader")];
@@ -58,7 +59,7 @@ describe.skipIf(missing.length > 0)("secrets", () => {
     expect(await promises("reader")).toEqual(readers);
     const ofRun = await fleet.text("n1", "run", "--from", "user", "--", "sh", "-c", "echo $PW $(cat /pw)");
     expect(ofRun).toContain("second second");
-  }, 90_000);
+  });
 
   test("a password that does not work goes back, and the same file does not bring it out again", async () => {
     const ran = await set("secret", "pw", "wrong\n");
@@ -69,17 +70,17 @@ describe.skipIf(missing.length > 0)("secrets", () => {
       expect(await fleet.text("n1", ...words)).toMatch(/stays on .*version 2: version 3 has failed/);
     const { replicas } = await fleet.inspect("n1", "user");
     expect(await inside(`user/${replicas[0]?.replica}`, "echo $PW")).toContain("second");
-  }, 90_000);
+  });
 
   test("a reload writes into the same file and signals", async () => {
     const readers = await promises("reader");
     await set("config", "conf", "short\n");
     await set("secret", "key", "new key\n");
     for (const replica of ["reader/0", "reader/1"])
-      await until(`${replica} has read its files`, 20_000, async () => {
+      await waitFor(`${replica} has read its files`, async () => {
         const seen = await inside(replica, "cat /seen || true");
-        return seen.trim() === "short\nnew key" ? undefined : seen;
+        return seen.trim() === "short\nnew key" || notYet(seen);
       });
     expect(await promises("reader")).toEqual(readers);
-  }, 60_000);
+  });
 });

@@ -3,7 +3,8 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ContainerView } from "../../src/model/views.ts";
-import { missingTools, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = missingTools();
@@ -45,8 +46,8 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
     };
     const said = await fleet.withInput(machine, JSON.stringify(manifest), "apply", "-f", "-");
     expect(said).toMatchObject({ code: 0 });
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   async function containers(): Promise<ReadonlyMap<string, ContainerView>> {
     const { replicas } = await fleet.inspect(machine, name);
@@ -69,32 +70,31 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
 
   /** What was written after the first `from` lines. */
   async function untilStory(from: number, lines: readonly string[]): Promise<void> {
-    await until("all of it is written", 30_000, async () =>
-      story().length >= from + lines.length ? undefined : story().join(", "),
+    await waitFor(
+      "all of it is written",
+      async () => story().length >= from + lines.length || notYet(story().join(", ")),
     );
     expect(story().slice(from)).toEqual([...lines]);
   }
 
   async function untilRunning(count: number): Promise<void> {
-    await until(`${count} run`, 20_000, async () => {
+    await waitFor(`${count} run`, async () => {
       const { running } = await fleet.inspect(machine, name);
-      return running === count ? undefined : `${running} run: ${await fleet.text(machine, "inspect", name)}`;
+      return running === count || notYet(`${running} run: ${await fleet.text(machine, "inspect", name)}`);
     });
   }
 
   const makeReady = (): Promise<string> => fleet.text(machine, "exec", name, "--", "touch", "/tmp/ready");
 
   test("starts in order, and counts as running once it is ready", async () => {
-    await until("its containers run", 20_000, async () =>
-      (await containers()).get("helper")?.phase === "running" ? undefined : "not yet",
-    );
+    await waitFor("its containers run", async () => (await containers()).get("helper")?.phase === "running");
     await untilStory(0, ["prepare", "app", "helper"]);
     expect((await containers()).get("prepare")).toMatchObject({ phase: "completed", exitCode: 0 });
     expect((await fleet.inspect(machine, name)).running).toBe(0);
     expect(await fleet.text(machine, "ps")).toContain("not ready");
     await makeReady();
     await untilRunning(1);
-  }, 60_000);
+  });
 
   test("a program in the machine's network does not stand in the way of the version that declares its port", async () => {
     const command = ["httpd", "-f", "-p", "8099", "-h", "/bin"];
@@ -128,20 +128,18 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
     }
     expect(await seen("app", "ls", "/tmp")).toContain("ready");
     expect(await seen("helper", "ls", "/tmp")).not.toContain("ready");
-  }, 60_000);
+  });
 
   test("a container that is not alive any more is restarted, alone", async () => {
     const helper = pidOf(2);
     await fleet.text(machine, "exec", name, "--", "touch", "/tmp/sick");
-    await until("it is restarted", 20_000, async () =>
-      (await containers()).get("app")?.restarts === 1 ? undefined : "not yet",
-    );
+    await waitFor("it is restarted", async () => (await containers()).get("app")?.restarts === 1);
     expect(pidOf(2)).toBe(defined(helper));
     await makeReady();
     await untilRunning(1);
     const events = await fleet.text(machine, "events", name);
     expect(events).toContain("liveness probe failed: exited with 1");
-  }, 60_000);
+  });
 
   test("an agent that is killed leaves them alone, and its successor takes them over", async () => {
     const before = [pidOf(1), pidOf(2)];
@@ -149,19 +147,17 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
     await fleet.lab("start-agent", machine);
     await untilRunning(1);
     expect([pidOf(1), pidOf(2)]).toEqual(before);
-  }, 60_000);
+  });
 
   test("one whose monitor is killed is replaced, and does not run on beside it", async () => {
     const helper = defined(pidOf(2));
     process.kill(monitorOf(helper), "SIGKILL");
-    await until("it is replaced", 60_000, async () =>
-      (await containers()).get("helper")?.restarts === 1 ? undefined : "not yet",
-    );
+    await waitFor("it is replaced", async () => (await containers()).get("helper")?.restarts === 1);
     await untilRunning(1);
     expect(fleet.containers(name).length).toBe(2);
     expect(pidOf(2)).not.toBe(helper);
-    await until("it has begun", 20_000, async () => (story().at(-1) === "helper" ? undefined : "not yet"));
-  }, 90_000);
+    await waitFor("it has begun", async () => story().at(-1) === "helper");
+  });
 
   test("after a loss of power it begins anew, and its volume has what it had", async () => {
     const before = story().length;
@@ -169,22 +165,20 @@ describe.skipIf(missing.length > 0)("a replica of several containers", () => {
     await fleet.lab("start", machine);
     await untilStory(before, ["prepare", "app", "helper"]);
     expect(story()[0]).toBe("prepare");
-  }, 90_000);
+  });
 
   test("it ends in the reverse order, hook first, and leaves nothing", async () => {
     const before = story().length;
     await fleet.text(machine, "delete", name, "--wait");
     await untilStory(before, ["helper ends", "hook", "app ends"]);
-    await until("nothing runs", 20_000, async () =>
-      fleet.containers(name).length === 0 ? undefined : "not yet",
-    );
-    await until("its containers are gone", 20_000, async () => {
+    await waitFor("nothing runs", async () => fleet.containers(name).length === 0);
+    await waitFor("its containers are gone", async () => {
       const left = readdirSync(join(fleet.dataDirectory(machine), "containers")).filter((one) =>
         one.startsWith(name),
       );
-      return left.length === 0 ? undefined : left.join(", ");
+      return left.length === 0 || notYet(left.join(", "));
     });
-  }, 60_000);
+  });
 });
 
 function defined(pid: number | undefined): number {

@@ -3,7 +3,8 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DeploymentView } from "../../src/model/views.ts";
-import { missingTools, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = missingTools();
@@ -57,8 +58,8 @@ describe.skipIf(missing.length > 0)("a spec", () => {
   let fleet: Fleet;
   beforeAll(async () => {
     fleet = await Fleet.up("spec", 1);
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   const apply = (text: string) =>
     fleet.withInput("n1", text, "apply", "-f", "-", "--wait", "--timeout", "30s");
@@ -70,8 +71,9 @@ describe.skipIf(missing.length > 0)("a spec", () => {
       code: 0,
       out: "default/all: running, 1 replica\n",
     });
-    await until("the side container has the page", 10_000, async () =>
-      (await logs("side")).includes("web.example.com") ? undefined : await logs("side"),
+    await waitFor(
+      "the side container has the page",
+      async () => (await logs("side")).includes("web.example.com") || notYet(await logs("side")),
     );
     expect(await logs("side")).toBe("of init\nweb.example.com\n");
     // Whatever file system the machine's disk has.
@@ -93,7 +95,7 @@ describe.skipIf(missing.length > 0)("a spec", () => {
       "done",
       "",
     ]);
-  }, 60_000);
+  });
 
   test("written in another way replaces nothing, and changed in one field it replaces", async () => {
     const before = await fleet.inspect("n1", "all");
@@ -118,7 +120,7 @@ describe.skipIf(missing.length > 0)("a spec", () => {
     const after = await fleet.inspect("n1", "all");
     expect(after.templateHash).not.toBe(before.templateHash);
     await fleet.text("n1", "delete", "all", "--wait");
-  }, 60_000);
+  });
 
   test("made of flags is that of a manifest", async () => {
     const file = join(fleet.directory, "flags.conf");
@@ -143,7 +145,7 @@ describe.skipIf(missing.length > 0)("a spec", () => {
     expect((await fleet.withInput("n1", written, "plan", "-f", "-")).code).toBe(0);
     expect(await fleet.text("n1", "logs", "flags/0")).toBe("/t\nfrom a file\nh\n");
     await fleet.text("n1", "delete", "flags", "--wait");
-  }, 60_000);
+  });
 
   test("of a directory with one mistake is told with its place, and nothing is applied", async () => {
     const directory = join(fleet.directory, "manifests", "deep");

@@ -4,7 +4,8 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { Lab, machines } from "../releases/lab.ts";
 import { fileOf, nameOf, releases } from "../releases/releases.ts";
-import { binaryPath, buildIfOld, missingTools, mustRun, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, buildIfOld, missingTools, mustRun } from "./binary.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -29,16 +30,16 @@ describe.skipIf(missing.length > 0)("stored fleets", () => {
 
       const stored: object = await Bun.file(fileOf(release, "fleet.json")).json();
       // Logs say that replicas are ready before their nodes have started them again.
-      await until("the fleet is as it was", 60_000, async () => {
+      await waitFor("the fleet is as it was", async () => {
         try {
           expect(await lab.picture()).toMatchObject(stored);
-          return undefined;
+          return true;
         } catch (error) {
-          return String(error);
+          return notYet(String(error));
         }
       });
       // A plan with changes ends with exit code 5.
       await lab.on("n1", "plan", "-f", fileOf(release, "fleet.yaml"));
       await lab.on("n3", "scale", "web", "4", "--wait");
-    }, 180_000);
+    });
 });

@@ -2,10 +2,10 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { leaseMs } from "../../src/model/lease.ts";
 import { ProblemError } from "../../src/model/problem.ts";
 import { rounds } from "../rounds.ts";
-import { missingTools, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = missingTools();
@@ -18,8 +18,8 @@ describe.skipIf(missing.length > 0)("a lab of three", () => {
   let fleet: Fleet;
   beforeAll(async () => {
     fleet = await Fleet.up("stores", 3);
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   test("muster lock passes on exit codes and signals, and ends what its command leaves behind", async () => {
     const locked = (...words: readonly string[]) => fleet.on("n2", "lock", ...words);
@@ -44,7 +44,7 @@ describe.skipIf(missing.length > 0)("a lab of three", () => {
     holder.kill("SIGHUP");
     expect(await holder.exited).toBe(9);
     expect((await locked("--no-wait", "a", "--", "true")).code).toBe(0);
-  }, 60_000);
+  });
 
   test("the command ends when its guard is killed, and when muster lock stands still", async () => {
     for (const fault of ["guard", "stop"]) {
@@ -62,15 +62,13 @@ describe.skipIf(missing.length > 0)("a lab of three", () => {
       if (fault === "guard") process.kill(guard, "SIGKILL");
       else holder.kill("SIGSTOP");
       try {
-        await until("the child is gone", leaseMs + 2_000, async () =>
-          existsSync(`/proc/${child}`) ? "there" : undefined,
-        );
+        await waitFor("the child is gone", async () => !existsSync(`/proc/${child}`));
       } finally {
         holder.kill("SIGCONT");
       }
       expect(await holder.exited).toBe(fault === "guard" ? 137 : 75);
     }
-  }, 60_000);
+  });
 
   test("cuts and deaths under counting writers and lock holders", async () => {
     const beats = join(fleet.directory, "beats");
@@ -96,7 +94,7 @@ describe.skipIf(missing.length > 0)("a lab of three", () => {
       while (!over.signal.aborted) await Promise.all([count().catch(() => {}), Bun.sleep(200)]);
     });
     try {
-      await until("a first holder", 20_000, async () => (holder() === "" ? "none" : undefined));
+      await waitFor("a first holder", async () => holder() !== "");
       for (let round = 0; round < rounds(2, 4); round++) {
         const [before, began] = [holder(), performance.now()];
         const machine = before.split(" ")[1] ?? "";
@@ -104,7 +102,7 @@ describe.skipIf(missing.length > 0)("a lab of three", () => {
         if (fault === "SIGKILL") holders.get(machine)?.kill("SIGKILL");
         else if (fault === "SIGSTOP") for (const pid of fleet.agentPids(machine)) process.kill(pid, fault);
         else await fleet.lab(fault, machine);
-        await until("another holder", 40_000, async () => (holder() === before ? before : undefined));
+        await waitFor("another holder", async () => (holder() === before ? notYet(before) : true));
         console.log(
           `    ${fault} ${machine}: the next holder after ${Math.round(performance.now() - began)} ms`,
         );
@@ -127,15 +125,15 @@ describe.skipIf(missing.length > 0)("a lab of three", () => {
     expect(acknowledged.length).toBeGreaterThan(20);
     expect(new Set(acknowledged).size).toBe(acknowledged.length);
     expect(counted).toBeGreaterThanOrEqual(Math.max(...acknowledged));
-  }, 600_000);
+  });
 });
 
 describe.skipIf(missing.length > 0)("a lab of two", () => {
   let fleet: Fleet;
   beforeAll(async () => {
     fleet = await Fleet.up("stores", 2);
-  }, 120_000);
-  afterAll(async () => fleet?.down(), 60_000);
+  });
+  afterAll(async () => fleet?.down());
 
   test("the machine that votes dies: values are read, and the command that a refused write names helps", async () => {
     await fleet.client("n1").stores.put(store, "commit", Buffer.from("abc"), {});
@@ -143,8 +141,8 @@ describe.skipIf(missing.length > 0)("a lab of two", () => {
     const other = voter === "n1" ? "n2" : "n1";
     const { stores } = fleet.client(other);
     await fleet.lab("kill", voter);
-    await until("the death is known", 20_000, async () =>
-      (await fleet.nodes(other)).some(({ status }) => status === "dead") ? undefined : "not yet",
+    await waitFor("the death is known", async () =>
+      (await fleet.nodes(other)).some(({ status }) => status === "dead"),
     );
     expect(textOf((await stores.get(store, "commit", { stale: true }))?.bytes)).toBe("abc");
     const write = () => stores.put(store, "next", Buffer.from("def"), {});
@@ -155,5 +153,5 @@ describe.skipIf(missing.length > 0)("a lab of two", () => {
     await fleet.text(other, ...advised.split(" "));
     await write();
     expect(textOf((await stores.get(store, "commit", {}))?.bytes)).toBe("abc");
-  }, 120_000);
+  });
 });

@@ -2,7 +2,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { binaryPath, missingTools, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = missingTools();
@@ -26,10 +27,10 @@ describe.skipIf(missing.length > 0)("streams", () => {
     await fleet.untilWhole();
     here = join(fleet.directory, "here");
     mkdirSync(here);
-  }, 120_000);
+  });
   afterAll(async () => {
     await fleet?.down();
-  }, 60_000);
+  });
 
   const apply = async (name: string, fields: object): Promise<void> => {
     const file = join(here, `${name}.json`);
@@ -58,7 +59,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
       }
     await fleet.untilExactly("n1", "echo", 2);
     for (const { restarts } of (await fleet.inspect("n1", "echo")).replicas) expect(restarts).toBe(0);
-  }, 60_000);
+  });
 
   test("a terminal: keys, size, and the keys that let go", async () => {
     await apply("shell", {
@@ -78,14 +79,14 @@ describe.skipIf(missing.length > 0)("streams", () => {
         data: (_terminal, data) => void (said += Buffer.from(data).toString()),
       },
     });
-    await until("attached", 20_000, async () => (said.includes("control-P control-Q") ? undefined : said));
+    await waitFor("attached", async () => said.includes("control-P control-Q") || notYet(said));
     child.terminal?.write("stty size; echo $((6 * 7))\n");
-    await until("an answer", 20_000, async () => (/33 91\r\n42\r\n/.test(said) ? undefined : said));
+    await waitFor("an answer", async () => /33 91\r\n42\r\n/.test(said) || notYet(said));
     child.terminal?.write(Uint8Array.of(16, 17));
     expect(await child.exited).toBe(0);
     const view = await fleet.inspect("n1", "shell");
     expect(view.replicas[0]).toMatchObject({ phase: "running", restarts: 0 });
-  }, 60_000);
+  });
 
   test("files go in and out of every replica by way of every node", async () => {
     mkdirSync(join(here, "site/deep"), { recursive: true });
@@ -117,7 +118,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
     const elsewhere = await fleet.on("n1", "cp", join(here, "run"), "echo/1:/no/such/place");
     expect(elsewhere.code).toBe(1);
     expect(elsewhere.errors).toContain("there is no directory /no/such");
-  }, 120_000);
+  });
 
   test("an archive on standard input and output", async () => {
     const archive = await Bun.$`tar --create --file=- --directory=${join(here, "site")} run`.quiet();
@@ -125,7 +126,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
     expect((await fleet.withInput("n1", input, "cp", "-", "echo/1:/tmp")).code).toBe(0);
     const out = await fleet.on("n2", "cp", "echo/1:/tmp/run", "-");
     expect(out.out).toContain("echo ran");
-  }, 60_000);
+  });
 
   test("what replicas and machines use is told by every node", async () => {
     await apply("busy", {
@@ -139,9 +140,9 @@ describe.skipIf(missing.length > 0)("streams", () => {
     for (const machine of fleet.machines) {
       let rates: readonly Rate[] = [];
       // A machine that has much else to do gives it little in the half second that is measured.
-      await until("it is busy", 20_000, async () => {
+      await waitFor("it is busy", async () => {
         rates = await fleet.json<readonly Rate[]>(machine, "stats", "busy");
-        return (rates[0]?.cpuMillis ?? 0) > 20 ? undefined : JSON.stringify(rates);
+        return (rates[0]?.cpuMillis ?? 0) > 20 || notYet(JSON.stringify(rates));
       });
       expect(rates).toMatchObject([
         { name: "busy", replica: 0, memoryLimitBytes: 64 * 1024 * 1024, pids: 1 },
@@ -159,7 +160,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
     expect(top.replicas[0]?.name).toBe("busy");
     expect(await fleet.text("n1", "top")).toMatch(/^NODE +CPU +CORES/);
     await fleet.text("n1", "delete", "busy", "--wait");
-  }, 60_000);
+  });
 
   test("logs are followed through the end of an agent and to the next node, none twice and none missing", async () => {
     await apply("count", {
@@ -181,7 +182,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
     })();
     const more = async (what: string): Promise<void> => {
       const from = lines.length;
-      await until(what, 60_000, async () => (lines.length > from + 20 ? undefined : `${lines.length} lines`));
+      await waitFor(what, async () => lines.length > from + 20 || notYet(`${lines.length} lines`));
     };
     await more("lines of the first run");
     await fleet.lab("kill-agent", holder);
@@ -190,9 +191,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
     const first = [...lines];
     expect(first).toEqual(first.map((_line, at) => `run count-0 ${at + 1}`));
     await fleet.lab("kill", holder);
-    await until("a second run", 60_000, async () =>
-      lines.lastIndexOf("run count-0 1") > 0 ? undefined : "none",
-    );
+    await waitFor("a second run", async () => lines.lastIndexOf("run count-0 1") > 0);
     await more("lines of the next node");
     const second = lines.slice(lines.lastIndexOf("run count-0 1"));
     expect(second).toEqual(second.map((_line, at) => `run count-0 ${at + 1}`));
@@ -201,14 +200,14 @@ describe.skipIf(missing.length > 0)("streams", () => {
     expect(await child.exited).toBe(0);
     await fleet.lab("start", holder);
     await fleet.untilWhole();
-    await until("times", 20_000, async () => {
+    await waitFor("times", async () => {
       const recent = await fleet.text(watcher, "logs", "count/0", "--since", "1s", "-t");
       const [line = ""] = recent.split("\n");
       const age = Date.now() - Date.parse(line.split(" ")[0] ?? "");
-      return age < 5_000 ? undefined : recent;
+      return age < 5_000 || notYet(recent);
     });
     expect((await fleet.text(watcher, "logs", "count/0", "--tail", "3")).trim().split("\n").length).toBe(3);
-  }, 240_000);
+  });
 
   test("who follows the logs of what was asked for a moment ago gets all of them", async () => {
     const script = "echo here; exec sleep 1000";
@@ -231,7 +230,7 @@ describe.skipIf(missing.length > 0)("streams", () => {
     child.kill("SIGINT");
     expect(await child.exited).toBe(0);
     await fleet.text("n1", "delete", "soon", "--wait");
-  }, 60_000);
+  });
 
   test("a program of the machine runs without an image, and outlives its agent", async () => {
     await apply("tool", {
@@ -241,9 +240,9 @@ describe.skipIf(missing.length > 0)("streams", () => {
       user: "daemon",
       command: ["/bin/sh", "-c", "echo I am $(id -un); exec sleep 100000"],
     });
-    await until("its words", 20_000, async () => {
+    await waitFor("its words", async () => {
       const logs = await fleet.text("n1", "logs", "tool");
-      return logs.match(/I am daemon/g)?.length === 2 ? undefined : logs;
+      return logs.match(/I am daemon/g)?.length === 2 || notYet(logs);
     });
     const before = fleet.containers("tool");
     expect(before.length).toBe(2);
@@ -256,5 +255,5 @@ describe.skipIf(missing.length > 0)("streams", () => {
     expect(fleet.containers("tool")).toEqual(before);
     const refused = await fleet.on("n1", "cp", "tool/0:/etc/passwd", here);
     expect(refused.errors).toContain("no file tree of its own");
-  }, 60_000);
+  });
 });

@@ -2,7 +2,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { canRun } from "../integration/machine-needs.ts";
-import { missingTools, mustRun, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { missingTools, mustRun } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = missingTools();
@@ -49,12 +50,12 @@ describe.skipIf(missing.length > 0 || !canRun("notify and nats", ["nats-server"]
       ],
     ])
       servers.push(Bun.spawn(inSwitch(...words), { stdio: ["ignore", "ignore", "ignore"] }));
-  }, 120_000);
+  });
   afterAll(async () => {
     for (const server of servers) server.kill("SIGKILL");
     await Promise.all(servers.map(({ exited }) => exited));
     await fleet.down();
-  }, 60_000);
+  });
 
   async function hooks(): Promise<readonly string[]> {
     const lines = (await Bun.file(file()).text()).split("\n").slice(0, -1);
@@ -63,9 +64,9 @@ describe.skipIf(missing.length > 0 || !canRun("notify and nats", ["nats-server"]
   const stream = async () =>
     (await mustRun(inSwitch(process.execPath, "-e", reader)).catch(String)).trim().split("\n");
   const untilHas = (lines: () => Promise<readonly string[]>, words: string) =>
-    until(words, 60_000, async () => {
+    waitFor(words, async () => {
       const all = await lines();
-      return all.some((line) => line.includes(words)) ? undefined : all.join("\n");
+      return all.some((line) => line.includes(words)) || notYet(all.join("\n"));
     });
 
   test("their successors tell the death of their machine, and nothing twice", async () => {
@@ -95,5 +96,5 @@ describe.skipIf(missing.length > 0 || !canRun("notify and nats", ["nats-server"]
     expect(told.filter((line) => line.startsWith("muster.machine.n3.dead"))).toHaveLength(1);
     for (const name of ["muster/notify", "muster/nats"])
       expect(await fleet.text("n1", "logs", name)).not.toContain("sesame");
-  }, 240_000);
+  });
 });

@@ -1,6 +1,7 @@
 /** `muster ui` in a pseudo-terminal, by keys, as somebody who has not read the manual. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
-import { binaryPath, missingTools, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = missingTools();
@@ -48,8 +49,9 @@ class Session {
 
   async after(keys: string, wanted: RegExp): Promise<void> {
     this.child.terminal?.write(keys);
-    await until(`the screen shows ${wanted}`, 30_000, async () =>
-      wanted.test(this.screen) ? undefined : `\n${this.screen}`,
+    await waitFor(
+      `the screen shows ${wanted}`,
+      async () => wanted.test(this.screen) || notYet(`\n${this.screen}`),
     );
   }
 }
@@ -70,14 +72,14 @@ describe.skipIf(missing.length > 0)("the terminal view", () => {
       fleet.text("n1", "run", "--name", "mailer", "--restart", "never", fleet.image, "sh", "-c", failing),
       fleet.text("n1", "run", "--name", "web", "--replicas", "3", "--wait", fleet.image),
     ]);
-  }, 120_000);
+  });
   afterEach(() => {
     for (const { child } of sessions.splice(0)) {
       child.kill("SIGKILL");
       child.terminal?.close();
     }
   });
-  afterAll(async () => fleet?.down(), 60_000);
+  afterAll(async () => fleet?.down());
 
   test("a trouble, its log and a restart; a shell, scaling and a new size", async () => {
     const view = start([binaryPath, "ui"]);
@@ -95,7 +97,7 @@ describe.skipIf(missing.length > 0)("the terminal view", () => {
     await view.after("", /^.{190}n1 answers/);
     await view.after("q", /^$/);
     expect(await view.child.exited).toBe(0);
-  }, 120_000);
+  });
 
   test("the terminal is as it was after Ctrl-Z, Ctrl-C and signals", async () => {
     const shell = start(["bash", "--norc", "--noediting", "+o", "history"], { PS1: "$ ", NO_COLOR: "1" });
@@ -110,7 +112,7 @@ describe.skipIf(missing.length > 0)("the terminal view", () => {
       await shell.after(end === "\u0003" ? end : "", /as-1-was/);
     }
     expect(shell.sent).not.toContain("31m");
-  }, 120_000);
+  });
 
   test("a machine dies, and then the agent that is asked", async () => {
     const view = start([binaryPath, "ui", "-n", "default"]);
@@ -126,5 +128,5 @@ describe.skipIf(missing.length > 0)("the terminal view", () => {
     await view.after("", /Nobody has answered[^]*web/);
     await fleet.lab("start-agent", "n1");
     await view.after("", /n1 answers/);
-  }, 120_000);
+  });
 });

@@ -5,7 +5,8 @@ import type { Page } from "playwright-core";
 import { textLines } from "../../src/edge/client/text-lines.ts";
 import { defined } from "../../src/model/assert.ts";
 import { isLong } from "../rounds.ts";
-import { binaryPath, run, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, run } from "./binary.ts";
 import { accessibilityFaults, Browser, missingBrowser } from "./browser.ts";
 import { addressOf, authorityUrl, EntranceLab, missingForEntrance } from "./entrance-lab.ts";
 
@@ -24,10 +25,10 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
   const command = (words: readonly string[]) => lab.asVisitor(binaryPath, "--host", origin, ...words);
   const envOf = (token: string) => ({ MUSTER_TOKEN: token, NODE_EXTRA_CA_CERTS: lab.rootFile });
   const ci = (words: string, input?: string) => run(command(words.split(" ")), envOf(tokens.ci), input);
-  const shows = (tab: Page, words: string): Promise<void> =>
-    until(`the page says ${words}`, 30_000, async () => {
+  const shows = (tab: Page, words: string): Promise<unknown> =>
+    waitFor(`the page says ${words}`, async () => {
       const text = await tab.locator("body").innerText();
-      return text.includes(words) ? undefined : text;
+      return text.includes(words) || notYet(text);
     });
 
   beforeAll(async () => {
@@ -44,19 +45,19 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
       tokens[name] = defined(/muster_\w{64}/.exec(made)?.[0], "a token");
     }
     for (const machine of lab.fleet.machines)
-      await until(`${machine} serves the page`, 90_000, async () => {
+      await waitFor(`${machine} serves the page`, async () => {
         const { code, errors } = await lab.curlAt(machine, origin, "--fail");
-        return code === 0 ? undefined : errors;
+        return code === 0 || notYet(errors);
       });
     browser = await Browser.start(`/run/netns/muster-${lab.fleet.name}-sw`, [
       `--host-resolver-rules=MAP ${host} ${addressOf("n1")}`,
       "--no-proxy-server",
     ]);
-  }, 240_000);
+  });
   afterAll(async () => {
     await browser?.close();
     await lab?.down();
-  }, 60_000);
+  });
 
   test("CI applies in its namespace, and is refused in another", async () => {
     const script = "trap 'exit 0' TERM; echo begun; touch /tmp/said; tail -f /tmp/said & wait";
@@ -66,7 +67,7 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
     const refused = await ci("apply -n blog -f -", manifest);
     expect([refused.code, refused.errors]).toEqual([1, expect.stringContaining("ci is editor of shop")]);
     expect(await root("ps", "-A")).not.toContain("blog");
-  }, 60_000);
+  });
 
   test("exec, logs -f and cp work", async () => {
     const logs = Bun.spawn([...command(["logs", "-f", "shop/web"])], {
@@ -88,25 +89,21 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
     for (const words of [`cp ${sent} shop/web:/tmp/sent`, `cp shop/web:/tmp/sent ${back}`])
       expect(await ci(words)).toMatchObject({ code: 0 });
     expect(Buffer.compare(await Bun.file(back).bytes(), bytes)).toBe(0);
-  }, 60_000);
+  });
 
-  test.skipIf(!isLong)(
-    "a session and a log outlive two minutes of silence",
-    async () => {
-      const env = { ...process.env, ...envOf(tokens.ci) };
-      const logs = Bun.spawn([...command(["logs", "-f", "--tail", "0", "shop/web"])], { env });
-      try {
-        const late = "sleep 130; echo late | tee -a /tmp/said";
-        const said = await run(command(["exec", "shop/web", "--", "sh", "-c", late]), envOf(tokens.ci));
-        expect(said).toEqual({ code: 0, out: "late\n", errors: "" });
-        expect((await textLines(logs.stdout).next()).value).toContain("late");
-      } finally {
-        logs.kill();
-        await logs.exited;
-      }
-    },
-    200_000,
-  );
+  test.skipIf(!isLong)("a session and a log outlive two minutes of silence", async () => {
+    const env = { ...process.env, ...envOf(tokens.ci) };
+    const logs = Bun.spawn([...command(["logs", "-f", "--tail", "0", "shop/web"])], { env });
+    try {
+      const late = "sleep 130; echo late | tee -a /tmp/said";
+      const said = await run(command(["exec", "shop/web", "--", "sh", "-c", late]), envOf(tokens.ci));
+      expect(said).toEqual({ code: 0, out: "late\n", errors: "" });
+      expect((await textLines(logs.stdout).next()).value).toContain("late");
+    } finally {
+      logs.kill();
+      await logs.exited;
+    }
+  });
 
   test("a wrong token, plain HTTP and a replica that poses as the entrance get nothing", async () => {
     const wrong = await run(command(["ps"]), envOf(`muster_${"0".repeat(64)}`));
@@ -120,7 +117,7 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
     const inside = "http://ui.muster:8000/v1/self";
     const posed = await lab.fleet.on("n1", "exec", "shop/web", "--", ...wget, inside);
     expect([posed.out, posed.errors]).toEqual(["", expect.stringContaining("Connection refused")]);
-  }, 60_000);
+  });
 
   test("a viewer's link opens the page, changes nothing, and ends with its token", async () => {
     page = await browser.open(`${origin}/#${tokens.wall}`, { ignoreHTTPSErrors: true });
@@ -151,15 +148,15 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
     const logs = [await root("logs", "muster/ui"), await root("logs", "muster/entrance")];
     for (const { log } of await lab.fleet.status()) logs.push(await Bun.file(log).text());
     expect(logs.join("")).not.toMatch(/muster_\w{64}/);
-  }, 90_000);
+  });
 
   test("CI and the page go on when a machine has died, until their token is taken back", async () => {
     const { replicas } = await lab.fleet.inspect("n1", "muster/ui");
     expect(new Set(replicas.map(({ node }) => node)).size).toBe(2);
     await lab.fleet.lab("kill", "n2");
-    await until("CI is answered", 60_000, async () => {
+    await waitFor("CI is answered", async () => {
       const { code, errors } = await ci("whoami");
-      return code === 0 ? undefined : errors;
+      return code === 0 || notYet(errors);
     });
     await page.bringToFront();
     await page.goto(`${origin}/#/`);
@@ -168,5 +165,5 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
     await root("access", "rm", "ci");
     await shows(page, "This page needs another token.");
     expect((await ci("ps -n shop")).errors).toContain("does not accept $MUSTER_TOKEN");
-  }, 120_000);
+  });
 });

@@ -10,8 +10,8 @@ import { join } from "node:path";
 import type { DeploymentSpec } from "../../src/model/spec.ts";
 import type { DeploymentView, StatusView } from "../../src/model/views.ts";
 import { innerPid } from "../../src/lab/processes.ts";
-import { eventually } from "../contract/eventually.ts";
-import { binaryPath, missingTools, mustRun, run, until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, missingTools, mustRun, run } from "./binary.ts";
 import { Fleet, registryHost } from "./fleet.ts";
 import { buildRelease, missingRelease } from "./last-release.ts";
 import { Requests } from "./requests.ts";
@@ -39,7 +39,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
   let release = "";
   beforeAll(async () => {
     release = await buildRelease();
-  }, 300_000);
+  });
 
   /** A command of one program at the agent of a machine, whichever that runs. */
   const by = (program: string, fleet: Fleet, machine: string, ...words: readonly string[]): Promise<string> =>
@@ -85,7 +85,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       const addresses = (await fleet.status()).map(({ address }) => `http://${address}:${port}/`);
       requests = new Requests(fleet, addresses);
       writes = new Writes(fleet, [release, binaryPath]);
-    }, 120_000);
+    });
     afterAll(async () => {
       try {
         await writes?.pause();
@@ -94,7 +94,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         await fleet?.down();
         await rm(programs, { recursive: true, force: true });
       }
-    }, 60_000);
+    });
 
     const programOf = (machine: string): string => join(programs, machine);
 
@@ -123,9 +123,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await expectChildrenWork(machine);
       await writes.avoid(machine);
       await fleet.text(machine, "down", "--keep");
-      await until(`the agent of ${machine} has ended`, 10_000, async () =>
-        fleet.agentPids(machine).length === 0 ? undefined : "it runs",
-      );
+      await waitFor(`the agent of ${machine} has ended`, async () => fleet.agentPids(machine).length === 0);
       await fleet.lab("start-agent", machine);
       writes.runs(machine, program);
       changes += 1;
@@ -152,7 +150,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         for (const program of [release, binaryPath]) {
           const ask = (...words: readonly string[]) => by(program, fleet, machine, ...words);
           await fleet.untilListed(machine, fleet.machines, program);
-          const web = await eventually(`${machine} says that web runs`, async () => {
+          const web = await waitFor(`${machine} says that web runs`, async () => {
             const view: DeploymentView = JSON.parse(await ask("inspect", "web", "--json"));
             return view.running === 3 ? view : undefined;
           });
@@ -170,11 +168,11 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       last = await fleet.steward("n1", "web");
       expect(last).not.toBe(first);
       second = fleet.machines.find((one) => one !== first && one !== last) ?? "";
-    }, 300_000);
+    });
 
     test("goes on with the second, which goes back and forward again", async () => {
       for (const program of [binaryPath, release, binaryPath]) await change(second, program);
-    }, 300_000);
+    });
 
     test("both versions side by side are at rest when nothing happens", async () => {
       await writes.pause();
@@ -194,18 +192,18 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       };
       let counted = await heard();
       let since = performance.now();
-      await until(`no news for ${quietMs} ms`, 3 * quietMs, async () => {
+      await waitFor(`no news for ${quietMs} ms`, async () => {
         const now = await heard();
         if (now !== counted) {
           console.log(counted, now);
           counted = now;
           since = performance.now();
         }
-        return performance.now() - since > quietMs ? undefined : now;
+        return performance.now() - since > quietMs || notYet(now);
       });
       for (const machine of fleet.machines) await news(machine, "delete", "table", "inet", "news");
       writes.go();
-    }, 300_000);
+    });
 
     /** A manifest of two replicas, applied by one of the command lines. */
     const apply = (program: string, machine: string, name: string, more: object = {}) =>
@@ -243,7 +241,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       for (const machine of [second, last])
         for (const program of [release, binaryPath])
           for (const command of commands) await by(program, fleet, machine, ...command.split(" "));
-    }, 300_000);
+    });
 
     test("one machine of the last release holds back only what it does not know", async () => {
       await expectRestarts("turned", second, [release, binaryPath]);
@@ -253,7 +251,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         errors: expect.stringContaining(`${last} runs an earlier release that does not know this`),
       });
       expect(fleet.containers("newer")).toEqual([]);
-    }, 300_000);
+    });
 
     test("ends with the machine that leads a deployment", async () => {
       // On a busy machine another one may lead web by now.
@@ -268,7 +266,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(failures).toEqual([]);
       expect(answered).toBeGreaterThan(1000);
       console.log(`    ${answered} requests answered, ${writes.count - writes.givenUp} writes acknowledged`);
-    }, 300_000);
+    });
 
     test("then all that this version knows works, and what was declared before holds", async () => {
       await expectRestarts("turned", last, [release, binaryPath]);
@@ -277,7 +275,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       const said = await fleet.client(first).declare(declared, { createOnly: false });
       expect(said.changed).toBe(false);
       expect(containers()).toEqual(before);
-    }, 300_000);
+    });
 
     test("leaves no agent that complained or ended by itself", async () => {
       const logs = (await fleet.status()).flatMap(({ log }) => readFileSync(log, "utf8").split("\n"));
@@ -315,41 +313,37 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(machinesOf("turned")).toEqual(new Set(fleet.machines));
       const { members } = await fleet.cohort(first, "turned");
       expect(members.find(({ name }) => name === second)?.roles).toEqual(["holder"]);
-    }, 300_000);
+    });
   });
 
   test.each([
     ["the last release joins a fleet of this version", false],
     ["this version joins a fleet of the last release", true],
-  ])(
-    "%s",
-    async (_name, isOldFirst) => {
-      const fleet = await Fleet.up("upjn", 2, { [isOldFirst ? "n1" : "n2"]: release });
-      try {
-        for (const [program, machine] of [
-          [release, "n1"],
-          [binaryPath, "n2"],
-        ] as const) {
-          const flags = ["--name", machine, "-r", "2", "-p", `${port}:80`, "--wait"];
-          const serve = `hostname >/tmp/index.html; httpd -p 80 -h /tmp; ${wait}`;
-          await by(program, fleet, machine, "run", fleet.image, ...flags, "--", "sh", "-c", serve);
-          await fleet.untilExactly("n1", machine, 2);
-          for (const { name, address } of await fleet.status())
-            await until(`the port of ${machine} answers on ${name}`, 10_000, () =>
-              fleet.lab("exec", "switch", "--", "curl", "-sS", "-m", "2", `http://${address}:${port}/`).then(
-                () => undefined,
-                (error: unknown) => String(error),
-              ),
-            );
-          expect(new Set(fleet.containers(machine).map((one) => one.machine)).size).toBe(2);
-          await by(program, fleet, machine, "delete", machine, "--wait");
-        }
-      } finally {
-        await fleet.down();
+  ])("%s", async (_name, isOldFirst) => {
+    const fleet = await Fleet.up("upjn", 2, { [isOldFirst ? "n1" : "n2"]: release });
+    try {
+      for (const [program, machine] of [
+        [release, "n1"],
+        [binaryPath, "n2"],
+      ] as const) {
+        const flags = ["--name", machine, "-r", "2", "-p", `${port}:80`, "--wait"];
+        const serve = `hostname >/tmp/index.html; httpd -p 80 -h /tmp; ${wait}`;
+        await by(program, fleet, machine, "run", fleet.image, ...flags, "--", "sh", "-c", serve);
+        await fleet.untilExactly("n1", machine, 2);
+        for (const { name, address } of await fleet.status())
+          await waitFor(`the port of ${machine} answers on ${name}`, () =>
+            fleet.lab("exec", "switch", "--", "curl", "-sS", "-m", "2", `http://${address}:${port}/`).then(
+              () => true,
+              (error: unknown) => notYet(String(error)),
+            ),
+          );
+        expect(new Set(fleet.containers(machine).map((one) => one.machine)).size).toBe(2);
+        await by(program, fleet, machine, "delete", machine, "--wait");
       }
-    },
-    300_000,
-  );
+    } finally {
+      await fleet.down();
+    }
+  });
 });
 
 /** Changes deployments without pause, by both command lines in turn and at every agent that is not being replaced. */

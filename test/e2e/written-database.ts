@@ -4,7 +4,7 @@
  */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { until } from "./binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
 import { pushExampleImages } from "./example-images.ts";
 import { registryHost, type Fleet } from "./fleet.ts";
 
@@ -51,7 +51,7 @@ export class WrittenDatabase {
       JSON.stringify({ name: "db", image: `${registryHost}/db:1`, env, mounts, place }),
     );
     await fleet.text("n1", "apply", "-f", manifest, "--wait");
-    await database.untilWritten(300_000);
+    await database.untilWritten();
     return database;
   }
 
@@ -66,10 +66,11 @@ export class WrittenDatabase {
   }
 
   /** Until a row is acknowledged from now on. */
-  async untilWritten(timeoutMs = 60_000): Promise<void> {
+  async untilWritten(): Promise<void> {
     const nowMs = Date.now();
-    await until("the database takes rows", timeoutMs, async () =>
-      (this.#rows().at(-1)?.atMs ?? 0) > nowMs ? undefined : `it runs on [${this.machines.join()}]`,
+    await waitFor(
+      "the database takes rows",
+      async () => (this.#rows().at(-1)?.atMs ?? 0) > nowMs || notYet(`it runs on [${this.machines.join()}]`),
     );
   }
 

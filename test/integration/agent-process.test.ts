@@ -9,7 +9,7 @@ import { singleContainer } from "../../src/model/template.ts";
 import { AnswerCheck, operationOf, schemaFaults } from "../../src/edge/api/answer-check.ts";
 import type { ApiDocument } from "../../src/edge/api/openapi.ts";
 import { MusterClient } from "../../src/edge/client/muster-client.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 import { freePort } from "../contract/free-port.ts";
 
@@ -171,7 +171,7 @@ test.skipIf(!isAble)(
     expect([up.errors, up.code]).toEqual(["", 0]);
     expect((await muster("down", "--data-dir", dataDirectory)).code).toBe(0);
     const log = join(dataDirectory, "agent.log");
-    const messages = await eventually("the agent has ended", async () => {
+    const messages = await waitFor("the agent has ended", async () => {
       const lines = readFileSync(log, "utf8").trimEnd().split("\n");
       const said = lines.map((line): unknown => JSON.parse(line).message);
       return said.at(-1) === "agent ended" ? said : undefined;
@@ -202,79 +202,64 @@ test.skipIf(!isAble || !hasPromtool)("promtool finds nothing to complain about i
   expect([said, await child.exited]).toEqual(["", 0]);
 });
 
-test.skipIf(!isAble)(
-  "a machine joins by a file, and no secret is in a log",
-  async () => {
-    const invite = await muster("invite", "--token", "--data-dir", join(directory, "n1"));
-    const token = invite.out.trim();
-    expect(token).toStartWith("muster1.");
-    const path = join(directory, "invite");
-    writeFileSync(path, `# for n2\n${token}\n`);
-    const flags = [
-      "--listen",
-      `127.0.0.1:${freePort()}`,
-      "--join",
-      `127.0.0.1:${port}`,
-      "--invite-file",
-      path,
-    ];
-    const second = await start("n2", ...flags);
-    const secret = "correct-horse-battery-staple";
-    const spec: DeploymentSpec = {
-      namespace: "default",
-      name: "secretive",
-      replicas: 2,
-      template: singleContainer({ image: "127.0.0.1:1/none:1", env: { PASSWORD: secret } }),
-    };
-    await second.client.declare(spec, { createOnly: true });
-    const controller = new AbortController();
-    for await (const event of second.client.events(spec, {
-      follow: true,
-      sinceIndex: 0,
-      signal: controller.signal,
-    }))
-      if (event.kind === "backoff") break;
-    controller.abort();
-    await second.client.delete(spec);
-    for (const said of [first.log(), second.log()]) {
-      expect(said.length).toBeGreaterThan(0);
-      expect(said).not.toContain(token);
-      expect(said).not.toContain(secret);
-      expect(said).not.toContain("PRIVATE KEY");
-    }
-    await second.end();
-    rmSync(path);
-    // A member needs its invite no more, and says that what it is given does nothing.
-    const again = await start("n2", ...flags);
-    expect(again.log()).toContain("--invite-file is ignored");
-    await again.client.down(false);
-    await again.process.exited;
-  },
-  60_000,
-);
+test.skipIf(!isAble)("a machine joins by a file, and no secret is in a log", async () => {
+  const invite = await muster("invite", "--token", "--data-dir", join(directory, "n1"));
+  const token = invite.out.trim();
+  expect(token).toStartWith("muster1.");
+  const path = join(directory, "invite");
+  writeFileSync(path, `# for n2\n${token}\n`);
+  const flags = ["--listen", `127.0.0.1:${freePort()}`, "--join", `127.0.0.1:${port}`, "--invite-file", path];
+  const second = await start("n2", ...flags);
+  const secret = "correct-horse-battery-staple";
+  const spec: DeploymentSpec = {
+    namespace: "default",
+    name: "secretive",
+    replicas: 2,
+    template: singleContainer({ image: "127.0.0.1:1/none:1", env: { PASSWORD: secret } }),
+  };
+  await second.client.declare(spec, { createOnly: true });
+  const controller = new AbortController();
+  for await (const event of second.client.events(spec, {
+    follow: true,
+    sinceIndex: 0,
+    signal: controller.signal,
+  }))
+    if (event.kind === "backoff") break;
+  controller.abort();
+  await second.client.delete(spec);
+  for (const said of [first.log(), second.log()]) {
+    expect(said.length).toBeGreaterThan(0);
+    expect(said).not.toContain(token);
+    expect(said).not.toContain(secret);
+    expect(said).not.toContain("PRIVATE KEY");
+  }
+  await second.end();
+  rmSync(path);
+  // A member needs its invite no more, and says that what it is given does nothing.
+  const again = await start("n2", ...flags);
+  expect(again.log()).toContain("--invite-file is ignored");
+  await again.client.down(false);
+  await again.process.exited;
+});
 
-test.skipIf(!isAble)(
-  "an agent in the background does not show its invite to everybody",
-  async () => {
-    const { out } = await muster("invite", "--token", "--data-dir", join(directory, "n1"));
-    const token = out.trim();
-    const dataDirectory = join(directory, "hidden");
-    const listen = `127.0.0.1:${freePort()}`;
-    const flags = ["--data-dir", dataDirectory, "--name", "hidden", "--listen", listen];
-    const up = await muster("up", "--detach", "--json", ...flags, "--invite", token);
-    const { pid, id }: { pid: number; id: string } = JSON.parse(up.out);
-    try {
-      expect(readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0")).toContain(listen);
-      expect(readFileSync(`/proc/${pid}/cmdline`, "utf8")).not.toContain(token);
-      await eventually("the fleet knows it", async () =>
-        (await first.client.nodes()).some((node) => node.id === id) ? true : undefined,
-      );
-    } finally {
-      await muster("down", "--data-dir", dataDirectory);
-    }
-  },
-  30_000,
-);
+test.skipIf(!isAble)("an agent in the background does not show its invite to everybody", async () => {
+  const { out } = await muster("invite", "--token", "--data-dir", join(directory, "n1"));
+  const token = out.trim();
+  const dataDirectory = join(directory, "hidden");
+  const listen = `127.0.0.1:${freePort()}`;
+  const flags = ["--data-dir", dataDirectory, "--name", "hidden", "--listen", listen];
+  const up = await muster("up", "--detach", "--json", ...flags, "--invite", token);
+  const { pid, id }: { pid: number; id: string } = JSON.parse(up.out);
+  try {
+    expect(readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0")).toContain(listen);
+    expect(readFileSync(`/proc/${pid}/cmdline`, "utf8")).not.toContain(token);
+    await waitFor("the fleet knows it", async () =>
+      (await first.client.nodes()).some((node) => node.id === id) ? true : undefined,
+    );
+  } finally {
+    await muster("down", "--data-dir", dataDirectory);
+  }
+});
 
 test.skipIf(!isAble)("what a real agent answers is as its document says", async () => {
   const { client } = first;
@@ -340,5 +325,4 @@ test.skipIf(!isAble)(
     expect(rows).toEqual([{ kind: "set-aside", key: "directory/charter:torn" }]);
     first = await start("n1", "--listen", `127.0.0.1:${port}`);
   },
-  60_000,
 );

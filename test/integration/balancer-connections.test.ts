@@ -1,12 +1,10 @@
 /** Connections through a service while its replicas come and go, and when the kernel has forgotten them. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { Balancer } from "../../src/adapters/fabrics/host/services/balancer.ts";
 import { VirtualClock } from "../../sim/world/virtual-clock.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { BalancerRig, type Caller, machineAddresses, namesOf, publishedAt, service } from "./balancer-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
-
-setDefaultTimeout(60_000);
 
 const repeat = (text: string, times: number): string[] => Array.from({ length: times }, () => text);
 
@@ -45,9 +43,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     };
     expect(await heard()).toEqual(["a", "a", "a", "a", "a"]);
     const isHeard = (expected: readonly string[]): Promise<true> =>
-      eventually(expected.join(" "), async () =>
-        Bun.deepEquals(await heard(), expected) ? true : undefined,
-      );
+      waitFor(expected.join(" "), async () => (Bun.deepEquals(await heard(), expected) ? true : undefined));
     await balancer.setService({ ...service, replicas: [b], ports });
     await isHeard(["b", "b", "b", "b", "a"]);
     await balancer.setService({ ...service, replicas: [], ports });
@@ -87,7 +83,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     // As a machine that lost its power: nobody says that the connection is over.
     await rig.ip(a.namespace, "link set eth0 down");
     const isReset = callers.map((caller) =>
-      eventually("it is reset", async () => {
+      waitFor("it is reset", async () => {
         const [answer] = namesOf(await caller.ask("again"));
         return answer === "ECONNRESET" ? true : undefined;
       }),
@@ -107,7 +103,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
       await rig.ip(rig.fabric, `neigh flush dev ${link}`);
     };
     const isWaiting = (): Promise<true> =>
-      eventually("the first packet waits", async () => {
+      waitFor("the first packet waits", async () => {
         const said = await rig.in(rig.fabric, "ip", "neigh", "show", a.ipv4, "dev", link);
         return said.includes("INCOMPLETE") ? true : undefined;
       });
@@ -120,7 +116,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const answerTo = async (caller: Caller, asked: ReturnType<Caller["ask"]>): Promise<string> => {
       const [first = ""] = namesOf(await asked);
       if (first !== "silence") return first;
-      return eventually("an answer", async () => {
+      return waitFor("an answer", async () => {
         const [heard = ""] = namesOf(await caller.ask("again"));
         return heard === "silence" ? undefined : heard;
       });
@@ -154,7 +150,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const caller = rig.caller(b.namespace);
     await caller.ask(`open ${ipv4} 80`);
     await caller.ask("much");
-    await eventually("the caller's window is closed", async () =>
+    await waitFor("the caller's window is closed", async () =>
       (await rig.in(a.namespace, "ss", "--tcp", "--options")).includes("persist") ? true : undefined,
     );
     await looking.setService({ ...service, replicas: [b] });

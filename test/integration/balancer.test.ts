@@ -1,5 +1,5 @@
 /** Services of a node in the real kernel: who reaches whom by a service's address and by its published ports. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { serviceAddress } from "../../src/model/network/address.ts";
 import { canonicalIpv6 } from "../../src/adapters/fabrics/host/kernel/addresses.ts";
 import type { Balancer } from "../../src/adapters/fabrics/host/services/balancer.ts";
@@ -20,7 +20,6 @@ import { run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 
 const runsHere = canRun("balancer", networkPrograms);
-setDefaultTimeout(60_000);
 
 const protocols = ["tcp", "udp"] as const;
 

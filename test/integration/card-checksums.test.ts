@@ -1,5 +1,5 @@
 /** A card that damages what it should complete, as a rule on the way that changes the sums of such packets. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { CardChecksums } from "../../src/adapters/fabrics/host/services/card-checksums.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import type { Clock } from "../../src/ports/clock.ts";
@@ -8,7 +8,6 @@ import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
 
 const runsHere = canRun("checksums of cards", networkPrograms);
-setDefaultTimeout(60_000);
 
 const tunnel = (own: number, peer: number): readonly string[] => [
   `link add vx0 type vxlan id 77 local fd99::${own} remote fd99::${peer} dstport 4789 udp6zerocsumrx udp6zerocsumtx`,

@@ -1,16 +1,14 @@
 /** CNI plugins beside the node's own network: what a replica sees, and what plugins keep of it. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { readCniNetwork } from "../../src/adapters/fabrics/cni/cni-network.ts";
 import { FabricError } from "../../src/ports/fabric.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { cniDirectory, cniPrograms, makeCniFabric } from "./cni-rig.ts";
 import { makeFabricRig, run, type FabricRig } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
-
-setDefaultTimeout(60_000);
 
 describe.if(canRun("CNI plugins", [...networkPrograms, ...cniPrograms]))("CNI plugins", () => {
   let rig: FabricRig;
@@ -65,7 +63,7 @@ describe.if(canRun("CNI plugins", [...networkPrograms, ...cniPrograms]))("CNI pl
     expect(leases()).toHaveLength(1);
     await rig.losePower();
     expect(await makeCniFabric(rig.open(), directory).list()).toEqual([]);
-    await eventually("the address is released", async () => (leases().length === 0 ? true : undefined));
+    await waitFor("the address is released", async () => (leases().length === 0 ? true : undefined));
   });
 
   test("a plugin that refuses is told of, and nothing is left", async () => {

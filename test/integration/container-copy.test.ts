@@ -15,7 +15,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type ContainerRuntime, RuntimeError } from "../../src/ports/container-runtime.ts";
 import { gather, pieces } from "../contract/container-streams-suite.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
@@ -134,9 +134,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       };
       expect(await ownerOf()).toBe("7 8");
       await runtime.signal("shifted", 9);
-      await eventually("it ended", async () =>
-        (await runtime.list()).find(({ phase }) => phase === "exited"),
-      );
+      await waitFor("it ended", async () => (await runtime.list()).find(({ phase }) => phase === "exited"));
       expect(await ownerOf()).toBe("7 8");
     });
 
@@ -158,9 +156,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
         "7 8\n".repeat(3) + "green\n".repeat(3),
       );
       await runtime.signal("mapped", 9);
-      await eventually("it ended", async () =>
-        (await runtime.list()).find(({ phase }) => phase === "exited"),
-      );
+      await waitFor("it ended", async () => (await runtime.list()).find(({ phase }) => phase === "exited"));
       await runtime.copyIn("mapped", "/v/late", pieces(tree));
       const { uid, gid } = statSync(join(volume, "late/leaf"));
       expect([uid, gid]).toEqual([7, 8]);
@@ -168,9 +164,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
 
     test("what ended can be looked at", async () => {
       await run("over", ["/bin/sh", "-c", "echo left > /left"]);
-      await eventually("over ended", async () =>
-        (await runtime.list()).find(({ phase }) => phase === "exited"),
-      );
+      await waitFor("over ended", async () => (await runtime.list()).find(({ phase }) => phase === "exited"));
       const to = await unpacked(await gather(await runtime.copyOut("over", "/left")));
       expect(readFileSync(join(to, "left"), "utf8")).toBe("left\n");
     });
@@ -192,7 +186,7 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
           await run("m", runtimeName === "runsc" ? forever : ends, { mounts, runtime: runtimeName });
           if (runtimeName === "runsc") await sh("m", "echo said > /data/word");
           else
-            await eventually("m ended", async () =>
+            await waitFor("m ended", async () =>
               (await runtime.list()).find(({ phase }) => phase === "exited"),
             );
           await runtime.copyIn("m", "/data", pieces(await packed("letter")));
@@ -280,14 +274,14 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
       expect(directory.message).toContain("/place/old is there and is not a directory");
       async function* torn(): AsyncGenerator<Uint8Array> {
         yield several.subarray(0, 1024);
-        await eventually(
+        await waitFor(
           "the copy began",
           async () => (await sh("kept", "ls -A /place")) !== "old\n" || undefined,
         );
         throw new Error("the sender is gone");
       }
       await expect(runtime.copyIn("kept", "/place/old", torn())).rejects.toThrow("the sender is gone");
-      await eventually("nothing else is left", async () =>
+      await waitFor("nothing else is left", async () =>
         (await sh("kept", "ls -A /place && cat /place/old")) === "old\nprecious\n" ? true : undefined,
       );
       await runtime.copyIn("kept", "/place/new", pieces(await packed("tree")));

@@ -1,7 +1,7 @@
 /** What a socket for echo messages hears, on the loopback of a network of the test. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { EchoSocket, echoTypes } from "../../src/adapters/fabrics/host/tunnel/echo-socket.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { enterFreshNetwork } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 
@@ -26,12 +26,12 @@ describe.if(canRun("sockets for echo messages", networkPrograms))("a socket for 
     own.hearOnly(Buffer.from("mine"));
     const sentAtMs = own.send(request("else"), loopback);
     own.send(request("mine"), loopback);
-    expect(await eventually("a first answer", next(all))).toBe(`${echoTypes.reply} else`);
-    expect(await eventually("another answer", next(all))).toBe(`${echoTypes.reply} mine`);
-    expect(await eventually("the own answer", next(own))).toBe(`${echoTypes.reply} mine`);
+    expect(await waitFor("a first answer", next(all))).toBe(`${echoTypes.reply} else`);
+    expect(await waitFor("another answer", next(all))).toBe(`${echoTypes.reply} mine`);
+    expect(await waitFor("the own answer", next(own))).toBe(`${echoTypes.reply} mine`);
     expect(own.receive(heard)).toBeUndefined();
     own.send(request("mine"), loopback);
-    const answer = await eventually("when it came", async () => own.receive(heard));
+    const answer = await waitFor("when it came", async () => own.receive(heard));
     expect(answer.source).toBe(loopback);
     expect(answer.atMs).toBeGreaterThan(sentAtMs);
     own.close();

@@ -8,8 +8,9 @@ import { nothingServed } from "../../src/programs/entrance/certificates/served.t
 import { keyOf, type Kind } from "../../src/programs/entrance/certificates/stored.ts";
 import type { Values } from "../../src/programs/shipped.ts";
 import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
-import { pebblePrograms, startPebble, until } from "./pebble-rig.ts";
+import { pebblePrograms, startPebble } from "./pebble-rig.ts";
 
 describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates by ACME", () => {
   const self = { namespace: "muster", name: "entrance" };
@@ -79,9 +80,9 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     pebble.tellDns("add-a", { host, addresses: [address] });
   const pemOf = (host: string) => served.pairs.get(host)?.pem;
   const isServed = (host: string) =>
-    until(`${host} is served: ${said.slice(-3)}`, () => pemOf(host) !== undefined);
+    waitFor(`${host} is served: ${said.slice(-3)}`, () => pemOf(host) !== undefined);
   const isNoted = (host: string, words: string) =>
-    until(
+    waitFor(
       `${host} has the note ${words}`,
       () => served.notes.get(host)?.message.includes(words) === true,
     ).catch((error: unknown) => {
@@ -148,7 +149,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
   test("a proof that takes its time is asked for once", async () => {
     const [host, before] = ["distant.test", pebble.counts()];
     await point(host);
-    onProof = () => until("the feeder looks again", () => pebble.counts().looks >= before.looks + 3);
+    onProof = () => waitFor("the feeder looks again", () => pebble.counts().looks >= before.looks + 3);
     feeder([host]);
     await isServed(host);
     expect(pebble.counts().proofs - before.proofs).toBe(1);
@@ -169,9 +170,9 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     await feeder([host], {}, (key) => key === keyOf("ordered", host)).done;
     expect((await stored("ordered", host))["pem"]).toBe(old);
     feeder([host]);
-    await until("it is renewed", () => pemOf(host) !== old);
+    await waitFor("it is renewed", () => pemOf(host) !== old);
     expect(cost()).toEqual([2, 2]);
-    await until(
+    await waitFor(
       "the unwanted one is marked",
       async () => "unwantedSinceMs" in (await stored("ordered", "shop.test")),
     );

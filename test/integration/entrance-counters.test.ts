@@ -8,7 +8,7 @@ import { text } from "node:stream/consumers";
 import { textLines } from "../../src/edge/client/text-lines.ts";
 import { readCounters } from "../../src/programs/entrance/counters.ts";
 import { serveStatus } from "../../src/programs/entrance/status-port.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 
 const hasProxy = canRun("the counters of HAProxy", ["haproxy"]);
@@ -58,7 +58,7 @@ backend mail
     return text(socket);
   };
   try {
-    await eventually("the proxy answers", () => readCounters(ask).catch(() => undefined));
+    await waitFor("the proxy answers", () => readCounters(ask).catch(() => undefined));
     for (const url of ["shop/200", "shop/200", "shop/404", "shop/500", "empty/200", "locked/200"])
       await (await fetch(`http://${url}`, { unix: at("web.sock") })).text();
     await text(connect(at("tcp.sock"))).catch(() => "");

@@ -7,16 +7,12 @@ import { keyOf } from "../../src/programs/entrance/certificates/stored.ts";
 import { feed } from "../../src/programs/entrance/feeder.ts";
 import { selfSigned } from "../../src/programs/entrance/self-signed.ts";
 import { createMemoryNode } from "../memory-node.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 import { RealHaproxy, visitAt } from "./real-haproxy.ts";
 import { freePorts } from "../contract/free-port.ts";
 
 const hasHaproxy = canRun("the entrance's feeder", ["haproxy"]);
-
-async function until(isSo: () => Promise<boolean>): Promise<void> {
-  for (const endMs = Date.now() + 20_000; !(await isSo()); await Bun.sleep(20))
-    expect(Date.now()).toBeLessThan(endMs);
-}
 
 async function rigOf(nodes: number) {
   const [http = 0, https = 0, statusPort = 0, nobody = 0] = freePorts(4);
@@ -67,16 +63,19 @@ test.skipIf(!hasHaproxy)(
     let stop = start();
     try {
       await declare("zoo", "x.test");
-      await until(async () => (await leadOf("x.test")) === "https://zoo.test/");
-      await until(async () => (await client.stores.get(self, "owners")) !== undefined);
+      await waitFor("x.test is routed to zoo", async () => (await leadOf("x.test")) === "https://zoo.test/");
+      await waitFor(
+        "the owners are stored",
+        async () => (await client.stores.get(self, "owners")) !== undefined,
+      );
       const challenge = () => visitAt(http, "x.test/.well-known/acme-challenge/a", { isPlain: true });
-      await until(async () => /^a\.[\w-]{43}$/.test((await challenge()).text));
+      await waitFor("the challenge is answered", async () => /^a\.[\w-]{43}$/.test((await challenge()).text));
 
       await stop();
       await declare("ant", "x.test", "y.test");
       expect(await leadOf("x.test")).toBe("https://zoo.test/");
       stop = start();
-      await until(async () => {
+      await waitFor("the routes change", async () => {
         expect(await leadOf("x.test")).toBe("https://zoo.test/");
         return (await leadOf("y.test")) === "https://ant.test/";
       });
@@ -106,10 +105,12 @@ test.skipIf(!hasHaproxy)("a line is answered only once the proxy goes by it", as
   await declare("zoo", "x.test");
   const stop = start();
   try {
-    await until(async () => JSON.stringify(await status()).includes('"silent"'));
+    await waitFor("the status reports a silent machine", async () =>
+      JSON.stringify(await status()).includes('"silent"'),
+    );
     expect(answers).toEqual([]);
     proxy.start();
-    await until(async () => answers.length > 0);
+    await waitFor("a response arrives", async () => answers.length > 0);
     expect(answers[0]).toEqual({ isKnown: true, lead: "https://zoo.test/" });
   } finally {
     await stop();
@@ -126,9 +127,13 @@ test.skipIf(!hasHaproxy)(
     // The second write lets every member know that the first one counts.
     await client.stores.put(self, "other", "1");
     await declare("zoo", "x.test");
-    await until(async () => (await client.stores.list())[0]?.voters.length === 3);
+    await waitFor(
+      "the store has three voters",
+      async () => (await client.stores.list())[0]?.voters.length === 3,
+    );
     for (const other of node.world.nodes.slice(1)) node.world.powerOff(other);
-    await until(
+    await waitFor(
+      "a member serves stale reads",
       async () => (await client.stores.values(self, { stale: true })).freshness.source === "member",
     );
     const subject = () =>
@@ -144,7 +149,7 @@ test.skipIf(!hasHaproxy)(
     proxy.start();
     const stop = start();
     try {
-      await until(async () => (await subject()) !== undefined);
+      await waitFor("a certificate is served", async () => (await subject()) !== undefined);
       expect([await subject(), await leadOf("x.test")]).toEqual(["kept", "https://zoo.test/"]);
     } finally {
       await stop();

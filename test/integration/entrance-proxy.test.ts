@@ -5,7 +5,6 @@ import { connect as connectH2, createServer as createH2Server } from "node:http2
 import { Agent } from "node:https";
 import { createServer, connect as connectTcp } from "node:net";
 import { connect as connectTls } from "node:tls";
-import { untilSo } from "../contract/eventually.ts";
 import type { Json } from "../../src/model/programs.ts";
 import type { Route } from "../../src/model/route.ts";
 import { guessesMax } from "../../src/programs/entrance/haproxy/passwords.ts";
@@ -14,6 +13,7 @@ import { askAt, readProcesses } from "../../src/programs/entrance/haproxy/master
 import { settle } from "../../src/programs/entrance/owners.ts";
 import { selfSigned } from "../../src/programs/entrance/self-signed.ts";
 import { claimsOf, wantedOf, type Facts, type Wanted } from "../../src/programs/entrance/wanted.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 import { RealHaproxy, routeOf, startReplica, visitAt, type Visit } from "./real-haproxy.ts";
 import { freePorts } from "../contract/free-port.ts";
@@ -474,7 +474,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
   test("a reload that fails for no site's fault is told, and the old worker follows the replicas", async () => {
     const wanted = wantedFor({ "shop/web": routeOf(["shop.test"], port, [3]) });
     const broken = { ...wanted, frame: { name: "frame-broken", text: "unknown words\n" } };
-    await untilSo("the proxy has what it takes", () => driver.bring(broken));
+    await waitFor("the proxy has what it takes", () => driver.bring(broken));
     expect([driver.fault?.kind, (await visit("shop.test")).seen?.n]).toEqual(["reload", 3]);
     await bring(wanted);
   });

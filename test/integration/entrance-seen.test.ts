@@ -17,8 +17,8 @@ import { firstState } from "../../src/programs/ui/terminal/state.ts";
 import { step } from "../../src/programs/ui/terminal/step.ts";
 import { Watching } from "../../src/programs/ui/terminal/watching.ts";
 import { personAt } from "../callers.ts";
-import { eventually } from "../contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
+import { waitFor } from "../wait-for.ts";
 
 const dayMs = 24 * 3_600_000;
 const inDays = (days: number): number => Date.now() + days * dayMs + 3_600_000;
@@ -88,7 +88,7 @@ describe("a fleet of two", () => {
     const over = new AbortController();
     const running = watching.run(["deployment", "node"], over.signal, () => {});
     try {
-      return await eventually("the view has it", async () => [watching.fleet()].find(isSo));
+      return await waitFor("the view has it", async () => [watching.fleet()].find(isSo));
     } finally {
       over.abort();
       await running;
@@ -251,7 +251,7 @@ test("where the voter is dead the figures lack it, and the store's recovery is n
     const socketPath = `${node.directory}/n2.sock`;
     const api = await createApi(defined(world.node(2).agent, "n2's agent"), { socketPath });
     world.powerOff(world.node(1));
-    const listed = await eventually("n2 says so", async () =>
+    const listed = await waitFor("n2 says so", async () =>
       [(await runAgainst(socketPath, ["entrance"])).out].find((one) => one.includes("the machine is dead")),
     ).finally(() => api.close(0));
     expect(listed).toMatch(/shop.example.org +shop\/web:80 .* 200 /);

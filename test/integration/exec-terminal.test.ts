@@ -16,11 +16,11 @@ for (const program of ociPrograms()) {
       runtime = rig.open();
       await runtime.create(rig.spec("box", ["/bin/sh", "-c", "sleep 1000"]));
       await runtime.start("box");
-    }, 30_000);
+    });
     afterAll(async () => {
       await runtime.close();
       await rig.dispose();
-    }, 30_000);
+    });
 
     /** What is said by a program that is interrupted once it says that it is ready, and how it ends. */
     async function interrupted(script: string): Promise<readonly [string, number]> {
@@ -42,6 +42,6 @@ for (const program of ociPrograms()) {
       const handling = "trap 'echo caught; exit 4' INT; echo ready; while :; do sleep 0.1; done";
       expect(await interrupted(handling)).toEqual([expect.stringContaining("caught"), 4]);
       expect(await interrupted("echo ready; exec sleep 1000")).toEqual([expect.any(String), 130]);
-    }, 30_000);
+    });
   });
 }

@@ -16,7 +16,7 @@ import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network
 import { interfacePrefix } from "../../src/adapters/fabrics/host/own-names.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 
 /** Tests read what happens from the kernel. */
 export const quiet: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => quiet };
@@ -96,7 +96,7 @@ export async function makeFabricRig(): Promise<FabricRig> {
       await close();
       await unmount();
       await run("nft", "flush", "ruleset");
-      await eventually("the links go with their namespaces", async () =>
+      await waitFor("the links go with their namespaces", async () =>
         (await run("ip", "-o", "link")).includes(interfacePrefix) ? undefined : true,
       );
     },

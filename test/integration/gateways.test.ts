@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { areGatewaysSilent, askGateways } from "../../src/adapters/fabrics/host/kernel/gateways.ts";
 import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { enterFreshNetwork, run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 
@@ -37,11 +37,11 @@ describe.if(canRun("a machine's gateway", networkPrograms))("a machine's gateway
     expect(areGatewaysSilent()).toBe(false);
     await run("ip", "-n", router, "address", "flush", "dev", "lan");
     askGateways(libc);
-    await eventually("the gateway is silent", async () => areGatewaysSilent() || undefined);
+    await waitFor("the gateway is silent", async () => areGatewaysSilent() || undefined);
     await run("ip", "-n", router, "address", "add", "10.77.0.1/24", "dev", "lan");
     await run("busybox", "ping", "-c", "1", "10.77.0.1");
     expect(areGatewaysSilent()).toBe(false);
-  }, 30_000);
+  });
 
   test("that was silent is heard again when it is asked, also as another device, though nothing else talks to it", async () => {
     await run("sysctl", "-w", "net.ipv4.neigh.eth0.retrans_time_ms=100");
@@ -49,8 +49,8 @@ describe.if(canRun("a machine's gateway", networkPrograms))("a machine's gateway
     await run("busybox", "ping", "-c", "1", "10.77.0.1");
     await run("ip", "-n", router, "link", "set", "lan", "address", "02:00:00:00:77:01");
     askGateways(libc);
-    await eventually("the gateway is silent", async () => areGatewaysSilent() || undefined);
+    await waitFor("the gateway is silent", async () => areGatewaysSilent() || undefined);
     askGateways(libc);
-    await eventually("the gateway is heard", async () => !areGatewaysSilent() || undefined);
-  }, 30_000);
+    await waitFor("the gateway is heard", async () => !areGatewaysSilent() || undefined);
+  });
 });

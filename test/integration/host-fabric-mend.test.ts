@@ -1,5 +1,5 @@
 /** What the host fabric puts right: links of the first release, and what somebody else changed. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
@@ -7,15 +7,13 @@ import { machineLink, replicaLink } from "../../src/adapters/fabrics/host/own-na
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import type { PortSpec } from "../../src/model/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { makeFabricRig, quiet, run, type FabricRig } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
 
 const addressOf = (last: number): string => `fd12:3456:789a:bcde:f012:3456:0:${last.toString(16)}`;
 const web: PortSpec = { container: 80, published: 18080, protocol: "tcp" };
-
-setDefaultTimeout(60_000);
 
 describe.if(canRun("mending of the host fabric", networkPrograms))("mending of the host fabric", () => {
   let rig: FabricRig;
@@ -50,7 +48,7 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("mending of t
     await run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0");
     // By a name that `ip` finds: it knows namespaces by a process, or below /run.
     const anchor = Bun.spawn(["nsenter", `--net=${networkNamespace}`, "sleep", "1000"]);
-    await eventually("the link is moved", () =>
+    await waitFor("the link is moved", () =>
       run("ip", "link", "set", "eth0", "netns", String(anchor.pid))
         .then(() => run("nsenter", `--net=${networkNamespace}`, "ip", "link", "show", "eth0"))
         .catch(() => undefined),
@@ -97,7 +95,7 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("mending of t
     // In a namespace of processes, so that each `cat` ends with it.
     const echo = "unshare --pid --kill-child busybox nc -ll -p 7 -e cat".split(" ");
     parties.start(["nsenter", `--net=${a.networkNamespace}`, ...echo]);
-    const talks = await eventually("the replica echoes", async () => {
+    const talks = await waitFor("the replica echoes", async () => {
       const talk = await connect(b.networkNamespace, a.ipv4);
       // Before the other side listens, nc may end sooner than the line is written.
       return (await talk("before").catch(() => "")) === "before"
@@ -109,7 +107,7 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("mending of t
     const log = { ...quiet, warn: (...line: readonly unknown[]) => void said.push(line) };
     const next = new HostFabric({ clock: new SystemClock(), log }, rig.options);
     expect(await next.list()).toEqual([a, b]);
-    await eventually("the links have moved", async () =>
+    await waitFor("the links have moved", async () =>
       (await run("ip", "-br", "link")).includes(replicaLink(rig.options.key, "a")) ||
       (await run("ip", "-br", "link")).includes(replicaLink(rig.options.key, "b"))
         ? undefined
@@ -178,8 +176,8 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("mending of t
     ];
     for (const damage of damages) {
       await damage();
-      await eventually(`all is as it was after ${String(damage)}`, works);
+      await waitFor(`all is as it was after ${String(damage)}`, works);
     }
     expect(readFileSync("/proc/sys/net/ipv4/ip_forward", "utf8")).toBe("1\n");
-  }, 240_000);
+  });
 });

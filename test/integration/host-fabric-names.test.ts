@@ -59,4 +59,4 @@ if (canRun("names by the host fabric", [...networkPrograms, "getent", "unshare"]
       await fabric.close();
       await rig.dispose();
     }
-  }, 60_000);
+  });

@@ -1,5 +1,5 @@
 /** Who reaches whom, under which address, and who must not: the host fabric between real programs. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -22,9 +22,6 @@ const nodeV6 = "fd99::1";
 
 const connectionsPath = "/proc/thread-self/net/nf_conntrack";
 const repeat = (text: string, times: number): string[] => Array.from({ length: times }, () => text);
-
-/** Every answer comes from a program of its own, and those that never come are waited for. */
-setDefaultTimeout(60_000);
 
 describe.if(runsHere)("reach of the host fabric", () => {
   let rig: FabricRig;

@@ -1,5 +1,5 @@
 /** What the host fabric leaves on the machine, and what it does not touch: after crashes, beside others, under load. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdirSync, readFileSync, readdirSync, readlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
@@ -8,8 +8,8 @@ import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import type { PortSpec } from "../../src/model/spec.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import { FabricError, type Endpoint, type Fabric } from "../../src/ports/fabric.ts";
-import { eventually } from "../contract/eventually.ts";
 import { isLong } from "../rounds.ts";
+import { waitFor } from "../wait-for.ts";
 import { makeFabricRig, openNetwork, quiet, run, type FabricRig } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
@@ -62,8 +62,6 @@ function running(name: string): readonly string[] {
   });
 }
 
-setDefaultTimeout(300_000);
-
 describe.if(runsHere)("remains of the host fabric", () => {
   let rig: FabricRig;
   let parties: NetworkParties;
@@ -111,7 +109,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
           return { options, said, signal: child.signalCode };
         }),
       );
-      await eventually("no nft runs", async () => (running("nft").length === 0 ? true : undefined));
+      await waitFor("no nft runs", async () => (running("nft").length === 0 ? true : undefined));
       for (const { options, said, signal } of outcomes) {
         expect(said === "survived" || signal === "SIGKILL").toBeTrue();
         if (said === "survived") survivors += 1;
@@ -185,7 +183,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
     expect(refused).toBeInstanceOf(FabricError);
     expect(String(refused)).toContain("install the package nftables");
     expect(await rig.fabric.list()).toEqual([]);
-    await eventually("nothing remains", async () =>
+    await waitFor("nothing remains", async () =>
       (await remains(rig.options.statePath)).length === 0 ? true : undefined,
     );
     expect(readdirSync(rig.options.statePath).toSorted()).toEqual(["endpoints", "netns"]);
@@ -213,7 +211,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
     ]);
     // Docker sets such a policy when it starts, whatever runs by then.
     await chain("LATER", "forward", "drop");
-    await eventually("the later one is told of", async () => (said.length === 2 ? true : undefined));
+    await waitFor("the later one is told of", async () => (said.length === 2 ? true : undefined));
     expect(said[1]).toMatchObject([expect.any(String), { chains: "ip filter FORWARD, ip filter LATER" }]);
     await fabric.detach("a");
     await fabric.detach("b");
@@ -286,7 +284,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
     const a = await attach("a", 1, [web], fabric);
     await parties.tell(a.networkNamespace, 80, "a");
     await run("nft", "flush", "ruleset");
-    await eventually("the published port answers again", () =>
+    await waitFor("the published port answers again", () =>
       parties.ask(undefined, "tcp", "127.0.0.1", 18080),
     );
     await run("nft", "flush", "ruleset");

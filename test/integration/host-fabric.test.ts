@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { interfacePrefix } from "../../src/adapters/fabrics/host/own-names.ts";
 import type { PortSpec } from "../../src/model/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { makeFabricRig, run, type FabricRig } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 
@@ -40,7 +40,7 @@ describe.if(runsHere)("host fabric on this machine", () => {
       stdio: ["ignore", "ignore", "ignore"],
     });
     servers.push(anchor);
-    await eventually("the anchor is in its namespace", async () =>
+    await waitFor("the anchor is in its namespace", async () =>
       readlinkSync(`/proc/${anchor.pid}/ns/net`) === readlinkSync("/proc/thread-self/ns/net")
         ? undefined
         : true,
@@ -61,7 +61,7 @@ describe.if(runsHere)("host fabric on this machine", () => {
     servers.push(
       Bun.spawn(["nsenter", `--net=${namespace}`, ...command], { stdio: ["ignore", "ignore", "ignore"] }),
     );
-    await eventually("the server answers", () =>
+    await waitFor("the server answers", () =>
       fetchFrom(namespace, `http://127.0.0.1:${port}/${name}.txt`).then(
         () => true,
         () => undefined,
@@ -190,7 +190,7 @@ describe.if(runsHere)("host fabric on this machine", () => {
     ];
     const script = `[${sockets[0]}].map(${sockets[1]}).at(-1).on('error', () => {})`;
     servers.push(Bun.spawn(["nsenter", `--net=${networkNamespace}`, process.execPath, "--eval", script]));
-    const seen = await eventually("all listen", async () => {
+    const seen = await waitFor("all listen", async () => {
       const listeners = await rig.fabric.listeners("a");
       return listeners.length === 3 ? listeners : undefined;
     });

@@ -1,5 +1,5 @@
 /** Programs ask by the libraries that they are built with, each with a mind of its own about search domains and missing types. */
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,8 +10,6 @@ import type { NamedDeployment } from "../../src/node/names/name-directory.ts";
 import { run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { makeNameServerRig } from "./name-server-rig.ts";
-
-setDefaultTimeout(60_000);
 
 const service = { ipv4: "10.223.0.7", ipv6: "fd12:3456::1:0:ffff:ffff" };
 const outside = "192.0.2.7";

@@ -2,8 +2,8 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { existsSync, readFileSync } from "node:fs";
 import { decode } from "dns-packet";
-import { eventually } from "../contract/eventually.ts";
 import { addressIn, answerWith, machineAnswer, questionFor } from "../contract/name-server-suite.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { makeNameServerRig, type Resolver } from "./name-server-rig.ts";
 
@@ -46,7 +46,7 @@ if (canRun("the host's name server", networkPrograms))
       expect(addressIn(await ask())).toBe(machineAnswer);
       expect(asked).toEqual(["refuses"]);
       rig.name("127.0.0.3", "127.0.0.1");
-      await eventually("the change is noticed", async () => {
+      await waitFor("the change is noticed", async () => {
         await ask();
         return asked.includes("silent") ? true : undefined;
       });
@@ -61,7 +61,7 @@ if (canRun("the host's name server", networkPrograms))
       expect(codeOf(await ask())).toBe(codes.failed);
       await rig.resolve("127.0.0.2", (packet) => answerWith(packet, "0.0.0.0", codes.noSuchName));
       rig.name("127.0.0.2", "127.0.0.1");
-      await eventually("no such name is an answer", async () =>
+      await waitFor("no such name is an answer", async () =>
         codeOf(await ask()) === codes.noSuchName ? true : undefined,
       );
     });
@@ -102,7 +102,7 @@ if (canRun("the host's name server", networkPrograms))
       const [pid = ""] = readFileSync(rig.holderPath, "utf8").split(" ");
       expect(existsSync(`/proc/${pid}`)).toBe(true);
       await server.leave();
-      await eventually("it has ended", async () => (existsSync(`/proc/${pid}`) ? undefined : true));
+      await waitFor("it has ended", async () => (existsSync(`/proc/${pid}`) ? undefined : true));
       expect(existsSync(rig.holderPath)).toBe(false);
     });
   });

@@ -1,16 +1,14 @@
 /** Whom a replica reaches: its own namespace on all machines, and of others what is published or allowed. */
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { replicaAddress, serviceAddress } from "../../src/model/network/address.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { PortSpec } from "../../src/model/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import type { OverlayService } from "../../src/ports/overlay.ts";
 import { deploymentIdOf } from "../../src/wire/digest.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { fleetPrefix, OverlayRig, type Asker } from "./overlay-rig.ts";
-
-setDefaultTimeout(120_000);
 
 const published: readonly PortSpec[] = [{ container: 80, published: 8080, protocol: "tcp" }];
 
@@ -72,7 +70,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       for (const machine of rig.machines) await machine.overlayCall("setPeers", peers);
       if (encryption === "on")
         for (const machine of rig.machines)
-          await eventually("all is encrypted", async () =>
+          await waitFor("all is encrypted", async () =>
             (await machine.view()).encryption === "wireguard" ? true : undefined,
           );
       for (const { name, machine, ports = [] } of parties) {
@@ -206,7 +204,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
         } finally {
           machine.signal("SIGCONT");
         }
-        await eventually("the gate is open", async () =>
+        await waitFor("the gate is open", async () =>
           (await rig.in(machine.fabric, "nft", "list tables")).includes("-gate") ? true : undefined,
         );
         expect(Object.keys(await asker.ask("again"))[0]).toStartWith("db ");

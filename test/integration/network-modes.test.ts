@@ -1,5 +1,5 @@
 /** Replicas in the machine's own network, and such without a way out: the host fabric between real programs. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { EndpointSpec } from "../../src/ports/fabric.ts";
 import { agentPort, makeFabricRig, type FabricRig } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
@@ -7,9 +7,6 @@ import { NetworkParties } from "./network-parties.ts";
 
 const protocols = ["tcp", "udp"] as const;
 const addressOf = (last: number): string => `fd12:3456:789a:bcde:f012:3456:0:${last}`;
-
-/** Answers that never come are waited for. */
-setDefaultTimeout(60_000);
 
 describe.if(canRun("network modes of the host fabric", networkPrograms))("network modes", () => {
   let rig: FabricRig;

@@ -2,7 +2,7 @@
 import { mkdtempSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { run } from "./fabric-rig.ts";
 
 const tellerPath = join(import.meta.dir, "network-teller.ts");
@@ -21,7 +21,7 @@ export class NetworkParties {
     this.#mounts.push(outside);
     // `ip link` names a namespace by a process in it.
     const anchor = this.#spawn("nsenter", `--net=${outside}`, "sleep", "1000");
-    await eventually("the anchor is in its namespace", async () =>
+    await waitFor("the anchor is in its namespace", async () =>
       readlinkSync(`/proc/${anchor.pid}/ns/net`) === readlinkSync("/proc/thread-self/ns/net")
         ? undefined
         : true,

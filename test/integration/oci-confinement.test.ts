@@ -1,5 +1,5 @@
 /** What a specification grants and refuses, seen from inside containers of every OCI runtime that is installed. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import {
   chownSync,
   existsSync,
@@ -22,16 +22,13 @@ import {
   type ContainerStatus,
   type ExecSession,
 } from "../../src/ports/container-runtime.ts";
-import { eventually } from "../contract/eventually.ts";
 import { rounds } from "../rounds.ts";
 import { rejection } from "../contract/runtime-rejection.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms, ociPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
 const forever = ["/bin/sleep", "100000"];
-
-// A gVisor sandbox takes hundreds of milliseconds to begin and to end.
-setDefaultTimeout(30_000);
 
 for (const program of ociPrograms()) {
   /** gVisor has a kernel of its own in each container, with some things less to see. */
@@ -57,7 +54,7 @@ for (const program of ociPrograms()) {
       await runtime.start(spec.id);
     };
     const ended = (id: string): Promise<ContainerStatus> =>
-      eventually(`${id} ended`, async () => {
+      waitFor(`${id} ended`, async () => {
         const status = (await runtime.list()).find((each) => each.id === id);
         return status?.phase === "exited" || status?.phase === "unknown" ? status : undefined;
       });
@@ -419,7 +416,7 @@ for (const program of ociPrograms()) {
       test("shares IPC, /dev/shm and name between its containers, and goes with the last", async () => {
         const hold = "busybox touch /dev/shm/ready; busybox readlink /proc/self/ns/ipc; exec sleep 100000";
         await start({ ...rig.spec("holder", ["/bin/sh", "-c", hold]), ...shared });
-        await eventually("the first is there", async () =>
+        await waitFor("the first is there", async () =>
           existsSync(join(rig.options.root, "sandboxes/replica-7/shm/ready")) ? true : undefined,
         );
         const script = "ls /dev/shm; busybox readlink /proc/self/ns/ipc; hostname";

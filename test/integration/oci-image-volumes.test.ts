@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { chownSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
@@ -33,7 +33,7 @@ describe.if(runsHere)("volumes of images", () => {
     const volumes = { layers: [...spec.layers, layer], imageVolumes: ["/data", "/new/deep"] };
     await runtime.create({ ...spec, ...volumes, ...more });
     await runtime.start(id);
-    await eventually(`${id} ended`, async () =>
+    await waitFor(`${id} ended`, async () =>
       (await runtime.list()).find((one) => one.id === id)?.phase === "exited" ? true : undefined,
     );
     const lines: string[] = [];

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { OciImageStoreOptions } from "../../src/adapters/images/oci/oci-image-store.ts";
 import { ImageError } from "../../src/ports/image-store.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { openOciStore, type OciStoreHarness } from "./oci-store-harness.ts";
 import { run } from "./registry.ts";
 import { type ImageServer, type ServedImage, serveImage, startImageServer } from "./served-image.ts";
@@ -179,7 +179,7 @@ describe.skipIf(isSkipped)("an agent that is killed in the middle of a pull", ()
         const script = join(import.meta.dir, "pull-child.ts");
         const child = Bun.spawn([process.execPath, script, root, reference], { stdout: "pipe" });
         const asked = server.asked.length + 1 + (round % 9);
-        await eventually("the pull is under way or over", async () =>
+        await waitFor("the pull is under way or over", async () =>
           server.asked.length >= asked || child.exitCode !== null ? true : undefined,
         );
         child.kill("SIGKILL");

@@ -4,7 +4,7 @@ import { readdirSync, statSync } from "node:fs";
 import { constants } from "node:os";
 import { join } from "node:path";
 import type { ContainerRuntime, LogReadOptions } from "../../src/ports/container-runtime.ts";
-import { eventually, untilSo } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
@@ -36,7 +36,7 @@ describe.if(runsHere)("output of oci containers", () => {
     await runtime.start("chatty");
   };
   const ended = (): Promise<true> =>
-    eventually("it ended", async () => {
+    waitFor("it ended", async () => {
       const [status] = await runtime.list();
       return status?.phase === "exited" ? true : undefined;
     });
@@ -68,7 +68,7 @@ describe.if(runsHere)("output of oci containers", () => {
       statSync(join(rig.options.root, "containers/chatty", name), { throwIfNoEntry: false })?.ino;
     for (let count = batch; count <= lineCount; count += batch) {
       const line = `line ${count}`;
-      await untilSo(
+      await waitFor(
         `${line} is kept`,
         async () =>
           (await textsOf({ tail: 1 }))[0] === line && inodeOf("log") === inodeOf("log.kept") && isRead(line),
@@ -141,7 +141,7 @@ describe.if(runsHere)("output of oci containers", () => {
 
   test("words without a newline are a line, while it runs and at its end", async () => {
     await start("echo one; printf two; exec busybox sleep 1000", { fileBytes: 20_000, files: 3 });
-    await eventually("two lines", async () => ((await textsOf()).length === 2 ? true : undefined));
+    await waitFor("two lines", async () => ((await textsOf()).length === 2 ? true : undefined));
     expect(await textsOf()).toEqual(["one", "two"]);
     expect(await textsOf({ tail: 1 })).toEqual(["two"]);
     await runtime.signal("chatty", 9);
@@ -162,7 +162,7 @@ describe.if(runsHere)("output of oci containers", () => {
       const place = before === undefined ? {} : { replaces: before };
       await runtime.create({ ...rig.spec(id, ["/bin/sh", "-c", script]), logs, ...place });
       await runtime.start(id);
-      await eventually("it ended", async () =>
+      await waitFor("it ended", async () =>
         (await runtime.list()).every(({ phase }) => phase === "exited") ? true : undefined,
       );
       before = id;
@@ -194,7 +194,7 @@ describe.if(runsHere)("output of oci containers", () => {
   test("without an agent the log grows no further than a file and the one before", async () => {
     const fileBytes = 256 * 1024;
     await start("exec yes again and again", { fileBytes, files: 5 });
-    await eventually("one kept", async () => (files().includes("log.kept") ? true : undefined));
+    await waitFor("one kept", async () => (files().includes("log.kept") ? true : undefined));
     await runtime.close();
     const before = bytesOnDisk();
     await Bun.sleep(500);

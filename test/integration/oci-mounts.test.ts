@@ -1,5 +1,5 @@
 /** Mounts that lie in others, and those that show the machine, seen from inside containers of every OCI runtime that is installed. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import {
   chmodSync,
   existsSync,
@@ -13,12 +13,9 @@ import {
 import { dirname, join } from "node:path";
 import { stagingDirectory } from "../../src/adapters/runtimes/oci/staging.ts";
 import type { ContainerMount, ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms, ociPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
-
-// A gVisor sandbox takes hundreds of milliseconds to begin and to end.
-setDefaultTimeout(30_000);
 
 const mountsHere = (): number => readFileSync("/proc/self/mountinfo", "utf8").split("\n").length;
 
@@ -58,7 +55,7 @@ for (const program of ociPrograms()) {
       const id = `script-${(scripts += 1)}`;
       await runtime.create({ ...rig.spec(id, ["/bin/sh", "-c", `{ ${script}\n} 2>&1`]), ...changes });
       await runtime.start(id);
-      await eventually(`${id} ended`, async () =>
+      await waitFor(`${id} ended`, async () =>
         (await runtime.list()).find((each) => each.id === id)?.phase === "exited" ? true : undefined,
       );
       let text = "";
@@ -266,7 +263,7 @@ for (const program of ociPrograms()) {
             });
             await runtime.start(id);
             await Bun.$`mount -t tmpfs none ${at}/in && touch ${at}/in/late ${at}/go`.quiet();
-            const lines = await eventually(`${id} is done`, async () => {
+            const lines = await waitFor(`${id} is done`, async () => {
               const said: string[] = [];
               const options = { follow: false, signal: new AbortController().signal };
               for await (const { text } of runtime.logs(id, options)) said.push(text);

@@ -151,7 +151,7 @@ describe.skipIf(isSkipped)("registries and their mirrors", () => {
       mounts.unmount(target ?? "");
       mounts.close();
     }
-  }, 180_000);
+  });
 
   test("images are removed while others with the same layers are pulled: nothing is missing in the end", async () => {
     const entries = (at: number) => [

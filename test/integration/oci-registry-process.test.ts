@@ -7,7 +7,7 @@ import { mkdtemp, readdir, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ImageError } from "../../src/ports/image-store.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { openOciStore, type OciStoreHarness, registryCommand } from "./oci-store-harness.ts";
 import { type ImageServer, serveImage, startImageServer } from "./served-image.ts";
 
@@ -68,16 +68,16 @@ describe.skipIf(isSkipped)("the process that speaks to registries", () => {
     harness.store.ensure(`${server.host}/${name}:1`, { signal: new AbortController().signal });
   const own = async (): Promise<readonly number[]> => speakers(process.pid, directory);
   const firstSpeaker = async (among = own): Promise<number> =>
-    eventually("a process speaks to the registry", async () => (await among())[0]);
+    waitFor("a process speaks to the registry", async () => (await among())[0]);
   const layerIsAsked = async (): Promise<unknown> =>
-    eventually("the layer is asked for", async () => (server.asked.some(isLayer) ? true : undefined));
+    waitFor("the layer is asked for", async () => (server.asked.some(isLayer) ? true : undefined));
 
   test("serves pulls that overlap, fails them with itself, and ends with the last one", async () => {
     const first = pull("first");
     const speaker = await firstSpeaker();
     await layerIsAsked();
     const second = pull("second");
-    await eventually("the second pull is at it", async () =>
+    await waitFor("the second pull is at it", async () =>
       server.asked.some((path) => path.includes("/second/")) ? true : undefined,
     );
     // What a terminal sends to all is for the agent to act on.
@@ -89,7 +89,7 @@ describe.skipIf(isSkipped)("the process that speaks to registries", () => {
     expect(outcomes.map(({ status }) => status)).toEqual(["rejected", "rejected"]);
     isSilent = false;
     await pull("third");
-    await eventually("no process is left", async () => ((await own()).length === 0 ? true : undefined));
+    await waitFor("no process is left", async () => ((await own()).length === 0 ? true : undefined));
   });
 
   test("killed, it fails the pull that it was at; the next one has another", async () => {
@@ -113,7 +113,7 @@ describe.skipIf(isSkipped)("the process that speaks to registries", () => {
       await layerIsAsked();
       agent.kill("SIGKILL");
       await agent.exited;
-      await eventually("it has ended", () => isGone(speaker));
+      await waitFor("it has ended", () => isGone(speaker));
     } finally {
       agent.kill("SIGKILL");
     }

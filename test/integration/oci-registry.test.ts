@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { OciImageStoreOptions } from "../../src/adapters/images/oci/oci-image-store.ts";
 import { type Image, ImageError } from "../../src/ports/image-store.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { goArchitecture, openOciStore, type OciStoreHarness } from "./oci-store-harness.ts";
 import { tarArchive } from "./tar-archive.ts";
 
@@ -299,12 +299,12 @@ describe.skipIf(isSkipped)("registries", () => {
     const reference = await serve((path) => (isLayer(path) ? silent() : undefined));
     const abort = new AbortController();
     const pulling = refusal(ensure(reference, abort.signal));
-    await eventually("the layer is asked for", async () =>
+    await waitFor("the layer is asked for", async () =>
       requests.some((request) => request.url.includes(image.layerDigest)) ? true : undefined,
     );
     abort.abort();
     expect((await pulling).info.code).toBe("failed");
-    await eventually("nothing in the making", async () =>
+    await waitFor("nothing in the making", async () =>
       (await readdir(join(harness.root, "staging"))).length === 0 ? true : undefined,
     );
     await expectNothingKept();

@@ -11,8 +11,8 @@ import {
   type ContainerStatus,
   type ExecSession,
 } from "../../src/ports/container-runtime.ts";
-import { eventually } from "../contract/eventually.ts";
 import { rejection } from "../contract/runtime-rejection.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
@@ -39,7 +39,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     await runtime.start(spec.id);
   };
   const ended = (id: string): Promise<ContainerStatus> =>
-    eventually(`${id} ended`, async () => {
+    waitFor(`${id} ended`, async () => {
       const status = (await runtime.list()).find((each) => each.id === id);
       return status?.phase === "exited" || status?.phase === "unknown" ? status : undefined;
     });
@@ -159,7 +159,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     const spec = rig.spec("pool", ["/bin/sh", "-c", `${eat}; ${fork}; exec sleep 100000`]);
     await runtime.create({ ...spec, memoryBytes: 32 * 1024 * 1024, pids: 16 });
     await runtime.start("pool");
-    const counts = await eventually("a refused fork", async () => {
+    const counts = await waitFor("a refused fork", async () => {
       const now = await runtime.limitCounts("pool");
       return now.refusedForks > 0 ? now : undefined;
     });
@@ -254,7 +254,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
     runtime.watch((status) => seen.push(status));
     const monitor = Number(readFileSync(join(rig.options.root, "containers/orphan/conmon.pid"), "utf8"));
     process.kill(monitor, "SIGKILL");
-    const told = await eventually("the loss told", async () => seen[0]);
+    const told = await waitFor("the loss told", async () => seen[0]);
     expect(told).toMatchObject({ id: "orphan", phase: "unknown", pid });
     expect(hasThreads(pid)).toBe(true);
     expect((await ended("orphan")).phase).toBe("unknown");
@@ -294,7 +294,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
       expect(readdirSync(join(rig.options.root, "runtime"))).toEqual([]);
       expect(readdirSync(join(rig.options.root, "exits"))).toEqual([]);
       // One that the agent was just starting ends by itself.
-      await eventually("the end of its processes", async () =>
+      await waitFor("the end of its processes", async () =>
         processesNaming(rig.options.root).length === 0 ? true : undefined,
       );
       await runtime.close();
@@ -304,7 +304,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
       expect(readFileSync("/proc/self/mounts", "utf8")).not.toContain(rig.directory);
     }
     expect(readFileSync(join(volume, "kept"), "utf8")).toBe("kept\n");
-  }, 60_000);
+  });
 
   test("a half made container gives way to a new create", async () => {
     await runtime.list();

@@ -1,14 +1,11 @@
 /** What a specification sets apart from privileges and files, seen from inside containers of every OCI runtime that is installed. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdirSync, readFileSync, readlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms, ociPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
-
-// A gVisor sandbox takes hundreds of milliseconds to begin and to end.
-setDefaultTimeout(30_000);
 
 for (const program of ociPrograms()) {
   const isSandbox = program === "runsc";
@@ -32,7 +29,7 @@ for (const program of ociPrograms()) {
       const id = `script-${(scripts += 1)}`;
       await runtime.create({ ...rig.spec(id, ["/bin/sh", "-c", `{ ${script}\n} 2>&1`]), ...changes });
       await runtime.start(id);
-      await eventually(`${id} ended`, async () =>
+      await waitFor(`${id} ended`, async () =>
         (await runtime.list()).find((each) => each.id === id)?.phase === "exited" ? true : undefined,
       );
       let text = "";
@@ -72,7 +69,7 @@ for (const program of ociPrograms()) {
       });
       const wait = "until cat /www/page 2>/dev/null; do sleep 0.05; done; busybox stat -c %a /www";
       const reader = outputOf(wait, mounted("/www"));
-      await eventually("it runs", async () =>
+      await waitFor("it runs", async () =>
         (await runtime.list()).some(({ phase }) => phase === "running") ? true : undefined,
       );
       const filler = { layers: [rig.layer, layer ?? ""], ...mounted("/assets") };

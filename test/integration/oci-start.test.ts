@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { closeSync, existsSync, openSync, readdirSync, readFileSync, readSync } from "node:fs";
 import { join } from "node:path";
 import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
@@ -35,7 +35,7 @@ describe.if(runsHere)("starts through runc's gate", () => {
   test("the program begins, and runc knows", async () => {
     expect(await runcSays()).toBe("created");
     await runtime.start("one");
-    await eventually("the program begins", async () => program() === "/bin/sleep" || undefined);
+    await waitFor("the program begins", async () => program() === "/bin/sleep" || undefined);
     expect(await runcSays()).toBe("running");
   });
 
@@ -43,7 +43,7 @@ describe.if(runsHere)("starts through runc's gate", () => {
     const reader = openSync(gate(), "r");
     expect(readSync(reader, new Uint8Array(1))).toBe(1);
     closeSync(reader);
-    await eventually("the program begins", async () => program() === "/bin/sleep" || undefined);
+    await waitFor("the program begins", async () => program() === "/bin/sleep" || undefined);
     expect(existsSync(gate())).toBe(true);
     const before = pid();
     const next = rig.open();
@@ -70,20 +70,20 @@ describe.if(runsHere)("starts through runc's gate", () => {
   test("without the process that was to read the gate it begins all the same", async () => {
     for (const id of readers()) process.kill(id, "SIGKILL");
     await runtime.start("one");
-    await eventually("the program begins", async () => program() === "/bin/sleep" || undefined);
+    await waitFor("the program begins", async () => program() === "/bin/sleep" || undefined);
     expect(await runcSays()).toBe("running");
   });
 
   test("one that is removed before its start leaves nobody who waits for it", async () => {
-    await eventually("somebody waits", async () => readers().length === 1 || undefined);
+    await waitFor("somebody waits", async () => readers().length === 1 || undefined);
     await runtime.remove("one");
-    await eventually("nobody waits", async () => readers().length === 0 || undefined);
+    await waitFor("nobody waits", async () => readers().length === 0 || undefined);
   });
 
   test("one that was killed before its start has ended", async () => {
     process.kill(pid(), "SIGKILL");
     await runtime.start("one").catch(() => {});
-    const status = await eventually("its end is known", async () =>
+    const status = await waitFor("its end is known", async () =>
       (await runtime.list()).find(({ phase }) => phase === "exited"),
     );
     expect(status).toMatchObject({ id: "one", exitCode: 137 });

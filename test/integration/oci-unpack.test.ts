@@ -15,7 +15,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { TreeCalls, nodeTypes, openFlags } from "../../src/linux/tree-calls.ts";
 import type { Image } from "../../src/ports/image-store.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { openOciStore, type OciStoreHarness, unpackCommand } from "./oci-store-harness.ts";
 import {
   buildBusyboxImage,
@@ -290,12 +290,12 @@ test.skipIf(isSkipped)("the unpacking child ends with the agent that started it"
     const pid = Number(new TextDecoder().decode(value).trim());
     const status = () => readFile(`/proc/${pid}/stat`, "utf8").catch(() => "");
     // Its niceness is set after its tie to the agent.
-    await eventually("the child is on its way", async () =>
+    await waitFor("the child is on its way", async () =>
       (await status()).split(" ")[18] === "5" ? true : undefined,
     );
     agent.kill("SIGKILL");
     await agent.exited;
-    await eventually("the child is gone", async () => (/\) [^ZX] /.test(await status()) ? undefined : true));
+    await waitFor("the child is gone", async () => (/\) [^ZX] /.test(await status()) ? undefined : true));
   } finally {
     await rm(directory, { recursive: true, force: true });
   }

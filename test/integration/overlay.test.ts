@@ -1,16 +1,14 @@
 /** Whole machines reach each other's replicas, by every way there is. */
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { anyPort } from "../../src/model/spec.ts";
 import { defined } from "../../src/model/assert.ts";
 import { serviceAddress } from "../../src/model/network/address.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import type { OverlayReplica } from "../../src/ports/overlay.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
 import { deployment, fleetPrefix, OverlayRig, serviceOf, type Asker } from "./overlay-rig.ts";
-
-setDefaultTimeout(120_000);
 
 describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of the host fabric", () => {
   let rig: OverlayRig;
@@ -137,7 +135,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
       parties.start(["nsenter", `--net=${networkNamespace}`, "busybox", "nc", ...words]);
     try {
       nc(to, "-ll", "-p", "7", "-e", "busybox", "sh", "-c", "read _; echo; read _; busybox seq 30000");
-      await eventually("the replica listens", async () =>
+      await waitFor("the replica listens", async () =>
         (await rig.in(to.networkNamespace, "ss", "-Hltn", "sport = :7")) === "" ? undefined : true,
       );
       const talks = [to.ipv4, to.ipv6].map((address) => {
@@ -148,14 +146,14 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
       });
       const hear = async (end: string): Promise<void> => {
         for (const talk of talks) await talk.ask();
-        await eventually(
+        await waitFor(
           "the answers come",
           async () => talks.every(({ heard }) => heard.endsWith(end)) || undefined,
         );
       };
       await hear("\n");
       await rig.in(machine.namespace, "ip", "link", "set", "eth0", "mtu", "1400");
-      await eventually(
+      await waitFor(
         "the tunnel is narrower",
         async () => (await machine.view()).mtuBytes === 1_330 || undefined,
       );
@@ -177,7 +175,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
       const asker = rig.asker(rig.outside);
       return { asker, first: asker.ask(`open ${address} 8080`) };
     });
-    await eventually("both are connecting", async () => {
+    await waitFor("both are connecting", async () => {
       const said = await rig.in(rig.outside, "ss", "-Htn", "state", "syn-sent");
       return said.trim().split("\n").length === askers.length ? true : undefined;
     });
@@ -185,7 +183,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     await machine.overlayCall("setPeers", peers.slice(0, 2));
     for (const { asker, first } of askers) {
       const heard = Object.keys(await first);
-      await eventually("another one answers", async () => {
+      await waitFor("another one answers", async () => {
         if (/^r[0-3] /.test(heard.at(-1) ?? "")) return true;
         expect(heard.at(-1)).toBe("silence");
         heard.push(...Object.keys(await asker.ask("again")));

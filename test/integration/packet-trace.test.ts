@@ -1,5 +1,5 @@
 /** A packet's way is followed on the real kernel, and each thing that stops it is found where it is. */
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { tunnelDefaults } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
 import { serviceAddress } from "../../src/model/network/address.ts";
 import { defined } from "../../src/model/assert.ts";
@@ -8,8 +8,6 @@ import type { OverlayReplica } from "../../src/ports/overlay.ts";
 import type { PacketQuestion } from "../../src/ports/overlay.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { deployment, fleetPrefix, OverlayRig, type OverlayMachine } from "./overlay-rig.ts";
-
-setDefaultTimeout(120_000);
 
 describe.if(canRun("a packet's way", networkPrograms))("a packet's way", () => {
   let rig: OverlayRig;

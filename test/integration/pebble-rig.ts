@@ -3,13 +3,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePorts } from "../contract/free-port.ts";
+import { waitFor } from "../wait-for.ts";
 
 export const pebblePrograms = ["pebble", "pebble-challtestsrv", "openssl"];
-
-export async function until(what: string, isSo: () => boolean | Promise<boolean>): Promise<void> {
-  for (const endMs = Date.now() + 40_000; !(await isSo()); await Bun.sleep(25))
-    if (Date.now() > endMs) throw new Error(`it has not happened that ${what}`);
-}
 
 export async function startPebble(proofPort: number) {
   const directory = mkdtempSync(join(tmpdir(), "muster-pebble-"));
@@ -72,8 +68,8 @@ export async function startPebble(proofPort: number) {
       ({ ok }) => ok,
       () => false,
     );
-  await until("DNS listens", () => answers(tellDns("clear-a", { host: "a.test" })));
-  await until("Pebble listens", () =>
+  await waitFor("DNS listens", () => answers(tellDns("clear-a", { host: "a.test" })));
+  await waitFor("Pebble listens", () =>
     answers(fetch(values.authority, { tls: { ca: values["authority-ca"] } })),
   );
   const count = (pattern: RegExp): number => readFileSync(file("log"), "utf8").match(pattern)?.length ?? 0;

@@ -9,7 +9,7 @@ import {
   type ContainerSpec,
   type ContainerStatus,
 } from "../../src/ports/container-runtime.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 import { makeProcessRig, processPrograms, type ProcessRig } from "./process-rig.ts";
 
@@ -28,7 +28,7 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
     });
 
     const ended = (id: string): Promise<ContainerStatus> =>
-      eventually(`${id} ended`, async () => {
+      waitFor(`${id} ended`, async () => {
         const status = (await runtime.list()).find((one) => one.id === id);
         return status?.phase === "exited" ? status : undefined;
       });

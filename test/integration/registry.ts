@@ -3,8 +3,8 @@ import { existsSync } from "node:fs";
 import { copyFile, mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { eventually } from "../contract/eventually.ts";
 import { freePort } from "../contract/free-port.ts";
+import { waitFor } from "../wait-for.ts";
 
 export interface TestRegistry {
   /** `127.0.0.1:port`, as references name it. */
@@ -69,7 +69,7 @@ export async function startRegistry(address = "127.0.0.1"): Promise<TestRegistry
     await rm(directory, { recursive: true, force: true });
   };
   try {
-    await eventually(`registry at ${host}`, async () => {
+    await waitFor(`registry at ${host}`, async () => {
       if (child.exitCode !== null) throw new Error("docker-registry ended at once");
       const response = await fetch(`http://${host}/v2/`).catch(() => undefined);
       return response?.status === 200 ? true : undefined;

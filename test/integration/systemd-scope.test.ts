@@ -15,7 +15,7 @@ import {
   removeCgroup,
 } from "../../src/adapters/runtimes/monitored/cgroups/cgroups.ts";
 import { makeCgroup } from "../../src/adapters/runtimes/monitored/cgroups/make-cgroup.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 import { silentLogger } from "./oci-rig.ts";
 
@@ -53,7 +53,7 @@ exec "$@"`,
     afterEach(async () => {
       for (const pid of cgroupProcesses(tree, `${slice}/muster-abc.scope/keeper`))
         process.kill(pid, "SIGKILL");
-      await eventually("the groups are gone", async () => removeCgroup(tree, slice) || undefined);
+      await waitFor("the groups are gone", async () => removeCgroup(tree, slice) || undefined);
       rmSync(directory, { recursive: true });
     });
 
@@ -73,7 +73,7 @@ exec "$@"`,
 
       removeCgroup(tree, second.group);
       second.close();
-      await eventually("the scope is empty", async () => keepers().length === 0 || undefined);
+      await waitFor("the scope is empty", async () => keepers().length === 0 || undefined);
     });
 
     test("no process is left above the groups of containers", async () => {

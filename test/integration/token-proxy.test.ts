@@ -13,8 +13,8 @@ import { placesMax, visitorsOf } from "../../src/programs/ui/token-proxy/visitor
 import { strangerLimits } from "../../src/programs/ui/token-proxy/visitors.ts";
 import { subprotocol } from "../../src/programs/ui/page-messages.ts";
 import { guardHeaders } from "../../src/programs/ui/server/admission.ts";
-import { eventually } from "../contract/eventually.ts";
 import { createMemoryNode } from "../memory-node.ts";
+import { waitFor } from "../wait-for.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-token-proxy-"));
 const quiet = (): void => {};
@@ -75,7 +75,7 @@ function open(path: string, options: Bun.WebSocketOptions) {
   socket.addEventListener("message", ({ data }) => messages.push(String(data)));
   socket.addEventListener("close", () => messages.push("closed"));
   cleanUps.push(() => socket.terminate());
-  const first = (words: string) => eventually(words, async () => messages.find((one) => one.includes(words)));
+  const first = (words: string) => waitFor(words, async () => messages.find((one) => one.includes(words)));
   return { socket, messages, first };
 }
 const openPage = (token: string) =>
@@ -277,7 +277,7 @@ test("an upload and a session's output go at the pace of their readers", async (
   socket.addEventListener("open", () => (socket.pause(), socket.send("{}")));
   expect(await settled(() => printed)).toBeLessThan(heldPiecesMax);
   socket.resume();
-  await eventually("all output", async () => got === 2 * heldPiecesMax || undefined);
+  await waitFor("all output", async () => got === 2 * heldPiecesMax || undefined);
 });
 
 test("a token has so many requests under way, and gets the places of ended ones back", async () => {
@@ -288,7 +288,7 @@ test("a token has so many requests under way, and gets the places of ended ones 
   expect(held.filter(({ ok }) => !ok).length).toBe(0);
   expect([await statusOf(editor, "/v1/self"), await statusOf(viewer, "/v1/self")]).toEqual([429, 200]);
   over.abort();
-  await eventually("a place", async () => (await statusOf(editor, "/v1/self")) === 200 || undefined);
+  await waitFor("a place", async () => (await statusOf(editor, "/v1/self")) === 200 || undefined);
 });
 
 test("an agent that answers as the program, or not at all, lets nobody in", async () => {

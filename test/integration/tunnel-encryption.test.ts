@@ -1,15 +1,13 @@
 /** The tunnel by WireGuard: the kernel's where it has one, else the program wireguard-go. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Tunnel } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
 import { readToldKey } from "../../src/adapters/fabrics/host/tunnel/wireguard-key.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { deployment, inside, ip, makeTunnelRig, nft, type RigNode, type TunnelRig } from "./tunnel-rig.ts";
-
-setDefaultTimeout(120_000);
 
 describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wireguard-go"]))(
   "the tunnel by WireGuard",
@@ -45,11 +43,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
         );
       const untilMore = async (): Promise<void> => {
         const before = (await answered()).length;
-        await eventually(
-          "pings come back",
-          async () => (await answered()).length > before || undefined,
-          30_000,
-        );
+        await waitFor("pings come back", async () => (await answered()).length > before || undefined);
       };
       try {
         await untilMore();
@@ -98,17 +92,13 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
      * does not that is told of the other's key later, and tell of a device that could not be made before.
      */
     const untilAll = (what: string, tunnels: readonly Tunnel[], isSo: (tunnel: Tunnel) => boolean) =>
-      eventually(
-        what,
-        async () => {
-          if (tunnels.every(isSo)) return true;
-          const keys = tunnels.map((tunnel) => tunnel.state().key).join();
-          for (const tunnel of tunnels) await tunnel.repair();
-          if (tunnels.map((tunnel) => tunnel.state().key).join() !== keys) await tell(tunnels);
-          return undefined;
-        },
-        80_000,
-      );
+      waitFor(what, async () => {
+        if (tunnels.every(isSo)) return true;
+        const keys = tunnels.map((tunnel) => tunnel.state().key).join();
+        for (const tunnel of tunnels) await tunnel.repair();
+        if (tunnels.map((tunnel) => tunnel.state().key).join() !== keys) await tell(tunnels);
+        return undefined;
+      });
     const allEncrypted = (tunnels: readonly Tunnel[]): Promise<true> =>
       untilAll("all is encrypted", tunnels, (tunnel) => tunnel.state().encryption === "wireguard");
 
@@ -223,7 +213,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
         second.machine,
         `table inet shut { chain in { type filter hook input priority 0; udp dport ${port} drop; }; }`,
       );
-      const way = await eventually("it is silent", async () => {
+      const way = await waitFor("it is silent", async () => {
         await tunnels[0]?.measure();
         const found = tunnels[0]?.state().ways.find(({ node }) => node === second.place.node);
         return found?.roundTripMs === undefined ? found : undefined;

@@ -1,10 +1,8 @@
 /** Agents that die while they set up the tunnel, and those that come after them. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { Tunnel } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { deployment, inside, makeTunnelRig, type RigNode, type TunnelRig } from "./tunnel-rig.ts";
-
-setDefaultTimeout(120_000);
 
 describe.if(canRun("the tunnel after a crash", networkPrograms))("the tunnel after a crash", () => {
   let rig: TunnelRig;

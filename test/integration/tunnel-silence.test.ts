@@ -1,12 +1,10 @@
 /** A firewall between machines that lets the tunnel's packets through no more, on the real kernel. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { tunnelDefaults } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
 import type { OverlayWay } from "../../src/ports/overlay.ts";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { inside, makeTunnelRig, nft, type RigNode, type TunnelRig } from "./tunnel-rig.ts";
-
-setDefaultTimeout(60_000);
 
 const { port } = tunnelDefaults;
 
@@ -30,7 +28,7 @@ describe.if(canRun("the tunnel behind a firewall", networkPrograms))("the tunnel
     await rig.connect();
     const [first, second, third] = rig.nodes;
     for (const to of [second, third])
-      await eventually("the way is measured", async () => {
+      await waitFor("the way is measured", async () => {
         const way = await wayOf(first, to);
         return way?.roundTripMs !== undefined && way.roundTripMs < 1_000 ? way : undefined;
       });
@@ -39,11 +37,11 @@ describe.if(canRun("the tunnel behind a firewall", networkPrograms))("the tunnel
       third.machine,
       `table inet shut { chain in { type filter hook input priority 0; udp dport ${port} drop; }; }`,
     );
-    await eventually("it is known which way is closed", async () => {
+    await waitFor("it is known which way is closed", async () => {
       const there = await wayOf(first, third);
       return there !== undefined && there.roundTripMs === undefined && there.isHeard ? there : undefined;
     });
-    const back = await eventually("the other end is silent too", async () => {
+    const back = await waitFor("the other end is silent too", async () => {
       const way = await wayOf(third, first);
       return way !== undefined && way.roundTripMs === undefined ? way : undefined;
     });
@@ -51,6 +49,6 @@ describe.if(canRun("the tunnel behind a firewall", networkPrograms))("the tunnel
     expect((await wayOf(first, second))?.roundTripMs).toBeNumber();
 
     await inside(third.machine, "nft", "delete", "table", "inet", "shut");
-    await eventually("it answers again", async () => (await wayOf(first, third))?.roundTripMs);
+    await waitFor("it answers again", async () => (await wayOf(first, third))?.roundTripMs);
   });
 });

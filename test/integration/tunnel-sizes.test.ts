@@ -1,13 +1,11 @@
 /** Packet sizes of the tunnel, over links that carry less than usual and say nothing of it. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { eventually } from "../contract/eventually.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { inside, ip, makeTunnelRig, nft, type RigNode, type TunnelRig } from "./tunnel-rig.ts";
-
-setDefaultTimeout(60_000);
 
 const megabyte = 1_000_000;
 
@@ -50,7 +48,7 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes
   };
   const fetchFrom = async (from: RigNode, to: RigNode): Promise<void> => {
     for (const address of [to.replica.ipv6, to.replica.ipv4]) {
-      const received = await eventually(`${from.inside} reads from ${address}`, () =>
+      const received = await waitFor(`${from.inside} reads from ${address}`, () =>
         inside(from.inside, "busybox", "nc", "-w", "5", address, "80").catch((error: unknown) => {
           if (String(error).includes("refused")) return undefined;
           throw error;
@@ -101,7 +99,7 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes
     await ip(rig.ground, "link set p2 mtu 1400");
     await rig.connect();
     const [first, second, third] = rig.nodes;
-    await eventually("the tunnel's packets fit", async () =>
+    await waitFor("the tunnel's packets fit", async () =>
       rig.nodes.every(({ tunnel }) => tunnel.state().mtuBytes === 1_330) ? true : undefined,
     );
     await fetchFrom(first, second);
@@ -114,7 +112,7 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes
     const [first, second] = rig.nodes;
     await fetchFrom(first, second);
     await ip(rig.ground, "link set p2 mtu 1400");
-    await eventually("the tunnel's packets fit", async () => {
+    await waitFor("the tunnel's packets fit", async () => {
       for (const { tunnel } of [first, second]) await tunnel.repair();
       return [first, second].every(({ tunnel }) => tunnel.state().mtuBytes === 1_330) ? true : undefined;
     });

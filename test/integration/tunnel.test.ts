@@ -1,10 +1,8 @@
 /** The tunnel between machines, on the real kernel: three of them on one switch. */
-import { afterEach, beforeEach, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { eventually } from "../contract/eventually.ts";
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { deployment, inside, ip, nft, makeTunnelRig, type RigNode, type TunnelRig } from "./tunnel-rig.ts";
-
-setDefaultTimeout(60_000);
 
 describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel between machines", () => {
   let rig: TunnelRig;
@@ -113,7 +111,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
     // Nobody is there, which only silence tells.
     await first.tunnel.setPeers([{ ...second.peer, address: "10.77.0.99", otherAddresses: ["fd77::2"] }]);
     expect(await ping(first, second.replica.ipv6, 1)).toBe(false);
-    await eventually("it is looked for at the next address", async () => {
+    await waitFor("it is looked for at the next address", async () => {
       await first.tunnel.repair();
       return (await ping(first, second.replica.ipv6, 1)) ? true : undefined;
     });

@@ -323,20 +323,16 @@ describe.skipIf(!canRun("passes of volumes", ["unshare"]))("passes", () => {
     }
   });
 
-  test.skipIf(!isLong)(
-    "many small files",
-    async () => {
-      await using move = await moving();
-      const count = rounds(0, 100_000);
-      for (let at = 0; at < count; at += 1) {
-        const directory = join(move.from, String(Math.floor(at / 1_000)));
-        if (at % 1_000 === 0) fs.mkdirSync(directory);
-        fs.writeFileSync(join(directory, String(at)), String(at));
-      }
-      await settle();
-      await move.pass();
-      expect(await move.finish()).toMatchObject({ files: count + count / 1_000, readBytes: 0 });
-    },
-    1_200_000,
-  );
+  test.skipIf(!isLong)("many small files", async () => {
+    await using move = await moving();
+    const count = rounds(0, 100_000);
+    for (let at = 0; at < count; at += 1) {
+      const directory = join(move.from, String(Math.floor(at / 1_000)));
+      if (at % 1_000 === 0) fs.mkdirSync(directory);
+      fs.writeFileSync(join(directory, String(at)), String(at));
+    }
+    await settle();
+    await move.pass();
+    expect(await move.finish()).toMatchObject({ files: count + count / 1_000, readBytes: 0 });
+  });
 });

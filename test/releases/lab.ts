@@ -3,7 +3,8 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as v from "valibot";
-import { labName, mustRun, until } from "../e2e/binary.ts";
+import { labName, mustRun } from "../e2e/binary.ts";
+import { notYet, waitFor } from "../wait-for.ts";
 
 export const machines = ["n1", "n2", "n3"] as const;
 export type Machine = (typeof machines)[number];
@@ -75,7 +76,7 @@ export class Lab {
   /** All deployments, once their stewards say that each replica is ready or has done its work. */
   async whole(): Promise<Deployments> {
     let all: Deployments = [];
-    await until("all deployments are whole", 60_000, async () => {
+    await waitFor("all deployments are whole", async () => {
       all = v.parse(deploymentsSchema, JSON.parse(await this.on("n1", "ps", "-A", "--json")));
       const lacking = all.filter(
         ({ spec, replicas, freshness }) =>
@@ -83,7 +84,7 @@ export class Lab {
           replicas.length !== spec.replicas ||
           !replicas.every(({ ready, phase }) => ready || phase === "completed"),
       );
-      return lacking.length === 0 && all.length > 0 ? undefined : JSON.stringify(lacking);
+      return (lacking.length === 0 && all.length > 0) || notYet(JSON.stringify(lacking));
     });
     return all;
   }

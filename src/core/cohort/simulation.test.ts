@@ -93,7 +93,7 @@ describe("a cohort under faults", () => {
         if (node.isUp)
           expect({ seed, deadline: node.machine?.deadline() }).toEqual({ seed, deadline: undefined });
     }
-  }, 120_000);
+  });
 
   test("with fewer places than replicas every place is taken, by the wanted template, and that is said", () => {
     for (const seed of all) {
@@ -115,7 +115,7 @@ describe("a cohort under faults", () => {
       world.run(world.now + 120_000);
       expect({ seed, entries: world.log.length }).toEqual({ seed, entries });
     }
-  }, 120_000);
+  });
 
   test("the same seed gives the same trace", () => {
     expect(troubled(17).world.trace).toEqual(troubled(17).world.trace);
@@ -161,7 +161,7 @@ test("a version that does not run is taken back, whoever is steward and whatever
     world.run(world.now + 120_000);
     expect({ seed, effects: world.effects }).toEqual({ seed, effects });
   }
-}, 120_000);
+});
 
 describe("a cohort without faults", () => {
   function calm(nodeCount: number, replicas: number): World {

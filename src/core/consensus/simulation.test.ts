@@ -19,25 +19,21 @@ function runSeed(seed: number): SimulatedGroup {
   }
 }
 
-test(
-  "groups stay safe under faults and recover from them",
-  () => {
-    const totals = { committed: 0, terms: 0, crashes: 0, snapshots: 0, confChanges: 0, rests: 0 };
-    for (const seed of all) {
-      const { counts } = runSeed(seed);
-      totals.committed += counts.committed;
-      totals.terms += counts.terms;
-      totals.crashes += counts.crashes;
-      totals.snapshots += counts.snapshots;
-      totals.confChanges += counts.confChanges;
-      totals.rests += counts.rests;
-    }
-    console.log(`${all.length} seeds: ${JSON.stringify(totals)}`);
-    if (all.length < 100) return;
-    for (const count of Object.values(totals)) expect(count).toBeGreaterThan(all.length / 2);
-  },
-  60_000 + all.length * 500,
-);
+test("groups stay safe under faults and recover from them", () => {
+  const totals = { committed: 0, terms: 0, crashes: 0, snapshots: 0, confChanges: 0, rests: 0 };
+  for (const seed of all) {
+    const { counts } = runSeed(seed);
+    totals.committed += counts.committed;
+    totals.terms += counts.terms;
+    totals.crashes += counts.crashes;
+    totals.snapshots += counts.snapshots;
+    totals.confChanges += counts.confChanges;
+    totals.rests += counts.rests;
+  }
+  console.log(`${all.length} seeds: ${JSON.stringify(totals)}`);
+  if (all.length < 100) return;
+  for (const count of Object.values(totals)) expect(count).toBeGreaterThan(all.length / 2);
+});
 
 test("a seed gives the same run twice", () => {
   expect(runSeed(7).trace).toBe(runSeed(7).trace);

@@ -40,7 +40,7 @@ test(`K1 to K11 hold over ${all.length} seeds`, () => {
   // The faults did happen.
   expect(restarts).toBeGreaterThan(0);
   expect(released).toBeGreaterThan(0);
-}, 1_200_000);
+});
 
 test("the same seed gives the same trace", () => {
   expect(simulate(7).trace()).toEqual(simulate(7).trace());

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { eventually } from "../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
 import { metricsText } from "./metrics-text.ts";
 
 let node: MemoryNode;
@@ -97,7 +97,7 @@ test("a replica's series and its target come and go with it", async () => {
     },
   ]);
   await node.muster("delete shop --wait");
-  await eventually("nothing tells of it", async () =>
+  await waitFor("nothing tells of it", async () =>
     /^muster_(container|deployment).*"shop"/m.test(await scrape()) || (await targets()).includes("shop")
       ? undefined
       : true,
@@ -126,17 +126,17 @@ test("a node knows the ports of the others, lists a machine that has died, and t
         .map(({ targets }) => targets[0]?.slice(-4))
         .toSorted()
         .join();
-    await eventually("all ports are told", async () => (await ports()) === "9440,9441,9442" || undefined);
+    await waitFor("all ports are told", async () => (await ports()) === "9440,9441,9442" || undefined);
     await fleet.muster("run web --prefer node=n3 --wait");
     fleet.world.powerOff(fleet.world.node(3));
-    await eventually(
+    await waitFor(
       "n3 is dead",
       async () =>
         metricsText(await fleet.agent.fleet.metrics()).includes('muster_member_dead{member="n3"} 1') ||
         undefined,
     );
     expect(await ports()).toBe("9440,9441,9442");
-    const seconds = await eventually("the steward tells of the failover", async () => {
+    const seconds = await waitFor("the steward tells of the failover", async () => {
       const agents = [1, 2].flatMap((index) => fleet.world.node(index).agent ?? []);
       const families = await Promise.all(agents.map((agent) => agent.fleet.metrics()));
       return /^muster_deployment_last_failover_duration_seconds\S+ (.+)$/m.exec(

@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import type { ContainerReport } from "../../model/promise.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
@@ -11,7 +12,6 @@ import type { Agent } from "../../node/agent.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { runCli } from "./run-cli.ts";
 import { containerResourcesDefault, singleContainer } from "../../model/template.ts";
-import { eventually } from "../../../test/contract/eventually.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-cli-"));
 const images = ["nginx", "nginx:1.27", "nginx:1.26", "db:1", "httpd", "redis"];
@@ -469,7 +469,7 @@ describe("looking", () => {
     expect((await muster(["ps"])).out).toMatch(/ 0\/1 .* completed$/m);
     await muster(["run", "job", "--name", "bad", "--restart", "never", "--wait", "--", "2"]);
     // The wait may have seen it run for long enough.
-    await eventually("its end is told", async () => {
+    await waitFor("its end is told", async () => {
       const { out } = await muster(["ps"]);
       return / 0\/1 .* failed: exited with 2 \(replica 0 on n1\)$/m.test(out) ? true : undefined;
     });

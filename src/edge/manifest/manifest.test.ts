@@ -149,7 +149,7 @@ test("a long map takes no longer for each key than a short one", () => {
   let longMs = Infinity;
   for (let run = 0; run < 5 && longMs >= boundMs; run++) longMs = cpuMsOf(16_000);
   expect(longMs).toBeLessThan(boundMs);
-}, 60_000);
+});
 
 test("deep nesting and long files are refused", () => {
   expect(outcomeOf(`command: ${"[".repeat(20_000)}`)).toMatch(

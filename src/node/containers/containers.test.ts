@@ -1,7 +1,7 @@
 /** One fault has one code, whatever is asked for and whichever node holds the container. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { eventually } from "../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
 import { defined } from "../../model/assert.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Problem, ProblemCode } from "../../model/problem.ts";
@@ -70,7 +70,7 @@ test("a replica that does not run is in conflict with what is asked, one that is
   const job = { ...key, name: "job" };
   const request = { args: ["exit", "0"], env: [] };
   // On a busy machine it is well for a moment before it ends.
-  await eventually("the job has ended", async () =>
+  await waitFor("the job has ended", async () =>
     (await containers.exec(job, {}, request)).ok ? undefined : true,
   );
   for (const choice of [{}, { replica: 0 }])

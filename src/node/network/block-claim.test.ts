@@ -123,7 +123,7 @@ test("a thousand nodes that join at once come to a block each, and stay there", 
   const before = fleet.blocks();
   fleet.run(10_000);
   expect(fleet.blocks()).toEqual(before);
-}, 60_000);
+});
 
 test("after cuts, joins and restarts nobody shares a block, and who had one alone has it still", () => {
   let quarrels = 0;
@@ -149,7 +149,7 @@ test("after cuts, joins and restarts nobody shares a block, and who had one alon
     expect(alone.map(({ claim }) => claim.block)).toEqual(had);
   }
   expect(quarrels).toBeGreaterThan(5);
-}, 60_000);
+});
 
 const other = (id: string, block: number): OtherClaim => ({ id, block, isPresent: true });
 const low = "0".repeat(32);

@@ -2,8 +2,8 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { mkdirSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
-import { eventually } from "../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../edge/client/muster-client.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { Values } from "../shipped.ts";
@@ -44,7 +44,7 @@ const names = async () =>
     .toSorted();
 const view = (name: string) => client.inspect({ namespace: "shop", name });
 const until = (name: string, isSo: (view: DeploymentView) => boolean) =>
-  eventually(`${name} gets there`, async () => (isSo(await view(name)) ? true : undefined));
+  waitFor(`${name} gets there`, async () => (isSo(await view(name)) ? true : undefined));
 const byHand = async (words: string, input?: string) =>
   expect(await node.muster(`${words} -n shop`, input)).toMatchObject({ code: 0 });
 const service = (name: string, more = ""): string => `{ name: ${name}, image: web, ${more} }`;

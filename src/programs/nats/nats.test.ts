@@ -3,9 +3,9 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { connect, nanos } from "@nats-io/transport-node";
-import { eventually } from "../../../test/contract/eventually.ts";
 import { canRun } from "../../../test/integration/machine-needs.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../edge/client/muster-client.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Values } from "../shipped.ts";
@@ -58,7 +58,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
       ...flags,
     ];
     server = Bun.spawn(words, { stdio: ["ignore", "ignore", "ignore"] });
-    await (await eventually("the server answers", () => reach().catch(() => undefined))).close();
+    await (await waitFor("the server answers", () => reach().catch(() => undefined))).close();
   }
 
   function start(more: Values = {}): Promise<void> {
@@ -79,12 +79,10 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
   /** All that a late joiner finds, once the stream has this subject. */
   async function stored(subject: string): Promise<readonly { subject: string; cause: string }[]> {
     // nats-server 2.9.10 crashes when it is asked for a message of a stream that is just being made.
-    await eventually("the stream is there", async () =>
-      said.find((line) => line.includes("tells the stream")),
-    );
+    await waitFor("the stream is there", async () => said.find((line) => line.includes("tells the stream")));
     const connection = await reach();
     const { streams } = await jetstreamManager(connection);
-    await eventually(subject, () =>
+    await waitFor(subject, () =>
       streams.getMessage("MUSTER", { last_by_subj: subject }).then(
         (one) => one ?? undefined,
         () => undefined,
@@ -123,7 +121,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
 
     server.kill();
     await server.exited;
-    await eventually("it has noticed", async () => said.find((line) => line.includes("takes no events")));
+    await waitFor("it has noticed", async () => said.find((line) => line.includes("takes no events")));
     await node.world.startAgent(node.world.node(3));
     await node.muster("scale web 4 --wait");
     await serve();
@@ -134,7 +132,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
       JSON.parse(text),
     );
     expect(causes.length).toBeGreaterThan(20);
-    const told = await eventually("all lines are there", async () => {
+    const told = await waitFor("all lines are there", async () => {
       const all = await stored("muster.deployment.default.web.scaled");
       return all.filter(({ subject }) => subject.includes(".web.")).length >= causes.length ? all : undefined;
     });

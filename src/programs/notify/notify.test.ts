@@ -1,7 +1,7 @@
 /** The whole program, between an agent in memory and receivers on loopback. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
-import { eventually } from "../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../edge/client/muster-client.ts";
 import { notify } from "./notify.ts";
 
@@ -46,12 +46,12 @@ function start(client = new MusterClient(node.socketPath)): void {
 }
 
 const until = (lines: () => readonly string[], words: string) =>
-  eventually(words, async () => lines().find((line) => line.includes(words)));
+  waitFor(words, async () => lines().find((line) => line.includes(words)));
 
 test("a successor delivers what was owed and repeats nothing, beside a receiver that hangs", async () => {
   start();
   await until(() => taken, "Muster tells");
-  await eventually("its store says that only Slack is owed the greeting", async () => {
+  await waitFor("its store says that only Slack is owed the greeting", async () => {
     const value = await new MusterClient(node.socketPath).stores.get(self, "told.1");
     return /"to":\["slack-\w+"\]/.test(new TextDecoder().decode(value?.bytes)) || undefined;
   });

@@ -1,7 +1,7 @@
 /** The decisions over whole simulated fleets: the lines of `watch` go in, and messages come out. */
 import { afterEach, expect, test } from "bun:test";
-import { eventually } from "../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../edge/client/muster-client.ts";
 import { watchFleet } from "../../edge/client/watch-fleet.ts";
 import { defined } from "../../model/assert.ts";
@@ -43,11 +43,11 @@ async function listen(ledger?: Ledger, namespaces?: readonly string[]) {
     return defined(teller, "a teller").ledger;
   };
   ends.push(end);
-  await eventually("it has begun", async () => teller);
+  await waitFor("it has begun", async () => teller);
   /** The messages of so many of the fleet's seconds. */
   async function within(seconds: number): Promise<readonly string[]> {
     const untilMs = nowMs + seconds * 1_000;
-    await eventually("the time is over", async () => nowMs >= untilMs || undefined, 50_000);
+    await waitFor("the time is over", async () => nowMs >= untilMs || undefined);
     return texts.splice(0);
   }
   return { within, end, picture };

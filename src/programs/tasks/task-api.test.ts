@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { eventually } from "../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../edge/client/muster-client.ts";
 import type { Values } from "../shipped.ts";
 import { TaskApi } from "./task-api.ts";
@@ -67,7 +67,7 @@ test("a task ends as completed or failed", async () => {
     const { ID }: Task = JSON.parse(
       (await ask("POST", "/tasks", JSON.stringify({ image: "job", command: [code] }))).text,
     );
-    const ended = await eventually("the task has ended", async () => {
+    const ended = await waitFor("the task has ended", async () => {
       const task: Task = JSON.parse((await ask("GET", `/tasks/${ID}`)).text);
       return task.State >= 3 ? task : undefined;
     });

@@ -82,7 +82,7 @@ test("a lock never has two holders, and its fences grow", () => {
   const holdings = all.reduce((sum, seed) => sum + play(seed, 0.9), 0);
   console.log(`${all.length} seeds: ${holdings} holdings`);
   expect(holdings).toBeGreaterThan(all.length * 3);
-}, 600_000);
+});
 
 test("a clock at half speed is found out", () => {
   expect(() => Array.from({ length: 300 }, (_, seed) => play(seed + 1, 0.5))).toThrow("two holders");

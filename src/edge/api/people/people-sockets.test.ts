@@ -15,8 +15,8 @@ import {
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { eventually } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import type { Caller } from "../../../model/rights/caller.ts";
 import type { LogFields, Logger } from "../../../ports/logger.ts";
 import { runAgainst } from "../../cli/cli-bench.ts";
@@ -58,7 +58,7 @@ const peopleIn = (path: string) => ({
 
 const socketOf = (name: string): string => join(directory, `${name}.sock`);
 const as = (name: string, words: string) => runAgainst(socketOf(name), words.split(" "));
-const holds = (what: string, isSo: () => boolean) => eventually(what, async () => isSo() || undefined);
+const holds = (what: string, isSo: () => boolean) => waitFor(what, async () => isSo() || undefined);
 const web = { namespace: "shop", name: "web" };
 
 async function grant(caller: Caller): Promise<void> {
@@ -144,7 +144,7 @@ describe("a person's socket", () => {
     expect((await as("many", "exec -n shop web -- cat")).errors).toContain("connections to this agent");
     expect((await as("other", "ps")).code).toBe(0);
     for (const socket of held) socket.destroy();
-    await eventually("there is room again", async () => (await as("many", "ps")).code === 0 || undefined);
+    await waitFor("there is room again", async () => (await as("many", "ps")).code === 0 || undefined);
   });
 });
 
@@ -159,7 +159,7 @@ test("one person does not get all the watches of a node, and one that ends makes
   expect(held.map(({ status }) => status)).toEqual([...Array(watchesMax).fill(200), 429]);
   expect((await watch("root")).status).toBe(200);
   await held[0]?.body?.cancel();
-  await eventually("there is room", async () => (await watch("keen")).ok || undefined);
+  await waitFor("there is room", async () => (await watch("keen")).ok || undefined);
   ends.abort();
 });
 

@@ -5,8 +5,8 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync } fro
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { eventually } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import { defined } from "../../../model/assert.ts";
 import { policyRefusal } from "../../../model/node-policy.ts";
 import { apiScopes } from "../../../model/rights/program.ts";
@@ -197,7 +197,7 @@ test("a replica has so many watches, and gets them back", async () => {
   expect((await watch("self")).status).toBe(200);
   abort.abort();
   const again = new AbortController();
-  await eventually("a watch is free", async () => ((await watch("read", again)).ok ? true : undefined));
+  await waitFor("a watch is free", async () => ((await watch("read", again)).ok ? true : undefined));
   again.abort();
 });
 

@@ -4,8 +4,8 @@ import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as v from "valibot";
-import { eventually } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import { programCaller } from "../../../model/rights/program.ts";
 import { tokenHeader, tokenPattern, unknownTokenProblem } from "../../../model/rights/token.ts";
 import { peopleSchema } from "../../../node/identity/restored.ts";
@@ -95,7 +95,7 @@ test("adding again keeps the token or replaces it, and says which", async () => 
 test("a token counts only from api: fleet, and its name is no account", async () => {
   const token = await tokenFor("bob", "--role operator");
   await must("access add zoe --role viewer");
-  await eventually("zoe has a socket", async () => readdirSync(people).find((one) => one === "zoe.sock"));
+  await waitFor("zoe has a socket", async () => readdirSync(people).find((one) => one === "zoe.sock"));
   expect(readdirSync(people)).not.toContain("bob.sock");
   for (const unix of [node.socketPath, socketOf("reader"), join(people, "zoe.sock")])
     expect((await ask(token, "/v1/self", { unix })).status).toBe(403);
@@ -159,7 +159,7 @@ test("copies in and out break off with their token", async () => {
   const path = "/v1/deployments/shop/web/files?path=/srv";
   const out = await ask(token, path);
   const upload = ask(token, path, { method: "PUT", body: pieces() });
-  await eventually("the upload has begun", async () => copyIn.mock.calls[0]);
+  await waitFor("the upload has begun", async () => copyIn.mock.calls[0]);
   await must("access rm copier");
   expect((await upload).status).toBe(401);
   more.resolve();

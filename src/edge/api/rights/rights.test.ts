@@ -1,8 +1,8 @@
 /** What a viewer and an editor meet beyond the table of requests: withheld values, and what only operators declare. */
 import { afterAll, expect, spyOn, test } from "bun:test";
-import { untilSo } from "../../../../test/contract/eventually.ts";
 import { personAt, type Person } from "../../../../test/callers.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import { rootCaller } from "../../../model/rights/caller.ts";
 import { ok, refused } from "../../../model/outcome.ts";
 import { ProblemError } from "../../../model/problem.ts";
@@ -131,7 +131,7 @@ test("a viewer does not read what a probe has printed", async () => {
     probes: { liveness: { action: { kind: "exec", command: ["fatal", "1"] }, ...times } },
   });
   await root.client.declare(spec, update);
-  await untilSo("the probe has failed", async () =>
+  await waitFor("the probe has failed", async () =>
     (await editor.muster("events shop/ill")).out.includes("FATAL"),
   );
   for (const words of ["events shop/ill", "inspect shop/ill --json", "promises --json"])
@@ -217,7 +217,7 @@ test("a deployment that reaches the machine is the operators', and so is the way
 
   await root.client.steer(spec, { kind: "resume" });
   const hash = templateHashOf(spec.template);
-  await untilSo("the first version is gone", async () =>
+  await waitFor("the first version is gone", async () =>
     (await client.inspect(spec)).replicas.every((one) => one.templateHash !== hash),
   );
   expect(await refusalOf(client.steer(spec, { kind: "undo", to: 1 }))).toContain("version 1 of shop/vpn");

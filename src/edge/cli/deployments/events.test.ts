@@ -1,8 +1,8 @@
 /** `muster events` without a name, against a fleet in memory. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
-import { eventually } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import { createApi } from "../../api/server.ts";
 import { runAgainst } from "../cli-bench.ts";
 
@@ -21,12 +21,12 @@ test("following outlasts the agent's socket, tells each line once, and keeps mac
     }),
   );
   const allHave = (words: string) =>
-    eventually(words, async () => said.every((out) => out.includes(words)) || undefined);
+    waitFor(words, async () => said.every((out) => out.includes(words)) || undefined);
   try {
     await node.muster("run web --name early --replicas 0");
     await allHave("default/early");
     node.world.powerOff(node.world.node(3));
-    await eventually(
+    await waitFor(
       "the death",
       async () => [said[0], said[2]].every((out) => out?.includes("is dead")) || undefined,
     );

@@ -1,7 +1,7 @@
 /** A Compose file that the release before took, beside a machine of that release. */
 import { expect, test } from "bun:test";
-import { untilSo } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import { protocolVersions } from "../../../model/protocol.ts";
 
 const file = `
@@ -27,7 +27,7 @@ test("it is applied as that release reads it until the last machine is upgraded,
     if (other.agent !== undefined) world.killAgent(other);
     other.protocolVersions = versions;
     await world.startAgent(other);
-    await untilSo(
+    await waitFor(
       "the other node's version is known",
       () => node.agent.fleet.nodes().find(({ self }) => !self)?.protocol === versions[1],
     );

@@ -1,7 +1,7 @@
 /** What `plan` and `apply` say and do where updates wait for each other, against a fleet in memory. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
-import { eventually } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 
 let node: MemoryNode;
 beforeEach(async () => {
@@ -57,7 +57,7 @@ test("a failure stops what waits for it, what has changed is named, and only a f
   expect(await hashOf("migrate")).not.toBe(failed);
   expect(await node.muster("apply -f - --wait", release(3))).toMatchObject({ code: 0 });
   expect((await node.muster("ps")).out).not.toContain("failed");
-}, 60_000);
+});
 
 test("an apply that ended half-way locks nothing, and ps says what the next one waits for", async () => {
   await node.muster("apply -f - --wait", release(1));
@@ -72,7 +72,7 @@ test("an apply that ended half-way locks nothing, and ps says what the next one 
   expect((await node.muster("apply web --only -f - --wait", endless)).out).toBe(
     "default/web: running, 1 replica\n",
   );
-}, 60_000);
+});
 
 test("a job whose run is ended takes back what waits for it, and runs again at the next apply", async () => {
   const withJob = (version: number): string =>
@@ -82,9 +82,9 @@ test("a job whose run is ended takes back what waits for it, and runs again at t
   await node.muster("apply -f -", endless);
   expect(await node.muster("runs end migrate")).toMatchObject({ code: 0 });
   const said = /version 2 was taken back before it began: default\/migrate has failed: run 2 ended: by \w/;
-  await eventually("ps says why", async () => said.test((await node.muster("ps")).out) || undefined);
+  await waitFor("ps says why", async () => said.test((await node.muster("ps")).out) || undefined);
   expect(await stepsOf("plan -f -", endless)).toContain("1. default/migrate: has failed, and runs again");
-}, 60_000);
+});
 
 test.each([
   ["apply webb -f -", 'the files declare no "webb"'],
@@ -99,11 +99,11 @@ test("beside a machine of the release before no update is held, and a note says 
   const other = node.world.addNode();
   other.protocolVersions = [1, 2];
   await node.world.startAgent(other);
-  await eventually("it is a member", async () => node.agent.fleet.nodes().length === 2 || undefined);
+  await waitFor("it is a member", async () => node.agent.fleet.nodes().length === 2 || undefined);
   await node.muster("apply -f - --wait", release(1));
   const note = /updates are not held while an earlier release runs on \w+: .* default\/migrate/;
   expect((await node.muster("plan -f -", release(2))).out).toMatch(note);
   const { code, errors } = await node.muster("apply -f -", release(2));
   expect([code, errors]).toEqual([0, expect.stringMatching(note)]);
   expect((await node.muster("inspect web --json")).out).not.toContain("heldUpdate");
-}, 60_000);
+});

@@ -1,7 +1,7 @@
 /** What a version that has failed wrote, after its replicas are gone; against a fleet in memory. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
-import { eventually } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 
 let node: MemoryNode;
 
@@ -18,7 +18,7 @@ test("its last lines are shown wherever it is said to have failed, and go with t
   const words = `version 2 of default/web wrote last:\n${[146, 147, 148, 149, 150].map((at) => `  FATAL ${at}\n`).join("")}`;
   const applied = await node.muster("apply -f - --wait", manifest("entrypoint: [fatal, '150']"));
   expect([applied.code, applied.errors]).toEqual([1, expect.stringContaining(words)]);
-  await eventually("the failed replica is gone", async () =>
+  await waitFor("the failed replica is gone", async () =>
     (await node.muster("inspect web")).out.includes("(old)") ? undefined : true,
   );
   for (const command of ["inspect web", "rollout status web", "rollout history web"])

@@ -1,7 +1,7 @@
 /** What the kernel does to a container that goes on is told; against a fleet in memory. */
 import { expect, test } from "bun:test";
-import { eventually } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import { defined } from "../../../model/assert.ts";
 import { troublesOf } from "../../../model/trouble.ts";
 import type { DeploymentView } from "../../../model/views.ts";
@@ -16,7 +16,7 @@ test("killed workers and refused processes are an event, a figure and, for a whi
       refusedForks: 1,
     };
     const words = "out of memory, 5 processes killed; pids limit reached, 1 process refused";
-    await eventually(
+    await waitFor(
       "the event",
       async () => (await node.muster("events pool")).out.includes(words) || undefined,
     );

@@ -1,7 +1,7 @@
 /** What people are told of a deployment that waits for others, against a fleet in memory. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
-import { eventually } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 
 let node: MemoryNode;
 beforeEach(async () => {
@@ -20,10 +20,7 @@ test("it says for whom it waits, and begins when that one is ready", async () =>
   expect(code).toBe(4);
   expect(errors).toContain("0 of 1 replicas run; waits for default/db to be ready");
   const absent = "waits for default/db to be ready: there is no such deployment yet";
-  await eventually(
-    "it says that there is no db",
-    async () => (await statusOf("web")) === absent || undefined,
-  );
+  await waitFor("it says that there is no db", async () => (await statusOf("web")) === absent || undefined);
   const { out } = await node.muster("inspect web");
   expect(out).toMatch(/^after: +default\/db=ready$/m);
   expect((await node.muster("inspect web --manifest")).out).toContain("after:\n  db: ready\n");

@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
-import { untilSo } from "../../../../test/contract/eventually.ts";
 import { personAt } from "../../../../test/callers.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import { defined } from "../../../model/assert.ts";
 
 test("ps names the move that a changed place asks for, and a drain names its flag, and both commands move the data", async () => {
@@ -14,7 +14,7 @@ test("ps names the move that a changed place asks for, and a drain names its fla
     expect((await muster(`apply -f ${path}`)).code).toBe(0);
   };
   const shows = async (words: string): Promise<void> => {
-    await untilSo(`ps says ${words}`, async () => (await muster("ps")).out.includes(words));
+    await waitFor(`ps says ${words}`, async () => (await muster("ps")).out.includes(words));
   };
   try {
     await apply("node=n1");
@@ -109,12 +109,12 @@ test("a drain moves all that can move, names the rest, and leaves a shared volum
     await apply("web", files, "on: [node=n2]");
     await muster("stop web");
     world.powerOff(world.node(2));
-    await untilSo("n2 is dead", async () => /n2 .*dead/.test((await muster("nodes")).out));
+    await waitFor("n2 is dead", async () => /n2 .*dead/.test((await muster("nodes")).out));
     expect((await muster("volume forget web n2")).code).toBe(0);
     await apply("web", files, "prefer: [node=n3]");
     await muster("scale web 1 --wait");
     await world.startAgent(world.node(2));
-    await untilSo("n2 is back", async () => /n2 .*alive/.test((await muster("nodes")).out));
+    await waitFor("n2 is back", async () => /n2 .*alive/.test((await muster("nodes")).out));
     await apply("bound", "data:/data", "on: [node=n2]");
     await apply("free", "data:/data", "on: [node=n2]");
     await apply("free", "data:/data", "on: [node!=n3]");

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
-import { untilSo } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 
 let node: MemoryNode;
 beforeEach(async () => {
@@ -11,7 +11,7 @@ afterEach(() => node.close());
 async function isDead(name: string): Promise<void> {
   const isSo = async (): Promise<boolean> =>
     (await node.muster("nodes")).out.split("\n").some((line) => line.startsWith(name) && / dead /.test(line));
-  await untilSo(`${name} is dead`, isSo);
+  await waitFor(`${name} is dead`, isSo);
 }
 
 test("a dead machine is forgotten once that is confirmed, and who is away is named", async () => {

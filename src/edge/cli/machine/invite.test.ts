@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { eventually } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import { defined } from "../../../model/assert.ts";
 
 test("invites are listed until they end, and one that is taken back is good nowhere", async () => {
@@ -41,7 +41,7 @@ test("a member that was off when an invite was taken back hears of it before it 
     expect((await muster("invite rm 0001")).errors).toContain("n3 could not be told, and asks others");
     await world.startAgent(third);
     const { fleet } = defined(third.agent, "its agent");
-    await eventually("it knows the others", async () =>
+    await waitFor("it knows the others", async () =>
       fleet.nodes().every(({ status }) => status === "alive") && fleet.nodes().length === 3
         ? true
         : undefined,

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { untilSo } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 
 let node: MemoryNode;
 
@@ -20,7 +20,7 @@ test("labels and taints of any machine are changed, and shown for all", async ()
   expect((await node.muster("node label n2 rack- disk=hdd")).out).toContain("n2 has disk=hdd, and keeps");
   await node.muster("node label n1 a=b");
   const heard = async (word: string, isThere: boolean): Promise<void> => {
-    await untilSo(`n1 has heard of ${word}`, async () => (await rowOf("n2"))?.includes(word) === isThere);
+    await waitFor(`n1 has heard of ${word}`, async () => (await rowOf("n2"))?.includes(word) === isThere);
   };
   await heard("disk=hdd", true);
   expect(await rowOf("n2")).toMatch(/ disk=hdd +gpu /);

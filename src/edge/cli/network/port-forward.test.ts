@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { connect } from "node:net";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
-import { eventually } from "../../../../test/contract/eventually.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import { runCli } from "../run-cli.ts";
 
 /** What comes back for a word, until the other end is done. */
@@ -35,7 +35,7 @@ test("local ports lead to replicas of any node until the command is interrupted"
         Number(port),
       );
     const running = runCli(["port-forward", "web/2", ":80", ":443"], context);
-    await eventually("both ports lead there", async () => (ports().length === 2 ? true : undefined));
+    await waitFor("both ports lead there", async () => (ports().length === 2 ? true : undefined));
     const [http = 0, https = 0] = ports();
     expect(await Promise.all([ask(http, "one"), ask(https, "two"), ask(http, "three")])).toEqual([
       "port 80\none",
@@ -45,14 +45,14 @@ test("local ports lead to replicas of any node until the command is interrupted"
     await node.muster("scale web 1 --wait");
     await ask(http, "gone").catch(() => {});
     const refusal = "port 80: default/web has no running replica 2";
-    await eventually("a connection is refused", async () => errors.includes(refusal) || undefined);
+    await waitFor("a connection is refused", async () => errors.includes(refusal) || undefined);
     interruption.abort();
     expect(await running).toBe(0);
     await expect(ask(http, "late")).rejects.toThrow();
   } finally {
     await node.close();
   }
-}, 20_000);
+});
 
 test("what is no pair of ports, and who is no deployment or replica, is refused at once", async () => {
   const node = await createMemoryNode({ images: ["nginx"] });

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { untilSo } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import { tasks } from "../../../programs/tasks/tasks.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { runAgainst } from "../cli-bench.ts";
@@ -82,7 +82,7 @@ test("the image waits for the last machine, and a Compose file still means a reg
   const other = node.world.addNode();
   other.protocolVersions = [1, 2];
   await node.world.startAgent(other);
-  await untilSo(
+  await waitFor(
     "the other node's version is known",
     () => node.agent.fleet.nodes().find(({ self }) => !self)?.protocol === 2,
   );

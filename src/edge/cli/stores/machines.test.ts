@@ -1,8 +1,8 @@
 /** Nobody loses a store by what is done to a machine without being told. */
 import { afterEach, expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
-import { untilSo } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import { defined } from "../../../model/assert.ts";
 import { WriteRate } from "../../../core/cohort/store/write-rate.ts";
 import { foundFleet } from "../../../node/identity/found.ts";
@@ -39,13 +39,13 @@ test("a drain of two machines ends when the vote has moved; the voter's death is
   expect(await node.muster("node drain n1")).toMatchObject({ code: 0, errors: "" });
   expect((await client.stores.list())[0]?.voters).toEqual(["n2"]);
   await node.muster("node uncordon n1");
-  await untilSo("all machines are well", async () =>
+  await waitFor("all machines are well", async () =>
     (await client.nodes()).every(({ condition }) => condition === undefined),
   );
-  await untilSo("the store has a learner", () => node.agent.cohorts()[0]?.status().learners.length === 1);
+  await waitFor("the store has a learner", () => node.agent.cohorts()[0]?.status().learners.length === 1);
   expect((await node.muster("store set web k v")).code).toBe(0);
   node.world.powerOff(defined(node.world.nodes[1], "n2"));
-  await untilSo("a machine is dead", async () =>
+  await waitFor("a machine is dead", async () =>
     (await client.nodes()).some(({ status }) => status === "dead"),
   );
 
@@ -65,7 +65,7 @@ test("a drain of two machines ends when the vote has moved; the voter's death is
   expect((await node.muster("node forget n2 --yes --force")).errors).toContain("muster store recover");
   expect((await node.muster("store recover web --lost-are-off")).out).toContain("with 2 values");
   expect((await node.muster("store get web pass")).out).toBe("hunter2");
-}, 60_000);
+});
 
 test("a terminal gets a secret only with --reveal, and too many writes are a 429", async () => {
   await withStore(1);

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { untilSo } from "../../../../test/contract/eventually.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import type { LockLine } from "../../../model/lock.ts";
 import { LockLost, withLock, type HeldLock, type LockSource } from "./with-lock.ts";
 
@@ -43,7 +43,7 @@ test("a late renewal counts from when the agent wrote it, and silence aborts the
     [7_000, held(1, 2_000)],
   ]);
   const ended = run(async (lock) => {
-    await untilSo("the lease is renewed", () => leases.length >= 2);
+    await waitFor("the lease is renewed", () => leases.length >= 2);
     setTime(10_020);
     return aborted(lock);
   });

@@ -1,7 +1,7 @@
 /** What `--wait` waits for, and what it says when that does not come, against a fleet in memory. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
-import { eventually } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { DeploymentsApi } from "../../../node/node-api.ts";
 import { createApi, type Api } from "../../api/server.ts";
@@ -271,7 +271,7 @@ test("a program that is started again and again does not run, and a timeout says
   await muster("run job -- 1");
   const inspect = deployments.inspect.bind(deployments);
   const untilRestarted = (times: number) =>
-    eventually(`started again ${times} times`, async () => {
+    waitFor(`started again ${times} times`, async () => {
       const seen = await inspect({ namespace: "default", name: "job" });
       return seen.ok && seen.value.replicas.some(({ restarts }) => restarts >= times) ? seen : undefined;
     });

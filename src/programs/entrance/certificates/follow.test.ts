@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { untilSo } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import { MusterClient } from "../../../edge/client/muster-client.ts";
 import { followCertificates } from "./follow.ts";
 import { certificateStatus, dayMs, nothingServed, pairFor } from "./served.ts";
@@ -15,7 +15,7 @@ test("a feeder serves what the store has, and an own wildcard before an ordered 
   const following = followCertificates({ client, self, signal: stop.signal }, (next) => (served = next));
   const host = "shop.example.org";
   const until = async (pem: string | undefined): Promise<void> => {
-    await untilSo(`${host} has its certificate`, () => pairFor(served, host)?.pem === pem);
+    await waitFor(`${host} has its certificate`, () => pairFor(served, host)?.pem === pem);
   };
   const put = (kind: "own" | "ordered", name: string) =>
     client.stores.put(
@@ -65,7 +65,7 @@ test("without a majority a new feeder still gets the certificates, and names the
     await client.stores.put(self, keyOf("own", own.host), JSON.stringify(own), { secret: true });
     // The second write lets every member know that the first one counts.
     await client.stores.put(self, "other", "1");
-    await untilSo(
+    await waitFor(
       "the store has three voters",
       async () => (await client.stores.list())[0]?.voters.length === 3,
     );

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { eventually } from "../../../../test/contract/eventually.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import { MusterClient } from "../../../edge/client/muster-client.ts";
 import { statusWords } from "../../../edge/client/trouble-words.ts";
 import { watchFleet } from "../../../edge/client/watch-fleet.ts";
@@ -48,7 +48,7 @@ test("a fleet that loses a machine is seen with the judgement of ps, and without
     if (!end.signal.aborted) throw error;
   });
   const seen = (what: string, isSo: (sight: Sight) => boolean): Promise<Sight> =>
-    eventually(what, async () => [sightOf(picture, 0)].find(isSo));
+    waitFor(what, async () => [sightOf(picture, 0)].find(isSo));
   try {
     await node.muster("run web --name web --replicas 3 --env WORD=hunter2 --wait -- /web hunter2");
     await node.muster("run web --name db -n shop --replicas 3 --volume data:/data --wait");

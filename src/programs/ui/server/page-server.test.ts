@@ -3,7 +3,7 @@ import { afterEach, describe, expect, setSystemTime, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { eventually } from "../../../../test/contract/eventually.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
 import { MusterClient } from "../../../edge/client/muster-client.ts";
 import type { Problem } from "../../../model/problem.ts";
 import type { SelfView } from "../../../model/rights/caller.ts";
@@ -123,7 +123,7 @@ async function start(reach: Partial<Reach> = {}) {
     });
     socket.addEventListener("close", () => messages.push("closed"));
     cleanUps.push(() => socket.close());
-    return { socket, next: () => eventually("a message", async () => messages.shift()) };
+    return { socket, next: () => waitFor("a message", async () => messages.shift()) };
   }
   return { agent, server, host, token, bearer, request, trade, ask, open };
 }
@@ -134,7 +134,7 @@ interface Opening {
   readonly origin?: string;
 }
 
-const untilTrue = (what: string, holds: () => boolean) => eventually(what, async () => holds() || undefined);
+const untilTrue = (what: string, holds: () => boolean) => waitFor(what, async () => holds() || undefined);
 const problem = (code: string) => ({ problem: { code } });
 
 describe("who may look", () => {
@@ -357,7 +357,7 @@ describe("the watch", () => {
     expect(agent.asked).toEqual([]);
     agent.tell({ ...state("shop/web"), is: { ports: [{ published: 80 }] } }, { beat: 1 }, { beat: 2 });
     for (const { next } of pages)
-      await eventually("the network", async () => JSON.stringify(await next()).match("network") ?? undefined);
+      await waitFor("the network", async () => JSON.stringify(await next()).match("network") ?? undefined);
     expect(agent.asked).toEqual(["GET /v1/network?scope=fleet"]);
   });
 

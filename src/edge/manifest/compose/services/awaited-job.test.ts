@@ -1,7 +1,7 @@
 /** Which services of a Compose file are jobs, also over an upgrade. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
-import { untilSo } from "../../../../../test/contract/eventually.ts";
 import { createMemoryNode, type MemoryNode } from "../../../../../test/memory-node.ts";
+import { waitFor } from "../../../../../test/wait-for.ts";
 import { protocolVersions } from "../../../../model/protocol.ts";
 import type { DeploymentSpec } from "../../../../model/spec.ts";
 
@@ -58,7 +58,7 @@ test("beside the last release it is no job, and becomes one with its first chang
     if (other.agent !== undefined) world.killAgent(other);
     other.protocolVersions = versions;
     await world.startAgent(other);
-    await untilSo(
+    await waitFor(
       "the other node's version is known",
       () => node.agent.fleet.nodes().find(({ self }) => !self)?.protocol === versions[1],
     );
