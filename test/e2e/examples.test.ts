@@ -45,7 +45,7 @@ const untilFound = (machine: string, query: string, count = "> 0"): Promise<unkn
   );
 
 /** What is seen of each file once it is applied. */
-const checks: Readonly<Record<string, () => Promise<void>>> = {
+const checks: Readonly<Record<string, () => Promise<unknown>>> = {
   "collector.yaml": async () => {
     const machines = fleet.containers("collector").map((one) => one.machine);
     expect(machines).toEqual([...fleet.machines]);
