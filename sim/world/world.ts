@@ -78,6 +78,7 @@ export interface WorldOptions {
   readonly doubles?: Doubles;
   /** Undefined: no deployment is founded anew. */
   readonly recoverAfterMs?: number;
+  readonly failureTimeoutFactor?: number;
   readonly trace?: (line: string) => void;
   /** How fast the clocks of the nodes go, in their order; the others' are right. */
   readonly clockRates?: readonly number[];
@@ -332,6 +333,7 @@ export class World {
         joinAt: [],
         log: this.options.log,
         pid: node.index,
+        failureTimeoutFactor: this.options.failureTimeoutFactor,
         protocolVersions: node.protocolVersions,
         ...(node.replicaRange === undefined ? {} : { replicaRange: node.replicaRange }),
         ...(this.options.recoverAfterMs === undefined ? {} : { recoverAfterMs: this.options.recoverAfterMs }),

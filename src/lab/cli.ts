@@ -9,6 +9,7 @@ import {
   flag,
   flags,
   parseCount,
+  parseFailureTimeoutFactor,
   parseListen,
   parseMirror,
   parseRegistry,
@@ -84,6 +85,11 @@ export function registerLab(program: Program, context: CliContext): void {
       flag(parseListen),
     )
     .option(
+      "--failure-timeout-factor <number>",
+      "multiply each machine's failure detector timeouts by 1 to 10, for a busy computer (default: 1)",
+      flag(parseFailureTimeoutFactor),
+    )
+    .option(
       "--program <machine=path>",
       "a machine that runs another build of muster than this one; may be repeated",
       flags(parseMachineProgram),
@@ -102,6 +108,7 @@ export function registerLab(program: Program, context: CliContext): void {
           plainHttpRegistries: options.plainHttpRegistry,
           registryMirrors: options.registryMirror.map((pair) => pair.join("=")),
           metricsListen: options.metricsListen,
+          failureTimeoutFactor: options.failureTimeoutFactor,
           programs: new Map(options.program),
           signal,
         });

@@ -18,6 +18,7 @@ const labSchema = v.object({
   binary: v.array(v.string()),
   plainHttpRegistries: v.array(v.string()),
   metricsListen: v.exactOptional(v.string()),
+  failureTimeoutFactor: v.optional(v.number()),
   registryMirrors: v.exactOptional(v.array(v.string())),
 });
 

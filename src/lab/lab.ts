@@ -51,6 +51,8 @@ export interface LabUpOptions {
   readonly registryMirrors?: readonly string[];
   /** Where each machine serves its metrics, as in `[::]:9440`. */
   readonly metricsListen?: string | undefined;
+  /** The setting of every agent. Undefined: the flag is not passed, so that earlier releases can run. */
+  readonly failureTimeoutFactor?: number | undefined;
   /** Machines that run another program than `binary`, by name; an absolute path each. */
   readonly programs?: ReadonlyMap<string, string>;
   /** Ends the making early; what was made is taken away again. */
@@ -120,6 +122,7 @@ export class Lab {
       plainHttpRegistries: [...plainHttpRegistries],
       registryMirrors: [...registryMirrors],
       ...(up.metricsListen === undefined ? {} : { metricsListen: up.metricsListen }),
+      failureTimeoutFactor: up.failureTimeoutFactor,
     };
     writeLabFile(place.directory, file);
     const lab = new Lab(place.directory, file);
@@ -411,6 +414,7 @@ export class Lab {
 
   async #startAgent(one: LabMachine, extra: readonly string[]): Promise<void> {
     const place = this.#agentPlace(one, this.#mustBeOn(one));
+    const factor = this.#file.failureTimeoutFactor;
     await startAgent(place, [
       ...this.binaryOf(one.name),
       "up",
@@ -423,6 +427,7 @@ export class Lab {
       ...this.#file.plainHttpRegistries.flatMap((registry) => ["--plain-http-registry", registry]),
       ...(this.#file.registryMirrors ?? []).flatMap((mirror) => ["--registry-mirror", mirror]),
       ...(this.#file.metricsListen === undefined ? [] : ["--metrics-listen", this.#file.metricsListen]),
+      ...(factor === undefined ? [] : ["--failure-timeout-factor", String(factor)]),
       ...extra,
     ]);
   }

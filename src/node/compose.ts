@@ -253,6 +253,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       ...(options.zone === undefined ? {} : { zone: options.zone }),
       labels: options.labels,
       ...(options.recoverAfterMs === undefined ? {} : { recoverAfterMs: options.recoverAfterMs }),
+      failureTimeoutFactor: options.failureTimeoutFactor,
       policy: {
         refuseImages: options.refuseImages,
         refuseNamespaces: options.refuseNamespaces,

@@ -38,6 +38,8 @@ export interface NodeOptions extends NodePolicy {
   readonly serviceRange?: string;
   /** So long most voters of a deployment have to be dead until it is founded anew; undefined: for ever. */
   readonly recoverAfterMs?: number;
+  /** Multiplies the periods and timeouts of the failure detector. */
+  readonly failureTimeoutFactor: number;
   /** Control group above those of all containers; by default one that systemd gives, or `/muster/` and the start of the node's id. */
   readonly cgroupParent?: string;
   /** The words that run this program again, for its child processes. */
@@ -76,6 +78,8 @@ export interface AgentOptions {
   readonly log: LogOptions;
   /** So long most voters of a deployment have to be dead until it is founded anew; undefined: for ever. */
   readonly recoverAfterMs?: number;
+  /** Multiplies the periods and timeouts of the failure detector; undefined: 1. */
+  readonly failureTimeoutFactor?: number | undefined;
   /** An edge follows the start and serves the sockets of programs: replicas with `api` wait for it. */
   readonly awaitsEdge?: true;
   readonly pid: number;

@@ -4,7 +4,7 @@
  */
 import type { Members } from "../core/cohort/messages.ts";
 import { keeperDefaults } from "../core/keeper/options.ts";
-import { membershipDefaults } from "../core/membership/options.ts";
+import { stretchedDefaults } from "../core/membership/options.ts";
 import { createSpreadPolicy } from "../core/placement/policy.ts";
 import { freeOf } from "../core/placement/book.ts";
 import { createRng } from "../core/rng.ts";
@@ -101,7 +101,7 @@ export class Rooms {
       ...options,
       meta: gossipedMeta(options, options.capacity),
       seed: seed(),
-      membership: membershipDefaults,
+      membership: stretchedDefaults(options.failureTimeoutFactor ?? 1),
     });
     const transport = (this.transport = new Detours({
       ...ports,

@@ -71,3 +71,16 @@ export const membershipDefaults: MembershipOptions = {
   lostIntervalMs: 10_000,
   leaveTimeoutMs: 1000,
 };
+
+/** Returns the defaults with the failure detector's periods and timeouts multiplied by `factor`. Gossip keeps its pace. */
+export function stretchedDefaults(factor: number): MembershipOptions {
+  const { probeIntervalMs, probeTimeoutMs, pingTimeoutMs, refusedGraceMs, lateWakeMs } = membershipDefaults;
+  return {
+    ...membershipDefaults,
+    probeIntervalMs: probeIntervalMs * factor,
+    probeTimeoutMs: probeTimeoutMs * factor,
+    pingTimeoutMs: pingTimeoutMs * factor,
+    refusedGraceMs: refusedGraceMs * factor,
+    lateWakeMs: lateWakeMs * factor,
+  };
+}

@@ -178,6 +178,8 @@ describe("help", () => {
     ]);
     for (const [flag, value] of [
       ["--join", "h,,i"],
+      ["--failure-timeout-factor", "0"],
+      ["--failure-timeout-factor", "1.5"],
       ["--label", "a"],
       ["--cpu", "much"],
       ["--log-level", "loud"],

@@ -20,6 +20,7 @@ import {
   parseAddress,
   parseBind,
   parseEncryption,
+  parseFailureTimeoutFactor,
   parseImagePattern,
   parseLabel,
   parseListen,
@@ -173,6 +174,10 @@ const entries = {
   recoverAfter: one("a span of time, or never", checkedBy(parseRecoverAfter), {
     flag: "--recover-after <time>",
     help: "how long most machines that lead a deployment have to be dead until the others found it anew, or never (default: 5s)",
+  }),
+  failureTimeoutFactor: one("a whole number from 1 to 10", parseFailureTimeoutFactor, {
+    flag: "--failure-timeout-factor <number>",
+    help: "multiply the failure detector's timeouts by 1 to 10, for overloaded machines; failover takes as much longer (default: 1)",
   }),
   apiPort: one("a port number", parsePortNumber, {
     flag: "--api-port <port>",

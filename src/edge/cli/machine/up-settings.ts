@@ -41,6 +41,7 @@ const defaults = () =>
     imageDiskLow: 85,
     encryption: "auto",
     recoverAfter: "5s",
+    failureTimeoutFactor: 1,
     peopleDir: peopleDirectoryDefault,
     logLevel: "info",
     logFormat: "json",

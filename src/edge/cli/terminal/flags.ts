@@ -164,6 +164,12 @@ export function parseRecoverAfter(text: string): Outcome<number | undefined, str
   return span.value >= 1_000 ? span : { ok: false, error: "is less than 1s" };
 }
 
+export function parseFailureTimeoutFactor(text: string): Outcome<number, string> {
+  return /^([1-9]|10)$/.test(text)
+    ? { ok: true, value: Number(text) }
+    : { ok: false, error: "is not a whole number from 1 to 10" };
+}
+
 export function parseLogLevel(text: string): Outcome<LogLevel, string> {
   const level = logLevels.find((known) => known === text);
   return level === undefined
