@@ -5,7 +5,7 @@
 import { join } from "node:path";
 import { version } from "../package.json";
 import { buildIfOld, packIfOld } from "../test/e2e/binary.ts";
-import { buildRelease } from "../test/e2e/last-release.ts";
+import { buildRelease } from "../test/e2e/release-programs.ts";
 
 // The program is built with the packages that hold it.
 await packIfOld(join(import.meta.dir, "../dist", `muster-${version}.tgz`));

@@ -1,5 +1,5 @@
 /** As root: writes the files of the last release in test/releases. docs/releasing.md says when. */
-import { buildRelease } from "../test/e2e/last-release.ts";
+import { buildRelease } from "../test/e2e/release-programs.ts";
 import { record } from "../test/releases/record.ts";
 import { lastRelease } from "../test/releases/releases.ts";
 

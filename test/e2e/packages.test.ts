@@ -9,7 +9,7 @@ import { buildBusyboxImage } from "../integration/registry.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools, mustRun, packIfOld, run } from "./binary.ts";
 import { DebianRoot, rootPrograms } from "./debian-root.ts";
-import { buildRelease, missingRelease } from "./last-release.ts";
+import { buildRelease, missingRelease } from "./release-programs.ts";
 
 const project = join(import.meta.dir, "../..");
 const dist = join(project, "dist");
@@ -57,7 +57,7 @@ describe.skipIf(isSkipped)("packages", () => {
 
   beforeAll(async () => {
     const architecture = (await mustRun(["dpkg", "--print-architecture"])).trim();
-    debianPackage = `muster_${version}_${architecture}.deb`;
+    debianPackage = `muster_${version.replace("-", "~")}_${architecture}.deb`;
     await packIfOld(join(dist, debianPackage));
     work = await mkdtemp(join(tmpdir(), "muster-packages-"));
     await buildBusyboxImage(work, join(work, "image"), "1");

@@ -1,28 +1,28 @@
 /**
- * The program of the last release, built from its commit in this repository.
- * It is kept outside the clone, by the commit's name, so that only the first run builds it.
+ * The programs of releases, each built from its commit in this repository.
+ * They are kept outside the clone, by the commit's name, so that only the first run builds them.
  */
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { lastRelease } from "../releases/releases.ts";
+import { lastRelease, type Release } from "../releases/releases.ts";
 import { mustRun, run } from "./binary.ts";
 import { cacheDirectory } from "./cache.ts";
 
-const { commit } = lastRelease;
 const root = join(import.meta.dir, "../..");
 const directory = join(cacheDirectory, "releases");
-const program = join(directory, `muster-${commit.slice(0, 12)}`);
+const programOf = (commit: string): string => join(directory, `muster-${commit.slice(0, 12)}`);
 
-/** Why the last release cannot be had here; undefined when it can. */
-export async function missingRelease(): Promise<string | undefined> {
-  if (existsSync(program)) return undefined;
+/** Returns why the release cannot be built here; undefined when it can. */
+export async function missingRelease({ commit }: Release = lastRelease): Promise<string | undefined> {
+  if (existsSync(programOf(commit))) return undefined;
   const { code } = await run(["git", "-C", root, "cat-file", "-e", `${commit}^{commit}`]);
   return code === 0 ? undefined : `commit ${commit.slice(0, 12)}: git fetch --unshallow`;
 }
 
-/** The path of the program. */
-export async function buildRelease(): Promise<string> {
+/** Returns the path of the release's program. */
+export async function buildRelease({ commit }: Release = lastRelease): Promise<string> {
+  const program = programOf(commit);
   if (existsSync(program)) return program;
   await mkdir(directory, { recursive: true });
   const tree = await mkdtemp(join(directory, ".build-"));

@@ -3,7 +3,7 @@ import { describe, expect, test } from "bun:test";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { Lab, machines } from "../releases/lab.ts";
-import { fileOf, nameOf, releases } from "../releases/releases.ts";
+import { fileOf, releases } from "../releases/releases.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, buildIfOld, missingTools, mustRun } from "./binary.ts";
 
@@ -12,7 +12,7 @@ if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.joi
 
 describe.skipIf(missing.length > 0)("stored fleets", () => {
   for (const release of releases)
-    test(`that of ${nameOf(release)} has all that it had, and can be changed`, async () => {
+    test(`that of ${release.version} has all that it had, and can be changed`, async () => {
       await buildIfOld();
       await using lab = await Lab.up(binaryPath);
       await lab.powerOff();
@@ -32,7 +32,7 @@ describe.skipIf(missing.length > 0)("stored fleets", () => {
       // Logs say that replicas are ready before their nodes have started them again.
       await waitFor("the fleet is as it was", async () => {
         try {
-          expect(await lab.picture()).toMatchObject(stored);
+          expect(await lab.picture(release)).toMatchObject(stored);
           return true;
         } catch (error) {
           return notYet(String(error));

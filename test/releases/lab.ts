@@ -3,8 +3,9 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as v from "valibot";
-import { labName, mustRun } from "../e2e/binary.ts";
+import { labName, mustRun, run } from "../e2e/binary.ts";
 import { notYet, waitFor } from "../wait-for.ts";
+import type { Release } from "./releases.ts";
 
 export const machines = ["n1", "n2", "n3"] as const;
 export type Machine = (typeof machines)[number];
@@ -20,7 +21,7 @@ const deploymentsSchema = v.array(
   v.object({
     namespace: v.string(),
     name: v.string(),
-    spec: v.looseObject({ replicas: v.number() }),
+    spec: v.looseObject({ replicas: v.number(), job: v.optional(v.unknown()) }),
     templateHash: v.string(),
     replicas: v.array(replicaSchema),
     freshness: v.object({ source: v.string() }),
@@ -30,6 +31,10 @@ type Deployments = v.InferOutput<typeof deploymentsSchema>;
 
 const nodesSchema = v.array(
   v.object({ id: v.string(), name: v.string(), labels: v.unknown(), taints: v.optional(v.unknown()) }),
+);
+const runsSchema = v.object({ runs: v.array(v.looseObject({ number: v.number() })) });
+const volumesSchema = v.array(
+  v.object({ name: v.optional(v.string()), volume: v.string(), node: v.string() }),
 );
 const eventSchema = v.object({ kind: v.string(), index: v.number() });
 
@@ -73,6 +78,16 @@ export class Lab {
     return mustRun([this.#program, ...words], { MUSTER_SOCKET: this.socketPath(machine) });
   }
 
+  /** The same, with a value on standard input. */
+  async withInput(input: string, ...words: readonly string[]): Promise<void> {
+    const { code, errors } = await run(
+      [this.#program, ...words],
+      { MUSTER_SOCKET: this.socketPath("n1") },
+      input,
+    );
+    if (code !== 0) throw new Error(`${words.join(" ")}: exit code ${code}\n${errors}`);
+  }
+
   /** All deployments, once their stewards say that each replica is ready or has done its work. */
   async whole(): Promise<Deployments> {
     let all: Deployments = [];
@@ -81,7 +96,7 @@ export class Lab {
       const lacking = all.filter(
         ({ spec, replicas, freshness }) =>
           freshness.source !== "steward" ||
-          replicas.length !== spec.replicas ||
+          (spec.job === undefined && replicas.length !== spec.replicas) ||
           !replicas.every(({ ready, phase }) => ready || phase === "completed"),
       );
       return (lacking.length === 0 && all.length > 0) || notYet(JSON.stringify(lacking));
@@ -101,7 +116,7 @@ export class Lab {
   }
 
   /** What of a fleet has to be the same after a power cut, whichever release comes up. */
-  async picture() {
+  async picture({ protocol }: Release) {
     const deployments = (await this.whole()).map(
       async ({ namespace, name, spec, templateHash, replicas }) => {
         const events = (await this.on("n1", "events", `${namespace}/${name}`, "--json")).trim().split("\n");
@@ -123,6 +138,23 @@ export class Lab {
         JSON.parse(await this.on("n1", "namespace", "ls", "--json")),
       ),
       kept: await this.inReplicas("grep -r . /kept | sort"),
+      ...(protocol < 3 ? {} : await this.#addedInVersion3()),
+    };
+  }
+
+  /** Returns the job's runs and output, secrets, configs, a store's values, grants, quotas, and the places of volumes. */
+  async #addedInVersion3() {
+    const text = (command: string) => this.on("n1", ...command.split(" "), "-n", "office");
+    const json = async (command: string): Promise<unknown> => JSON.parse(await text(`${command} --json`));
+    return {
+      firstRun: v.parse(runsSchema, await json("runs report")).runs.find(({ number }) => number === 1),
+      output: await text("logs report --run 1"),
+      secretHistory: await json("secret history password"),
+      config: await text("config get desk.conf"),
+      values: [await text("store get notes colour"), await text("store get notes key")],
+      access: await json("access ls"),
+      quota: await json("namespace quota office"),
+      volumes: v.parse(volumesSchema, await json("volume ls")),
     };
   }
 

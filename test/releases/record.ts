@@ -38,9 +38,9 @@ export async function record(release: Release, program: string): Promise<void> {
     });
     await writeList(release, "offers.txt", "What the program offers", offers);
 
-    await fill(lab, fileOf(release, "fleet.yaml"), await makeImage(scratch));
+    await fill(lab, release, await makeImage(scratch));
     const picture = fileOf(release, "fleet.json");
-    await Bun.write(picture, JSON.stringify(await lab.picture()));
+    await Bun.write(picture, JSON.stringify(await lab.picture(release)));
     await mustRun([process.execPath, "fmt", "--no-script", picture]);
     await lab.powerOff();
     await pack(lab, fileOf(release, "fleet.tar.gz"));
@@ -73,12 +73,16 @@ async function makeImage(scratch: string): Promise<string> {
 }
 
 /** Gives the fleet a past: the manifest says what it has in the end. */
-async function fill(lab: Lab, manifest: string, layout: string): Promise<void> {
+async function fill(lab: Lab, release: Release, layout: string): Promise<void> {
   const muster = (words: string, ...more: readonly string[]) => lab.on("n1", ...words.split(" "), ...more);
   for (const machine of machines) await lab.on(machine, "image", "load", layout, "--name", image);
   await muster("node label n2 disk=fast");
   await muster("node taint n2 loud");
-  await muster("apply --wait -f", manifest);
+  if (release.protocol >= 3) {
+    await lab.withInput("first", "secret", "set", "password", "-n", "office");
+    await lab.withInput("colour = blue\n", "config", "set", "desk.conf", "-n", "office");
+  }
+  await muster("apply --wait -f", fileOf(release, "fleet.yaml"));
   await muster("scale web 5 --wait");
   await muster("scale web 3 --wait");
   await muster("restart web --wait");
@@ -88,6 +92,21 @@ async function fill(lab: Lab, manifest: string, layout: string): Promise<void> {
   await lab.inReplicas(
     'for volume in /kept/*/; do [ ! -d "$volume" ] || echo "written by $HOSTNAME" >"$volume/word"; done',
   );
+  if (release.protocol >= 3) await fillVersion3(lab);
+}
+
+/** Adds a secret's second version, a moved volume, a job's run, a store, grants and a quota. */
+async function fillVersion3(lab: Lab): Promise<void> {
+  const muster = (words: string) => lab.on("n1", ...words.split(" "), "-n", "office");
+  await lab.withInput("second", "secret", "set", "password", "--wait", "-n", "office");
+  const home = (await lab.whole()).find(({ name }) => name === "desk")?.replicas[0]?.nodeName;
+  await muster(`volume move desk --to ${home === "n1" ? "n3" : "n1"}`);
+  await muster("runs begin report --wait");
+  await muster("store set notes colour blue");
+  await lab.withInput("sealed", "store", "set", "notes", "key", "--secret", "--file", "-", "-n", "office");
+  await muster("access add ci --role editor --token");
+  await muster("access add ann --role viewer");
+  await muster("namespace quota office --replicas 7");
 }
 
 /** The disks as the power cut has left them, but for the containers that it has ended: their files name places of this machine. */

@@ -2,16 +2,28 @@
 import { join } from "node:path";
 
 export interface Release {
+  readonly version: string;
   readonly commit: string;
   /** The version of the protocol that it closed. */
   readonly protocol: number;
 }
 
-/** What a fleet is upgraded from. */
-export const lastRelease: Release = { commit: "06ab7e343904ddb23bc612cb2a392a95df1d87f2", protocol: 2 };
+/** Its machines are outdated: a fleet of this release is upgraded through `lastRelease`. */
+export const outdatedRelease: Release = {
+  version: "0.1.0",
+  commit: "06ab7e343904ddb23bc612cb2a392a95df1d87f2",
+  protocol: 2,
+};
+
+/** A running fleet is upgraded from this release. */
+export const lastRelease: Release = {
+  version: "0.2.0",
+  commit: "2bc311de063c9d72c16b3e633d248331ae8c6852",
+  protocol: 3,
+};
 
 /** The oldest first. */
-export const releases: readonly Release[] = [lastRelease];
+export const releases: readonly Release[] = [outdatedRelease, lastRelease];
 
 export function nameOf({ commit }: Release): string {
   return commit.slice(0, 8);
