@@ -48,7 +48,7 @@ interface Round {
 const quantile = (numbers: readonly number[], share: number): number =>
   numbers.toSorted((a, b) => a - b)[Math.floor(numbers.length * share)] ?? 0;
 
-const lab = await EntranceLab.up("bentr", 1);
+const lab = await EntranceLab.up("bentr", 1, { productionTimers: true });
 
 /** Of all threads of a deployment's containers, so the entrance's feeder counts too. */
 function cpuNs(name: string): number {

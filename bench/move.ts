@@ -12,7 +12,7 @@ const { values } = parseArgs({
 });
 const seconds = (ms: number): string => `${(ms / 1_000).toFixed(2)} s`;
 
-const fleet = await Fleet.up("bmove", 3);
+const fleet = await Fleet.up("bmove", 3, { productionTimers: true });
 try {
   const database = await WrittenDatabase.up(fleet, { megabytes: Number(values.megabytes), pauseMs: 5 });
   const awayDuring = async (...words: readonly string[]): Promise<number> => {

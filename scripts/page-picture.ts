@@ -23,7 +23,7 @@ const deployments = [
   { name: "cache" },
 ];
 
-const fleet = await Fleet.up("pict", 3);
+const fleet = await Fleet.up("pict", 3, { productionTimers: true });
 let browser: Browser | undefined;
 let server: ReturnType<Fleet["start"]> | undefined;
 try {

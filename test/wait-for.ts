@@ -2,7 +2,7 @@
 import { isLong } from "./rounds.ts";
 
 /** The deadline only detects a hang. No test passes or fails by the speed of its machine. */
-const deadlineMs = isLong ? 600_000 : 120_000;
+export const deadlineMs = isLong ? 600_000 : 120_000;
 const firstPauseMs = 10;
 const longestPauseMs = 500;
 

@@ -13,7 +13,7 @@ afterAll(async () => fleet?.down());
 test.skipIf(!canRun("a shipped program in a lab", ["curl", "skopeo"]))(
   "tasks is added, answers as Orion does, follows its agent's build, and is removed",
   async () => {
-    const lab = (fleet = await Fleet.up("add", 2, {}, ["--registry-mirror", `docker.io=${registryHost}`]));
+    const lab = (fleet = await Fleet.up("add", 2));
     await lab.inSwitch(
       ...["skopeo", "copy", "--quiet", "--src-tls-verify=false", "--dest-tls-verify=false"],
       ...[`docker://${registryHost}/idle:1`, `docker://${registryHost}/library/nginx:latest`],

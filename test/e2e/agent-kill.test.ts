@@ -5,24 +5,18 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import type { PromiseView } from "../../src/model/views.ts";
-import { rounds } from "../rounds.ts";
+import { createRng } from "../../src/core/rng.ts";
+import { rounds, runSeed } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
-import { Fleet, type Container } from "./fleet.ts";
+import { Fleet, retried, type Container } from "./fleet.ts";
 import { pictureOf, type MachinePicture } from "./machine-picture.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
 const kills = rounds(15, 100);
-const seed = Number(process.env["E2E_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
-let state = seed;
-/** Below `limit`. */
-function dice(limit: number): number {
-  state = (Math.imul(state, 1_103_515_245) + 12_345) & 0x7fffffff;
-  return Math.floor((state / 2 ** 31) * limit);
-}
+const rng = createRng(runSeed);
 
 const machine = "n1";
 
@@ -30,7 +24,6 @@ describe.skipIf(missing.length > 0)("one machine", () => {
   let fleet: Fleet;
   let before: MachinePicture;
   beforeAll(async () => {
-    console.log(`    E2E_SEED=${seed}`);
     fleet = await Fleet.up("kill", 1);
     // What the first deployment makes for good (a bridge of rules, the image) is not a leftover.
     await fleet.text(machine, "run", fleet.image, "--name", "first", "-p", "18080:80", "--wait");
@@ -40,7 +33,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
   });
   afterAll(async () => fleet?.down());
 
-  /** Scales, makes and deletes without pause, whatever is answered; the last acknowledged size, or -1 when nobody knows. */
+  /** Scales, makes and deletes again and again, whatever is answered; the last acknowledged size, or -1 when nobody knows. */
   class Load {
     readonly #over = new AbortController();
     readonly #ended: Promise<void>;
@@ -58,8 +51,12 @@ describe.skipIf(missing.length > 0)("one machine", () => {
     async #scale(): Promise<void> {
       for (let turn = 0; !this.#over.signal.aborted; turn++) {
         const wanted = 1 + (turn % 5);
-        const said = await fleet.on(machine, "scale", "tide", String(wanted));
-        this.acknowledged = said.code === 0 ? wanted : -1;
+        const scaled = fleet.client(machine).scale({ namespace: "default", name: "tide" }, wanted);
+        this.acknowledged = await scaled.then(
+          () => wanted,
+          () => -1,
+        );
+        await Bun.sleep(50);
       }
     }
 
@@ -73,12 +70,12 @@ describe.skipIf(missing.length > 0)("one machine", () => {
   }
 
   async function untilNothingPromised(): Promise<void> {
-    await waitFor("nothing is promised", async () => {
-      const said = await fleet.on(machine, "promises", "--node", "--json");
-      if (said.code !== 0) return notYet(said.errors);
-      const { promises }: { readonly promises: readonly PromiseView[] } = JSON.parse(said.out);
-      return promises.length === 0 || notYet(said.out);
-    });
+    await waitFor("nothing is promised", () =>
+      fleet
+        .client(machine)
+        .promises("node")
+        .then(({ promises }) => promises.length === 0 || notYet(JSON.stringify(promises)), retried),
+    );
   }
 
   /** Each replica at most once, at any moment. */
@@ -88,13 +85,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
   }
 
   async function untilSettled(load: Load): Promise<void> {
-    let desired = -1;
-    await waitFor("the size of tide is known", async () => {
-      const said = await fleet.on(machine, "inspect", "tide", "--json");
-      if (said.code !== 0) return notYet(said.errors);
-      desired = JSON.parse(said.out).desired;
-      return true;
-    });
+    const { desired } = await waitFor("tide is known", () => fleet.inspect(machine, "tide").catch(retried));
     if (load.acknowledged > 0) expect(desired).toBe(load.acknowledged);
     await fleet.untilExactly(machine, "tide", desired);
   }
@@ -122,7 +113,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
     try {
       for (let round = 0; round < kills; round++) {
         // Short waits meet a start, long ones a step of a container.
-        await Bun.sleep(dice(round % 3 === 0 ? 40 : 400));
+        await Bun.sleep(rng.int(round % 3 === 0 ? 40 : 400));
         await fleet.lab("kill-agent", machine);
         // As of an agent that was killed between making a container's directory and writing what it is.
         if (round === 0) mkdirSync(join(fleet.dataDirectory(machine), "containers/containers/lost-0"));
@@ -147,7 +138,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
     await fleet.text(machine, "run", fleet.image, "--name", "tide", "-r", "2", "--wait");
     for (let round = 0; round < rounds(3, 8); round++) {
       const load = new Load();
-      await Bun.sleep(100 + dice(600));
+      await Bun.sleep(100 + rng.int(600));
       await fleet.lab("kill", machine);
       await load.stop();
       expect([...fleet.containers("rock"), ...fleet.containers("tide")]).toEqual([]);

@@ -6,7 +6,7 @@ import type { DeploymentView } from "../../src/model/views.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { applicationPrograms, pushApplicationImages } from "./application-images.ts";
 import { missingTools, run, type Ran } from "./binary.ts";
-import { Fleet, registryHost } from "./fleet.ts";
+import { Fleet } from "./fleet.ts";
 
 const missing = [...missingTools(), ...applicationPrograms.filter((program) => Bun.which(program) === null)];
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -37,8 +37,7 @@ describe.skipIf(missing.length > 0)("an application", () => {
   let fleet: Fleet;
   let path = "";
   beforeAll(async () => {
-    const mirror = ["--registry-mirror", `docker.io=${registryHost}`];
-    fleet = await Fleet.up("app", 3, {}, mirror);
+    fleet = await Fleet.up("app", 3);
     await pushApplicationImages(fleet);
     path = join(fleet.directory, "shop/compose.yaml");
     await Bun.write(path, composeFile);

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { chromium, type Browser as Chromium, type BrowserContextOptions, type Page } from "playwright-core";
 import { textLines } from "../../src/edge/client/text-lines.ts";
+import { deadlineMs } from "../wait-for.ts";
 
 /** For the list of what a test file lacks. */
 export function missingBrowser(): readonly string[] {
@@ -36,6 +37,7 @@ export class Browser {
   /** In a profile of its own, so each call takes a new link. `options` has the viewport and the colour scheme. */
   async open(link: string, options: BrowserContextOptions = {}): Promise<Page> {
     const context = await this.#chromium.newContext(options);
+    context.setDefaultTimeout(deadlineMs);
     context.on("weberror", (fault) => this.faults.push(String(fault.error())));
     context.on("console", (line) => {
       if (line.text().includes("Content Security Policy")) this.faults.push(line.text());

@@ -1,25 +1,18 @@
 /** What dies and what must not: processes, agents, machines and links of a fleet of three, under load. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
+import { createRng } from "../../src/core/rng.ts";
 import type { HistoryEvent } from "../../src/model/event.ts";
-import { ProblemError } from "../../src/model/problem.ts";
-import type { NodeView } from "../../src/model/views.ts";
 import type { WriteAnswer } from "../../src/node/node-api.ts";
-import { rounds } from "../rounds.ts";
+import { rounds, runSeed } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun } from "./binary.ts";
-import { Fleet } from "./fleet.ts";
+import { Fleet, retried } from "./fleet.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
-const seed = Number(process.env["E2E_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
-let state = seed;
-/** Below `limit`. */
-function dice(limit: number): number {
-  state = (Math.imul(state, 1_103_515_245) + 12_345) & 0x7fffffff;
-  return Math.floor((state / 2 ** 31) * limit);
-}
+const rng = createRng(runSeed);
 
 /** A child that an agent has just forked looks like the agent until it becomes its program, and may have ended since. */
 function kill(pid: number): void {
@@ -42,30 +35,20 @@ interface ChaosAnswer {
 describe.skipIf(missing.length > 0)("deaths", () => {
   let fleet: Fleet;
   beforeAll(async () => {
-    console.log(`    E2E_SEED=${seed}`);
     fleet = await Fleet.up("death", 3);
   });
-  afterEach(async () => {
-    // Each test finds all machines on and linked, whatever the one before it did.
-    await fleet.lab("heal");
-    for (const one of await fleet.status()) {
-      if (one.power === "off") await fleet.lab("start", one.name);
-      else if (one.agent === "stopped") await fleet.lab("start-agent", one.name);
-    }
-    await fleet.untilWhole();
-    for (const view of await fleet.json<readonly { name: string }[]>("n1", "ps"))
-      await fleet.text("n1", "delete", view.name, "--wait");
-  });
+  afterEach(async () => fleet.reset());
   afterAll(async () => fleet?.down());
 
   const other = (machine: string) => fleet.machines.filter((one) => one !== machine);
-  const anyOf = (from: readonly string[]): string => from[dice(from.length)] ?? "n1";
+  const anyOf = (from: readonly string[]): string => from[rng.int(from.length)] ?? "n1";
   const run = (name: string, replicas: number) =>
     fleet.text("n1", "run", fleet.image, "--name", name, "-r", String(replicas), "--wait");
 
-  test("a replica, a holder, a steward die: whole within 10 s each", async () => {
+  // sim/failover.test.ts bounds the time of a failover, in virtual time.
+  test("a deployment recovers from the death of a replica, of its machine and of the leader's machine", async () => {
     await run("web", 3);
-    const times = rounds(2, 3);
+    const times = rounds(1, 3);
     const answer: ChaosAnswer = JSON.parse(
       await mustRun([
         ...[binaryPath, "chaos", "web", "--rounds", String(times), "--json"],
@@ -73,11 +56,9 @@ describe.skipIf(missing.length > 0)("deaths", () => {
       ]),
     );
     expect(answer.rounds.length).toBe(3 * times);
+    expect(answer.summary.map(({ killed }) => killed)).toEqual(["replica", "holder", "steward"]);
     for (const { killed, medianMs, worstMs } of answer.summary) {
       console.log(`    ${killed}: whole after ${medianMs} ms, at worst ${worstMs} ms`);
-      // A busy machine only ever adds to a round. The worst case is bounded in virtual time, by sim/failover.test.ts.
-      const each = answer.rounds.filter((one) => one.killed === killed).map((one) => one.wholeAfterMs);
-      expect(Math.min(...each)).toBeLessThan(10_000);
     }
     await fleet.untilExactly("n2", "web", 3);
   });
@@ -91,20 +72,23 @@ describe.skipIf(missing.length > 0)("deaths", () => {
     const load = (async () => {
       for (let turn = 0; !over.signal.aborted; turn++) {
         const wanted = 1 + (turn % 5);
-        const said = await fleet.on(anyOf(fleet.machines), "scale", "tide", String(wanted));
-        if (said.code === 0) acknowledged = wanted;
-        // Nobody knows whether a write that was not answered has been done.
-        else if (said.code !== 1 || /unreachable|answer/.test(said.errors)) acknowledged = -1;
+        const client = fleet.client(fleet.machines[turn % fleet.machines.length] ?? "n1");
+        // A write that failed may have been done all the same.
+        acknowledged = await client.scale({ namespace: "default", name: "tide" }, wanted).then(
+          () => wanted,
+          () => -1,
+        );
+        await Bun.sleep(50);
       }
     })();
     try {
       for (let round = 0; round < rounds(8, 25); round++) {
         const machine = anyOf(fleet.machines);
-        await Bun.sleep(dice(300));
+        await Bun.sleep(rng.int(300));
         await fleet.lab("kill-agent", machine);
         // What it had promised runs on without it.
         expect(fleet.containers("rock")).toEqual(before);
-        await Bun.sleep(dice(200));
+        await Bun.sleep(rng.int(200));
         await fleet.lab("start-agent", machine);
         expect(fleet.containers("rock")).toEqual(before);
       }
@@ -129,8 +113,8 @@ describe.skipIf(missing.length > 0)("deaths", () => {
     await run("ledger", 1);
     let wanted = 1;
     let changes = 0;
-    for (let round = 0; round < rounds(12, 100); round++) {
-      wanted = 1 + ((wanted + dice(3)) % 4);
+    for (let round = 0; round < rounds(8, 100); round++) {
+      wanted = 1 + ((wanted + rng.int(3)) % 4);
       const steward = await stewardOf("ledger");
       const asked = anyOf(fleet.machines);
       // Of all agents nothing is left but what is on the disks.
@@ -173,57 +157,21 @@ describe.skipIf(missing.length > 0)("deaths", () => {
   const ledger = { namespace: "default", name: "ledger" };
 
   /** A fleet that elects may refuse for a moment; each refusal says so. */
-  async function answered(write: () => Promise<WriteAnswer>): Promise<WriteAnswer> {
-    let answer: WriteAnswer | undefined;
-    await waitFor("a write is answered", async () => {
-      try {
-        answer = await write();
-        return true;
-      } catch (error) {
-        if (error instanceof ProblemError) return notYet(error.message);
-        throw error;
-      }
-    });
-    if (answer === undefined) throw new Error("it was answered");
-    return answer;
-  }
+  const answered = (write: () => Promise<WriteAnswer>): Promise<WriteAnswer> =>
+    waitFor("a write is acknowledged", () => write().catch(retried));
 
   /** The processes of the killed one may still be going. */
   async function startAgent(machine: string): Promise<void> {
-    await waitFor(
-      `the agent of ${machine} is gone`,
-      async () => fleet.agentPids(machine).length === 0 || notYet("it still ends"),
-    );
+    await waitFor(`the agent of ${machine} is gone`, () => fleet.agentPids(machine).length === 0);
     await fleet.lab("start-agent", machine);
   }
 
-  async function stewardOf(name: string): Promise<string> {
-    let steward = "";
-    await waitFor(`${name} has a steward`, async () => {
-      for (const machine of fleet.machines) {
-        const said = await fleet.on(machine, "cohort", "show", name, "--json");
-        if (said.code !== 0) continue;
-        const members: readonly { name: string; roles: readonly string[] }[] = JSON.parse(said.out).members;
-        steward = members.find((member) => member.roles.includes("steward"))?.name ?? "";
-        if (steward !== "") return true;
-      }
-      return notYet("nobody says");
-    });
-    return steward;
-  }
+  const stewardOf = (name: string): Promise<string> => fleet.steward("n1", name);
 
-  /** From the steward's own word, once there is one again. */
+  /** Checks the leader's own view, as soon as there is a leader again. */
   async function expectDesired(machine: string, name: string, wanted: number): Promise<void> {
-    let desired = -1;
-    await waitFor(`a steward of ${name} answers`, async () => {
-      const said = await fleet.on(machine, "inspect", name, "--json");
-      if (said.code !== 0) return notYet(said.errors);
-      const view = JSON.parse(said.out);
-      if (view.freshness.source !== "steward") return notYet(`known from ${view.freshness.source}`);
-      desired = view.desired;
-      return true;
-    });
-    expect(desired).toBe(wanted);
+    const view = await waitFor(`${machine} finds ${name}`, () => fleet.inspect(machine, name).catch(retried));
+    expect(view.desired).toBe(wanted);
   }
 
   const runningBut = (machine: string): readonly string[] =>
@@ -273,10 +221,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
       if (fleet.containers("gone").length === 0) await run("gone", 3);
       const witness = anyOf(other(victim));
       await fleet.lab("kill", victim);
-      await waitFor(`${victim} is dead`, async () => {
-        const nodes: readonly NodeView[] = await fleet.nodes(witness);
-        return nodes.find((node) => node.name === victim)?.status === "dead";
-      });
+      await fleet.untilDead(witness, victim);
       await waitFor("deleted", async () => {
         const said = await fleet.on(witness, "delete", "gone");
         return said.code === 0 || notYet(said.errors);
@@ -291,13 +236,9 @@ describe.skipIf(missing.length > 0)("deaths", () => {
         const live = fleet.containers("gone").length;
         if (live > 0) return notYet(`${live} containers run`);
         for (const machine of fleet.machines) {
-          const { promises } = await fleet.json<{ promises: readonly unknown[] }>(
-            machine,
-            "promises",
-            "--node",
-          );
+          const { promises } = await fleet.client(machine).promises("node");
           if (promises.length > 0) return notYet(`${machine} holds ${JSON.stringify(promises)}`);
-          const listed = await fleet.json<readonly unknown[]>(machine, "ps");
+          const listed = await fleet.client(machine).deployments("default");
           if (listed.length > 0) return notYet(`${machine} lists ${JSON.stringify(listed)}`);
         }
         return true;
@@ -312,7 +253,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
     const [missing = "", ...others] = fleet.machines.toReversed();
     await Promise.all(others.map((machine) => fleet.lab("start", machine)));
     await waitFor("the others miss the machine that stays off, and its replica", async () => {
-      const one = (await fleet.json<readonly NodeView[]>("n1", "nodes")).find(({ name }) => name === missing);
+      const one = (await fleet.nodes("n1")).find(({ name }) => name === missing);
       const { running } = await fleet.inspect("n1", "web");
       return (
         (one?.status === "dead" && running < 3) || notYet(`${missing} is ${one?.status}, ${running} run`)

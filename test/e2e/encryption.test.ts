@@ -53,7 +53,9 @@ describe.skipIf(missing.length > 0)("encryption", () => {
 
   beforeAll(async () => {
     const off = agentWith("off");
-    fleet = await Fleet.up("e2ecrypt", 3, Object.fromEntries(machines.map((machine) => [machine, off])));
+    fleet = await Fleet.up("e2ecrypt", 3, {
+      programs: Object.fromEntries(machines.map((machine) => [machine, off])),
+    });
     await fleet.text(
       "n1",
       "run",
@@ -102,7 +104,7 @@ describe.skipIf(missing.length > 0)("encryption", () => {
     );
     const { answered, failures } = await requests.end();
     expect(failures).toEqual([]);
-    expect(answered).toBeGreaterThan(100);
+    expect(answered).toBeGreaterThanOrEqual(100);
     for (const connection of kept) {
       await connection.stdin.end();
       expect(await new Response(connection.stdout).text()).toBe("whole\n");

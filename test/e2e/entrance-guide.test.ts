@@ -42,9 +42,7 @@ describe.skipIf(missing.length > 0)("the entrance's guide in a lab of two", () =
   const untilSeen = (machine: string, what: string, isSo: (text: string) => boolean) =>
     waitFor(`${see} ${what}`, async () => {
       const { out, errors } = await type(machine, see);
-      if (isSo(out + errors)) return true;
-      await Bun.sleep(500);
-      return notYet(out + errors);
+      return isSo(out + errors) || notYet(out + errors);
     });
 
   beforeAll(async () => {
@@ -82,7 +80,7 @@ describe.skipIf(missing.length > 0)("the entrance's guide in a lab of two", () =
     const over = new AbortController();
     const answers: string[] = [];
     const visiting = (async () => {
-      for (; !over.signal.aborted; await Bun.sleep(100)) {
+      for (; !over.signal.aborted; await Bun.sleep(isLong ? 100 : 250)) {
         const { out, errors } = await lab.curlAt(other, `https://${host}`);
         answers.push(out + errors);
       }

@@ -9,7 +9,7 @@ import { machineAddress4, switchAddress4 } from "../../src/lab/switch.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun, run, type Ran } from "./binary.ts";
 import { pushExampleImages } from "./example-images.ts";
-import { Fleet, registryHost } from "./fleet.ts";
+import { Fleet, type FleetOptions } from "./fleet.ts";
 
 const programs = ["haproxy", "pebble", "pebble-challtestsrv", "openssl", "curl"];
 const dnsControl = `${switchAddress4}:8055`;
@@ -66,9 +66,13 @@ export class EntranceLab {
     this.#directory = join(fleet.directory, "internet");
   }
 
-  /** A lab whose registry mirrors docker.io, and whose machines ask the switch for names. `pushProxy` adds the image. */
-  static async up(subject: string, machines: number, options: AuthorityOptions = {}): Promise<EntranceLab> {
-    const fleet = await Fleet.up(subject, machines, {}, ["--registry-mirror", `docker.io=${registryHost}`]);
+  /** A lab whose machines ask the switch for names. `pushProxy` adds the image. */
+  static async up(
+    subject: string,
+    machines: number,
+    options: AuthorityOptions & FleetOptions = {},
+  ): Promise<EntranceLab> {
+    const fleet = await Fleet.up(subject, machines, options);
     const lab = new EntranceLab(fleet);
     try {
       await mkdir(lab.#directory);

@@ -8,10 +8,12 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { innerPid, isAlive } from "../../src/lab/processes.ts";
+import { defined } from "../../src/model/assert.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
 import { examplePrograms, pushExampleImages } from "./example-images.ts";
-import { Fleet, registryHost } from "./fleet.ts";
+import { Fleet } from "./fleet.ts";
 
 const missing = [...missingTools(), ...examplePrograms.filter((program) => Bun.which(program) === null)];
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -27,7 +29,7 @@ function apply(file: string): Promise<string> {
     const impatient = readFileSync(path, "utf8").replaceAll(/^( +for:) \w+$/gm, "$1 0s");
     writeFileSync((path = join(fleet.directory, file)), impatient);
   }
-  return fleet.text("n1", "apply", "-f", path, "--wait", "--timeout", "50s");
+  return fleet.text("n1", "apply", "-f", path, "--wait", "--timeout", "2m");
 }
 
 /** Until the page, as a program of the machine gets it from `localhost`, is as wanted. */
@@ -57,8 +59,14 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
       if (/^hello from site-\d\n$/.test(text)) seen.add(text);
       return seen.size === 3;
     });
-    // Half of the time after which a program that ignores the stop signal is killed.
-    await fleet.text("n2", "delete", "site", "--wait", "--timeout", "5s");
+    // A first process without a handler ignores the stop signal, and each update would wait for its stop timeout.
+    const first = defined(
+      fleet.containers("site")[0]?.pids.find((pid) => innerPid(pid) === 1),
+      "a first process",
+    );
+    process.kill(first, "SIGTERM");
+    await waitFor("the site ends on its stop signal", () => !isAlive(first));
+    await fleet.text("n2", "delete", "site", "--wait");
   },
   "wiki.yaml": async () => {
     await untilPage("n3", "3000/", (text) => text === "the database wiki\n");
@@ -101,8 +109,7 @@ test("every manifest of examples/ has a check here", () => {
 describe.skipIf(missing.length > 0)("the examples", () => {
   const applied = new Map<string, Promise<string>>();
   beforeAll(async () => {
-    const flags = ["--registry-mirror", `docker.io=${registryHost}`, "--metrics-listen", "[::]:9440"];
-    fleet = await Fleet.up("ex", 3, {}, flags);
+    fleet = await Fleet.up("ex", 3, { flags: ["--metrics-listen", "[::]:9440"] });
     await pushExampleImages(fleet);
     // All at once, to save time. A failure is told by the test of its file.
     for (const file of Object.keys(checks)) applied.set(file, apply(file));

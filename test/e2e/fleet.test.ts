@@ -164,7 +164,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
         ...[binaryPath, "lab", "exec", "--dir", join(fleet.directory, "lab"), "n1", "--"],
         ...[
           "timeout",
-          "10",
+          "120",
           binaryPath,
           "up",
           "--data-dir",
@@ -188,9 +188,13 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     expect(nonsense.code).not.toBe(124);
     expect(nonsense.errors).toMatch(/invite/i);
 
-    const { token } = await fleet.json<{ token: string }>("n3", "invite", "--ttl", "1s");
-    const until1 = performance.now() + 1_100;
-    await waitFor("the invite has expired", async () => performance.now() > until1);
+    const { token, expiresAtMs } = await fleet.json<{ token: string; expiresAtMs: number }>(
+      "n3",
+      "invite",
+      "--ttl",
+      "1s",
+    );
+    await waitFor("the invite has expired", () => Date.now() > expiresAtMs);
     const expired = await join1(token);
     expect(expired.code).not.toBe(0);
     expect(expired.code).not.toBe(124);

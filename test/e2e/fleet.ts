@@ -1,16 +1,37 @@
-/** A lab for one test file, driven by its commands alone; what runs is read from control groups. */
+/**
+ * A lab for tests. Commands run the built program, waits query the agents' API without starting a process,
+ * and the running containers are read from control groups.
+ */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import type { CohortView, DeploymentView, NodeView } from "../../src/model/views.ts";
 import { MusterClient } from "../../src/edge/client/muster-client.ts";
+import { AgentUnreachable } from "../../src/edge/client/failures.ts";
+import { ProblemError } from "../../src/model/problem.ts";
 import { processesByContainer } from "../../src/lab/cgroups.ts";
 import { allPids, argumentsOf } from "../../src/lab/processes.ts";
 import { buildBusyboxImage } from "../integration/registry.ts";
+import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, buildIfOld, labName, mustRun, run, type Ran } from "./binary.ts";
 
 export const registryHost = "10.99.255.254:5000";
+
+/** The environment variable with the directory of the shared lab (scripts/with-shared-lab.ts). */
+export const sharedLabVariable = "SHARED_LAB";
+
+/** Several labs run at a time on a saturated machine, where a ping can take longer than its 80 ms. */
+const stretchedTimers = ["--failure-timeout-factor", "3"];
+
+export interface FleetOptions {
+  /** The programs of machines that run another build. */
+  readonly programs?: Readonly<Record<string, string>>;
+  /** Further flags of `muster lab up`. */
+  readonly flags?: readonly string[];
+  /** Keeps the failure detector's default timers, as every lab of a long run does. */
+  readonly productionTimers?: boolean;
+}
 
 interface MachineStatus {
   readonly name: string;
@@ -39,7 +60,12 @@ const idleCommand = [
 
 export class Fleet {
   readonly name: string;
+  /** Holds the lab's disks and the registry, and has room for a test's files. */
   readonly directory: string;
+  /** Commands and queries use the first one. */
+  #namespaces: readonly string[] = ["default"];
+  /** True when another process started the lab, and removes it. */
+  #isAttached = false;
   #registry: Bun.Subprocess | undefined;
   #sockets = new Map<string, string>();
 
@@ -48,24 +74,22 @@ export class Fleet {
     this.directory = directory;
   }
 
-  /**
-   * A lab of this size, with a registry in its switch that holds `idle:1`.
-   * `programs` are of machines that run another build, `flags` those of `muster lab up`.
-   */
-  static async up(
-    subject: string,
-    machines: number,
-    programs: Readonly<Record<string, string>> = {},
-    flags: readonly string[] = [],
-  ): Promise<Fleet> {
+  /** Starts a lab of this size. A registry on its switch holds `idle:1` and mirrors docker.io. */
+  static async up(subject: string, machines: number, options: FleetOptions = {}): Promise<Fleet> {
+    const { programs = {}, flags = [], productionTimers = isLong } = options;
     await buildIfOld();
     const name = labName(subject);
     const fleet = new Fleet(name, await mkdtemp(join(tmpdir(), `muster-e2e-${name}-`)));
     try {
       await fleet.lab("down");
-      const others = Object.entries(programs).map(([machine, program]) => `--program=${machine}=${program}`);
-      await fleet.lab("up", String(machines), "--plain-http-registry", registryHost, ...others, ...flags);
-      for (const one of await fleet.status()) fleet.#sockets.set(one.name, one.socket);
+      await fleet.lab(
+        ...["up", String(machines), "--plain-http-registry", registryHost],
+        ...["--registry-mirror", `docker.io=${registryHost}`],
+        ...Object.entries(programs).map(([machine, program]) => `--program=${machine}=${program}`),
+        ...(productionTimers ? [] : stretchedTimers),
+        ...flags,
+      );
+      await fleet.#findSockets();
       await fleet.#startRegistry();
       await fleet.#pushIdle();
       return fleet;
@@ -75,11 +99,38 @@ export class Fleet {
     }
   }
 
+  /**
+   * Returns the lab of three that the test files of a run share, or a new one when a file runs alone.
+   * The caller breaks no machine, and keeps to these namespaces and to ports and deployment names of its own.
+   */
+  static async shared(namespace: string, ...further: readonly string[]): Promise<Fleet> {
+    const directory = process.env[sharedLabVariable];
+    const fleet =
+      directory === undefined ? await Fleet.up(namespace, 3) : new Fleet(labName("share"), directory);
+    fleet.#namespaces = [namespace, ...further];
+    fleet.#isAttached = directory !== undefined;
+    await fleet.#findSockets();
+    return fleet;
+  }
+
+  /** Removes the lab; from the shared lab, only the caller's deployments. */
   async down(): Promise<void> {
+    if (this.#isAttached) return this.#deleteDeployments();
     this.#registry?.kill("SIGKILL");
     await this.#registry?.exited;
     await this.lab("down");
     await rm(this.directory, { recursive: true, force: true });
+  }
+
+  /** Heals all links, starts the machines and agents that are off, and deletes all deployments. */
+  async reset(): Promise<void> {
+    await this.lab("heal");
+    for (const { name, power, agent } of await this.status()) {
+      if (power === "off") await this.lab("start", name);
+      else if (agent === "stopped") await this.lab("start-agent", name);
+    }
+    await this.untilWhole();
+    await this.#deleteDeployments();
   }
 
   get machines(): readonly string[] {
@@ -159,29 +210,30 @@ export class Fleet {
     return this.lab("status", "--json").then((text) => JSON.parse(text));
   }
 
-  /** As its steward knows it: where the machine under the lab is busy that one may not answer in time, and an older view is shown. */
+  /** Returns the leader's view of `name` or `namespace/name`. On a busy machine an agent may first return an older view. */
   inspect(machine: string, name: string): Promise<DeploymentView> {
-    return waitFor(`the steward of ${name} answers ${machine}`, async () => {
-      const view = await this.json<DeploymentView>(machine, "inspect", name);
-      return view.freshness.source === "steward" ? view : undefined;
+    return waitFor(`the leader of ${name} responds to ${machine}`, async () => {
+      const view = await this.client(machine).inspect(this.#keyOf(name));
+      return view.freshness.source === "steward" ? view : notYet(`the view is from ${view.freshness.source}`);
     });
   }
 
   cohort(machine: string, name: string): Promise<CohortView> {
-    return this.json(machine, "cohort", "show", name);
+    return this.client(machine).cohort(this.#keyOf(name));
   }
 
   nodes(machine: string): Promise<readonly NodeView[]> {
-    return this.json(machine, "nodes");
+    return this.client(machine).nodes();
   }
 
-  /** The machine whose node leads the deployment, as `machine` knows it. */
-  async steward(machine: string, name: string): Promise<string> {
-    const found = (await this.cohort(machine, name)).members.find((member) =>
-      member.roles.includes("steward"),
+  /** Returns the machine that leads the deployment, as soon as `machine` knows one. */
+  steward(machine: string, name: string): Promise<string> {
+    return waitFor(`${name} has a leader`, () =>
+      this.cohort(machine, name).then(
+        ({ members }) => members.find(({ roles }) => roles.includes("steward"))?.name,
+        retried,
+      ),
     );
-    if (found === undefined) throw new Error(`${name} has no steward`);
-    return found.name;
   }
 
   /** What runs of a deployment on all machines, whatever their agents say. */
@@ -202,39 +254,43 @@ export class Fleet {
       const slots = new Set(live.map((one) => one.replica));
       if (live.length !== count || slots.size !== count)
         return notYet(`running: ${live.map((one) => `${one.container} on ${one.machine}`).join(", ")}`);
-      const said = await this.on(machine, "inspect", name, "--json");
-      if (said.code !== 0) return notYet(said.errors);
-      const view: DeploymentView = JSON.parse(said.out);
-      return (view.running === count && view.replicas.length === count) || notYet(said.out);
+      return this.client(machine)
+        .inspect(this.#keyOf(name))
+        .then(
+          (view) =>
+            (view.running === count && view.replicas.length === count) || notYet(JSON.stringify(view)),
+          retried,
+        );
     });
   }
 
-  /** Until every machine that has power sees all of them alive. */
+  /** Waits until every machine sees all machines alive. */
   async untilWhole(): Promise<void> {
-    await waitFor("all machines see each other", async () => {
-      for (const machine of this.machines) {
-        const said = await this.on(machine, "nodes", "--json");
-        if (said.code !== 0) return notYet(`${machine}: ${said.errors}`);
-        const nodes: readonly NodeView[] = JSON.parse(said.out);
-        const alive = nodes.filter((node) => node.status === "alive").length;
-        if (alive < this.machines.length) return notYet(`${machine} sees ${alive}`);
-      }
-      return true;
-    });
+    for (const machine of this.machines)
+      await waitFor(`${machine} sees all machines`, () =>
+        this.nodes(machine).then((nodes) => {
+          const alive = nodes.filter(({ status }) => status === "alive").length;
+          return alive >= this.machines.length || notYet(`${alive} are alive`);
+        }, retried),
+      );
   }
 
-  /**
-   * Until a machine lists these and no other, all of them alive: where the machine under the lab is busy, one is suspected for a moment.
-   * `program` is the command line that is asked.
-   */
-  async untilListed(machine: string, names: readonly string[], program = binaryPath): Promise<void> {
+  /** Waits until a machine lists exactly these nodes, all alive. On a busy machine, a node may be suspect for a moment. */
+  async untilListed(machine: string, names: readonly string[]): Promise<void> {
     const wanted = names.map((name) => `${name} alive`).join();
-    await waitFor(`${machine} lists ${wanted}`, async () => {
-      const said = await run([program, "nodes", "--json"], this.#env(machine));
-      if (said.code !== 0) return notYet(said.errors);
-      const nodes: readonly NodeView[] = JSON.parse(said.out);
-      const listed = nodes.map(({ name, status }) => `${name} ${status}`).join();
-      return listed === wanted || notYet(listed);
+    await waitFor(`${machine} lists ${wanted}`, () =>
+      this.nodes(machine).then((nodes) => {
+        const listed = nodes.map(({ name, status }) => `${name} ${status}`).toSorted();
+        return listed.join() === wanted || notYet(listed.join());
+      }, retried),
+    );
+  }
+
+  /** Waits until `witness` has declared a machine dead. */
+  async untilDead(witness: string, machine: string): Promise<void> {
+    await waitFor(`${witness} declares ${machine} dead`, async () => {
+      const status = (await this.nodes(witness)).find(({ name }) => name === machine)?.status;
+      return status === "dead" || notYet(`its status is ${status}`);
     });
   }
 
@@ -260,7 +316,29 @@ export class Fleet {
   #env(machine: string): Record<string, string> {
     const socket = this.#sockets.get(machine);
     if (socket === undefined) throw new Error(`no machine ${machine}`);
-    return { MUSTER_SOCKET: socket };
+    return {
+      MUSTER_SOCKET: socket,
+      ...(this.#namespace === "default" ? {} : { MUSTER_NAMESPACE: this.#namespace }),
+    };
+  }
+
+  get #namespace(): string {
+    return this.#namespaces[0] ?? "default";
+  }
+
+  #keyOf(text: string): { readonly namespace: string; readonly name: string } {
+    const [name = "", namespace = this.#namespace] = text.split("/").toReversed();
+    return { namespace, name };
+  }
+
+  async #findSockets(): Promise<void> {
+    for (const { name, socket } of await this.status()) this.#sockets.set(name, socket);
+  }
+
+  async #deleteDeployments(): Promise<void> {
+    for (const namespace of this.#namespaces)
+      if ((await this.client("n1").deployments(namespace)).length > 0)
+        await this.text("n1", "delete", "--all", "-n", namespace, "--yes", "--wait");
   }
 
   async #startRegistry(): Promise<void> {
@@ -300,4 +378,10 @@ export class Fleet {
     ]);
     await this.push(layout, "1", "idle");
   }
+}
+
+/** Turns an agent's refusal or absence into a reason to poll again. Any other error ends the wait. */
+export function retried(error: unknown): ReturnType<typeof notYet> {
+  if (error instanceof ProblemError || error instanceof AgentUnreachable) return notYet(error.message);
+  throw error;
 }

@@ -1,7 +1,7 @@
 /** A machine is stolen: the others change their keys under load, and it gets in nowhere. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import type { NodeView, StatusView } from "../../src/model/views.ts";
-import { notYet, waitFor } from "../wait-for.ts";
+import type { StatusView } from "../../src/model/views.ts";
+import { waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 import { Requests } from "./requests.ts";
@@ -19,14 +19,6 @@ describe.skipIf(missing.length > 0)("a machine that never comes back", () => {
   });
   afterAll(async () => fleet?.down());
 
-  const membersOf = async (machine: string): Promise<readonly string[]> =>
-    (await fleet.json<readonly NodeView[]>(machine, "nodes")).map(({ name, status }) => `${name} ${status}`);
-  const isDead = (name: string) =>
-    waitFor(`${name} is dead`, async () => {
-      const members = await membersOf("n1");
-      return members.includes(`${name} dead`) || notYet(members.join(", "));
-    });
-
   test("no request fails while the keys change, who was away comes in by itself, and the forgotten one does not", async () => {
     const web = {
       ...{ name: "web", image: fleet.image, replicas: 4, ports: [`${port}:80`], command: server },
@@ -38,7 +30,7 @@ describe.skipIf(missing.length > 0)("a machine that never comes back", () => {
     await fleet.text("n1", "run", fleet.image, "--wait", "-r", "4", "--name", "store", "-v", "data:/data");
     for (const machine of ["n3", "n4"]) {
       await fleet.lab("kill", machine);
-      await isDead(machine);
+      await fleet.untilDead("n1", machine);
     }
     await waitFor("web is whole again", async () => (await fleet.inspect("n1", "web")).running === 4);
     const addresses = (await fleet.status())

@@ -119,7 +119,7 @@ describe.skipIf(missing.length > 0)("a full disk", () => {
 
   test("a machine with a full disk can stop what it runs, and leave", async () => {
     await fill();
-    expect(await fleet.text(machine, "stop", "talk", "--wait", "--timeout", "20s")).toContain("talk");
+    expect(await fleet.text(machine, "stop", "talk", "--wait")).toContain("talk");
     await fleet.text(machine, "down");
     expect([...fleet.containers("rock"), ...fleet.containers("talk")]).toEqual([]);
   });

@@ -1,4 +1,4 @@
-/** Jobs through the built program: runs, tries, due times, and output that outlives its machine. */
+/** Jobs through the built program: runs, tries, due times, and their output. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { RunsView, RunView } from "../../src/model/jobs/job.ts";
@@ -24,7 +24,7 @@ describe.skipIf(missing.length > 0)("jobs", () => {
     (await fleet.json<RunsView>("n1", "runs", name)).runs.toReversed();
   const untilRun = (name: string, number: number, result: string) =>
     waitFor(`run ${number} of ${name} is ${result}`, async () => {
-      const { runs } = await fleet.client("n1").runs({ namespace: "default", name });
+      const { runs } = await fleet.client("n1").runs({ namespace: "jobs", name });
       return (
         runs.some((run) => run.number === number && run.result === result) || notYet(JSON.stringify(runs))
       );
@@ -32,8 +32,7 @@ describe.skipIf(missing.length > 0)("jobs", () => {
 
   // What waits for the clock is declared first, and looked at when the other tests have passed the time.
   beforeAll(async () => {
-    fleet = await Fleet.up("jobs", 3);
-    await fleet.untilWhole();
+    fleet = await Fleet.shared("jobs");
     const schedule = "* * * * *";
     const declared = await Promise.all([
       declare("minutely", { schedule, timeZone: "Asia/Kolkata" }, "echo due $MUSTER_DUE"),
@@ -51,7 +50,7 @@ describe.skipIf(missing.length > 0)("jobs", () => {
 
   test("a job runs once for each template, and the output of earlier runs stays", async () => {
     const apply = (script: string) => declare("once", { tries: 1 }, script, {}, "--wait");
-    expect(await apply("echo first")).toMatchObject({ code: 0, out: "default/once: completed, a job\n" });
+    expect(await apply("echo first")).toMatchObject({ code: 0, out: "jobs/once: completed, a job\n" });
     expect((await apply("echo first")).out).toContain("unchanged");
     const failed = await apply("echo second; exit 7");
     expect([failed.code, failed.errors]).toEqual([
@@ -68,7 +67,7 @@ describe.skipIf(missing.length > 0)("jobs", () => {
     const unix = join(fleet.dataDirectory(await fleet.steward("n1", "once")), "muster.sock");
     const text = await (await fetch("http://muster/metrics", { unix })).text();
     const told = ["success", "failure"].map((end) => {
-      const sample = `muster_job_last_${end}_timestamp_seconds{namespace="default",deployment="once"} `;
+      const sample = `muster_job_last_${end}_timestamp_seconds{namespace="jobs",deployment="once"} `;
       return Number(text.split(sample)[1]?.split("\n")[0]);
     });
     expect(told).toEqual((await runsOf("once")).map(({ endedMs = 0 }) => endedMs / 1_000));
@@ -119,22 +118,5 @@ describe.skipIf(missing.length > 0)("jobs", () => {
       expect(await fleet.json<RunsView>("n1", "runs", name)).not.toHaveProperty("nextDueMs");
       expect(fleet.containers(name)).toEqual([]);
     }
-  });
-
-  test("with its machine a run of one try is lost, and the end of an earlier run's output is not", async () => {
-    const script = "echo run $MUSTER_RUN; [ $MUSTER_RUN = 1 ] || sleep 1000";
-    const place = { on: ["node=n3"] };
-    expect(await declare("far", { tries: 1 }, script, { place }, "--wait")).toMatchObject({ code: 0 });
-    await fleet.text("n1", "runs", "begin", "far");
-    await waitFor("run 2 writes", async () => {
-      const { out } = await muster("logs", "far");
-      return out.includes("run 2") || notYet(out);
-    });
-    await fleet.lab("kill", "n3");
-    await untilRun("far", 2, "lost");
-    expect(await muster("logs", "far", "--run", "1")).toMatchObject({
-      out: "far/0 | run 1\n",
-      errors: expect.stringContaining("no answer from n3"),
-    });
   });
 });

@@ -68,10 +68,7 @@ describe.skipIf(missing.length > 0 || !canRun("a database that moves", ["sqlite3
         // Cutting the power takes longer than a step.
         for (const pid of agent) process.kill(pid, "SIGSTOP");
         await fleet.lab("kill", ends[end]);
-        await waitFor("the fleet misses the machine", async () => {
-          const lost = (await fleet.client("n3").nodes()).find(({ name }) => name === ends[end]);
-          return lost?.status === "dead" || notYet(`it is ${lost?.status}`);
-        });
+        await fleet.untilDead("n3", ends[end]);
         await fleet.lab("start", ends[end]);
         await waitFor("one machine has the volume and runs the database, and no copy is left", async () => {
           const holders = fleet.machines.filter((machine) => has(machine, /^(\.incoming|\.whole|data$)/));

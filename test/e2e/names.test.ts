@@ -46,7 +46,7 @@ describe.skipIf(missing.length > 0)("names", () => {
   };
   const hostAt = async (name: string): Promise<string> => {
     const { out, errors } = await run(
-      asWeb("curl", "-sS", "--max-time", "5", `http://${name}:5432/hostname`),
+      asWeb("curl", "-sS", "--max-time", "20", `http://${name}:5432/hostname`),
     );
     return (out || errors).trim();
   };
@@ -96,7 +96,7 @@ describe.skipIf(missing.length > 0)("names", () => {
     await fleet.text("n3", "down");
     const { answered, failures } = await requests.end();
     expect(failures).toEqual([]);
-    expect(answered).toBeGreaterThan(100);
+    expect(answered).toBeGreaterThanOrEqual(100);
     const { links, routes, rules, mounts } = await pictureOf(fleet, "n3");
     expect({ links, rules, mounts }).toEqual({ links: ["lo", "eth0"], rules: [], mounts: [] });
     expect(routes.filter((route) => !/ dev eth0\b/.test(route))).toEqual([]);

@@ -7,7 +7,7 @@ import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { binaryPath, mustRun } from "./binary.ts";
 import { pushExampleImages } from "./example-images.ts";
-import { Fleet, registryHost } from "./fleet.ts";
+import { Fleet } from "./fleet.ts";
 
 const root = join(import.meta.dir, "../..");
 const page = readFileSync(join(root, "docs/guide/nightly-copies.md"), "utf8");
@@ -20,7 +20,7 @@ afterAll(async () => fleet?.down());
 test.skipIf(!isLong || !canRun("the recipe for nightly copies", Object.keys(programs)))(
   "a copy is made, and restored on another machine when the first is lost",
   async () => {
-    const lab = (fleet = await Fleet.up("night", 3, {}, ["--registry-mirror", `docker.io=${registryHost}`]));
+    const lab = (fleet = await Fleet.up("night", 3));
     await pushExampleImages(lab, { "library/copy-tools:1": { programs, settings: [] } });
     symlinkSync(join(root, "examples"), join(lab.directory, "examples"), "dir");
     const type = (machine: string, lines: string): Promise<string> =>

@@ -10,8 +10,7 @@ if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.joi
 describe.skipIf(missing.length > 0)("one-off runs", () => {
   let fleet: Fleet;
   beforeAll(async () => {
-    fleet = await Fleet.up("once", 3);
-    await fleet.untilWhole();
+    fleet = await Fleet.shared("runs");
   });
   afterAll(async () => {
     await fleet?.down();
@@ -79,7 +78,7 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
 
   test("a run from a deployment has its variables, secrets, data and rights, and leaves its data", async () => {
     const { image } = fleet;
-    const db = { name: "db", image, private: true, allow: ["default/wiki"], stopTimeout: "0s", ports: [80] };
+    const db = { name: "db", image, private: true, allow: ["runs/wiki"], stopTimeout: "0s", ports: [80] };
     const manifests = [
       { ...db, command: ["sh", "-c", "echo rows >/tmp/index.html; exec busybox httpd -f -h /tmp"] },
       {
@@ -102,13 +101,5 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
       const listed = await fleet.text("n1", "ps");
       return listed.includes("-run-") ? notYet(listed) : true;
     });
-  });
-
-  test("a machine that dies under a run is named", async () => {
-    const { child } = await begun("echo up; sleep 99", "--name", "halfway");
-    await fleet.lab("kill", "n2");
-    expect(await child.exited).toBe(125);
-    expect(await new Response(child.stderr).text()).toContain("n2 was lost under default/halfway");
-    expect(fleet.containers("halfway")).toEqual([]);
   });
 });

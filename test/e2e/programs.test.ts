@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun, run } from "./binary.ts";
 import { pushExampleImages } from "./example-images.ts";
-import { Fleet, registryHost } from "./fleet.ts";
+import { Fleet } from "./fleet.ts";
 
 const python = "/usr/bin/python3";
 const missing = [...missingTools(), ...[python, "curl"].filter((program) => Bun.which(program) === null)];
@@ -37,7 +37,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
   }
 
   beforeAll(async () => {
-    fleet = await Fleet.up("progr", 1, {}, ["--registry-mirror", `docker.io=${registryHost}`]);
+    fleet = await Fleet.up("progr", 1);
     const library = (await mustRun([python, "-c", "import os; print(os.path.dirname(os.__file__))"])).trim();
     const trees = readdirSync(library)
       .filter((name) => /\.py$|^(collections|email|encodings|http|json|lib-dynload|re|urllib)$/.test(name))

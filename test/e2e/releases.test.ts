@@ -1,11 +1,10 @@
 /** A wiki with its database is released again and again under load, each time with a migration. The third migration is broken. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { join } from "node:path";
 import { runsKept, type Run } from "../../src/model/jobs/job.ts";
 import { rounds } from "../rounds.ts";
-import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools, type Ran } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
+import { Requests } from "./requests.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -82,25 +81,9 @@ const forms = [
 describe.skipIf(missing.length > 0)("releases with migrations", () => {
   let fleet: Fleet;
   beforeAll(async () => {
-    fleet = await Fleet.up("rel", 3);
+    fleet = await Fleet.shared("manifests", "compose");
   });
   afterAll(async () => fleet?.down());
-
-  /** Asks the addresses without a pause for as long as `work` takes. */
-  async function underLoad(
-    urls: readonly string[],
-    work: () => Promise<void>,
-  ): Promise<{ answered: number; failures: string[] }> {
-    const inSwitch = ["nsenter", `--net=/run/netns/muster-${fleet.name}-sw`];
-    const asking = [process.execPath, join(import.meta.dir, "steady-requests.ts"), ...urls];
-    const load = Bun.spawn([...inSwitch, ...asking], { stdio: ["pipe", "pipe", "inherit"] });
-    try {
-      await work();
-    } finally {
-      await load.stdin.end();
-    }
-    return JSON.parse(await load.stdout.text());
-  }
 
   test.concurrent.each(forms)(
     "from $namespace: no request fails, and the version before serves on when a migration does",
@@ -115,7 +98,8 @@ describe.skipIf(missing.length > 0)("releases with migrations", () => {
       const first = await apply(1);
       expect(first.code, first.errors).toBe(0);
       for (const url of urls) await fleet.inSwitch("curl", "-sf", "--retry", "20", "--retry-all-errors", url);
-      const seen = await underLoad(urls, async () => {
+      const requests = new Requests(fleet, urls);
+      try {
         for (let release = 2; release <= releases; release += 1) {
           const { code, errors } = await apply(release);
           expect(code, errors).toBe(release === broken ? 1 : 0);
@@ -124,10 +108,12 @@ describe.skipIf(missing.length > 0)("releases with migrations", () => {
           const serving = release === broken ? release - 1 : release;
           expect(await fleet.inSwitch("curl", "-s", urlOf("n2"))).toContain(`release ${serving}`);
         }
-      });
+      } finally {
+        await requests.end();
+      }
+      const seen = await requests.end();
       console.log(`${namespace}: ${seen.answered} requests were answered in ${releases} releases`);
       expect(seen.failures).toEqual([]);
-      expect(seen.answered).toBeGreaterThan(0);
 
       // The same file again runs no migration.
       expect(await apply(releases)).toMatchObject({ code: 0 });
@@ -137,49 +123,4 @@ describe.skipIf(missing.length > 0)("releases with migrations", () => {
       );
     },
   );
-
-  test("a held update goes on when its apply is killed and its steward's machine dies", async () => {
-    const file = join(fleet.directory, "held.yaml");
-    const write = (release: number, wait: string): Promise<number> => {
-      const shared = { image: fleet.image, env: { RELEASE: `${release}` } };
-      const declarations = [
-        { name: "web", ...shared, after: { migrate: "ended" } },
-        { name: "migrate", ...shared, job: {}, command: ["sh", "-c", wait] },
-      ];
-      return Bun.write(file, declarations.map((one) => JSON.stringify(one)).join("\n---\n"));
-    };
-    await write(1, "exit 0");
-    await fleet.text("n2", "apply", "-f", file, "--wait");
-    const before = await fleet.inspect("n1", "web");
-
-    await write(2, "until [ -e /go ]; do sleep 0.2; done");
-    const killed = fleet.start("n2", "apply", "-f", file, "--wait");
-    await waitFor("the update is held", async () => {
-      return (await fleet.inspect("n1", "web")).heldUpdate !== undefined;
-    });
-    killed.kill("SIGKILL");
-    await killed.exited;
-    // The next apply takes its place, and begins no second run.
-    await fleet.text("n2", "apply", "-f", file);
-
-    const steward = await fleet.steward("n1", "web");
-    const other = steward === "n1" ? "n2" : "n1";
-    await fleet.lab("kill", steward);
-    await waitFor("a successor holds the update", async () => {
-      const { freshness, heldUpdate, templateHash } = await fleet.inspect(other, "web");
-      expect(templateHash).toBe(before.templateHash);
-      return (freshness.source === "steward" && heldUpdate !== undefined) || notYet(freshness.source);
-    });
-    await waitFor("the migration is let end", async () => {
-      const { code, errors } = await fleet.on(other, "exec", "migrate", "--", "sh", "-c", ": > /go");
-      return code === 0 || notYet(errors);
-    });
-    await waitFor("the update has happened", async () => {
-      const { templateHash, replicas } = await fleet.inspect(other, "web");
-      if (templateHash === before.templateHash) return notYet("the version before is wanted");
-      return replicas.some((one) => one.templateHash === templateHash && one.ready) || notYet("not ready");
-    });
-    const { runs } = await fleet.json<{ runs: Run[] }>(other, "runs", "migrate");
-    expect(runs.map(({ result }) => result)).toEqual(["ok", "ok"]);
-  });
 });

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools, mustRun } from "./binary.ts";
 import { pushExampleImages } from "./example-images.ts";
-import { Fleet, registryHost } from "./fleet.ts";
+import { Fleet } from "./fleet.ts";
 
 const python = "/usr/bin/python3";
 const missing = [...missingTools(), ...(Bun.which(python) === null ? [python] : [])];
@@ -21,7 +21,7 @@ while True:
 describe.skipIf(missing.length > 0)("routes", () => {
   let fleet: Fleet;
   async function apply(manifest: object): Promise<void> {
-    const file = join(fleet.directory, "manifest.json");
+    const file = join(fleet.directory, "routes.json");
     await Bun.write(file, JSON.stringify({ image, ...manifest }));
     await fleet.text("n1", "apply", "--wait", "-f", file);
   }
@@ -52,7 +52,7 @@ describe.skipIf(missing.length > 0)("routes", () => {
   }
 
   beforeAll(async () => {
-    fleet = await Fleet.up("route", 2, {}, ["--registry-mirror", `docker.io=${registryHost}`]);
+    fleet = await Fleet.shared("shop", "muster");
     const library = (await mustRun([python, "-c", "import os; print(os.path.dirname(os.__file__))"])).trim();
     const trees = readdirSync(library)
       .filter((name) => /\.py$|^(collections|email|encodings|http|json|lib-dynload|re|urllib)$/.test(name))

@@ -38,8 +38,7 @@ describe.skipIf(missing.length > 0)("secrets", () => {
   };
 
   beforeAll(async () => {
-    fleet = await Fleet.up("secrets", 3);
-    await fleet.untilWhole();
+    fleet = await Fleet.shared("secrets");
     await set("secret", "pw", "first\n");
     await set("secret", "key", "old key\n");
     await set("config", "conf", "a long first line\n");
@@ -51,7 +50,7 @@ describe.skipIf(missing.length > 0)("secrets", () => {
   test("a changed password replaces the replicas that use it, and no others", async () => {
     const [users, readers] = [await promises("user"), await promises("reader")];
     const ran = await set("secret", "pw", "second\n");
-    expect(ran.out, ran.errors).toContain("default/user: runs with version 2");
+    expect(ran.out, ran.errors).toContain("secrets/user: runs with version 2");
     const after = await fleet.inspect("n1", "user");
     expect(after.replicas.filter(({ promise }) => users.includes(promise))).toEqual([]);
     for (const { replica } of after.replicas)
@@ -65,7 +64,7 @@ describe.skipIf(missing.length > 0)("secrets", () => {
     const ran = await set("secret", "pw", "wrong\n");
     expect([ran.code, ran.errors]).toEqual([1, expect.stringContaining("exited with 3")]);
     expect(ran.errors).toContain("next: set a value that works");
-    expect((await apply()).out).toContain("default/user: unchanged");
+    expect((await apply()).out).toContain("secrets/user: unchanged");
     for (const words of [["ps"], ["inspect", "user"], ["secret", "ls"]])
       expect(await fleet.text("n1", ...words)).toMatch(/stays on .*version 2: version 3 has failed/);
     const { replicas } = await fleet.inspect("n1", "user");

@@ -1,4 +1,4 @@
-/** What a manifest declares, seen from inside what runs: field by field, on one machine. */
+/** What a manifest declares, seen from inside what runs: field by field. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -57,19 +57,18 @@ stopTimeout: 1s
 describe.skipIf(missing.length > 0)("a spec", () => {
   let fleet: Fleet;
   beforeAll(async () => {
-    fleet = await Fleet.up("spec", 1);
+    fleet = await Fleet.shared("spec");
   });
   afterAll(async () => fleet?.down());
 
-  const apply = (text: string) =>
-    fleet.withInput("n1", text, "apply", "-f", "-", "--wait", "--timeout", "30s");
+  const apply = (text: string) => fleet.withInput("n1", text, "apply", "-f", "-", "--wait");
   const logs = (container: string): Promise<string> => fleet.text("n1", "logs", "all/0", "-c", container);
 
   test("of several containers is carried out, field by field", async () => {
     expect((await fleet.withInput("n1", manifest(fleet.image, "64Mi"), "plan", "-f", "-")).code).toBe(5);
     expect(await apply(manifest(fleet.image, "64Mi"))).toMatchObject({
       code: 0,
-      out: "default/all: running, 1 replica\n",
+      out: "spec/all: running, 1 replica\n",
     });
     await waitFor(
       "the side container has the page",
@@ -103,9 +102,9 @@ describe.skipIf(missing.length > 0)("a spec", () => {
     const again = await fleet.withInput("n1", other, "plan", "-f", "-");
     expect([again.code, again.out]).toEqual([
       0,
-      "default/all: unchanged\nplan: 0 to create, 0 to change, 1 unchanged; nothing was done\n",
+      "spec/all: unchanged\nplan: 0 to create, 0 to change, 1 unchanged; nothing was done\n",
     ]);
-    expect((await apply(other)).out).toBe("default/all: unchanged, 1 replica\n");
+    expect((await apply(other)).out).toBe("spec/all: unchanged, 1 replica\n");
     expect((await fleet.inspect("n1", "all")).replicas).toMatchObject([
       { promise: before.replicas[0]?.promise, restarts: 0 },
     ]);

@@ -1,11 +1,14 @@
 /**
  * Asks each of the given URLs in turn, every few milliseconds and each time over a new connection,
- * until its input ends; then prints how many requests were answered and what became of the others.
+ * until its input has ended and 100 requests were made; then prints how many requests were answered and what became of the others.
  * A process of its own, because it runs in a lab's network.
  */
+import { isLong } from "../rounds.ts";
+
 const [...urls] = process.argv.slice(2);
-const pauseMs = 10;
-const answerWaitMs = 5_000;
+const pauseMs = isLong ? 10 : 40;
+const requestsMin = 100;
+const answerWaitMs = 20_000;
 
 let answered = 0;
 const failures: string[] = [];
@@ -24,12 +27,10 @@ async function ask(url: string): Promise<void> {
   }
 }
 
-while (!over.signal.aborted) {
+while (!over.signal.aborted || answered + failures.length < requestsMin) {
   for (const url of urls) await ask(url);
   await Bun.sleep(pauseMs);
 }
 await ended;
 console.log(JSON.stringify({ answered, failures }));
 process.exit(0);
-
-export {};

@@ -141,9 +141,7 @@ describe.skipIf(missing.length > 0)("a lab of two", () => {
     const other = voter === "n1" ? "n2" : "n1";
     const { stores } = fleet.client(other);
     await fleet.lab("kill", voter);
-    await waitFor("the death is known", async () =>
-      (await fleet.nodes(other)).some(({ status }) => status === "dead"),
-    );
+    await fleet.untilDead(other, voter);
     expect(textOf((await stores.get(store, "commit", { stale: true }))?.bytes)).toBe("abc");
     const write = () => stores.put(store, "next", Buffer.from("def"), {});
     const refusal = await write().catch((error: unknown) => error);

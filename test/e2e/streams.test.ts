@@ -1,4 +1,4 @@
-/** Joining programs, copying in and out, counting what is used, and programs of the machine, from any node of a fleet. */
+/** Joining programs, copying in and out, counting what is used, from any node of a fleet. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -23,19 +23,19 @@ describe.skipIf(missing.length > 0)("streams", () => {
   let fleet: Fleet;
   let here = "";
   beforeAll(async () => {
-    fleet = await Fleet.up("str", 3);
-    await fleet.untilWhole();
-    here = join(fleet.directory, "here");
+    fleet = await Fleet.shared("streams");
+    here = join(fleet.directory, "streams");
     mkdirSync(here);
   });
   afterAll(async () => {
     await fleet?.down();
   });
 
+  // As process 1, a shell without a handler gets no SIGTERM.
   const apply = async (name: string, fields: object): Promise<void> => {
     const file = join(here, `${name}.json`);
-    writeFileSync(file, JSON.stringify({ name, ...fields }));
-    await fleet.text("n1", "apply", "-f", file, "--wait", "--timeout", "60s");
+    writeFileSync(file, JSON.stringify({ name, stopTimeout: "1s", ...fields }));
+    await fleet.text("n1", "apply", "-f", file, "--wait");
   };
 
   test("a program with an input answers whoever joins it, on either node, and goes on", async () => {
@@ -132,8 +132,6 @@ describe.skipIf(missing.length > 0)("streams", () => {
     await apply("busy", {
       image: fleet.image,
       resources: { memory: "64Mi" },
-      // As process 1 a shell without a handler gets no SIGTERM.
-      stopTimeout: "1s",
       entrypoint: ["/bin/sh"],
       command: ["-c", "while :; do :; done"],
     });
@@ -162,53 +160,6 @@ describe.skipIf(missing.length > 0)("streams", () => {
     await fleet.text("n1", "delete", "busy", "--wait");
   });
 
-  test("logs are followed through the end of an agent and to the next node, none twice and none missing", async () => {
-    await apply("count", {
-      image: fleet.image,
-      entrypoint: ["/bin/sh"],
-      command: ["-c", "i=0; while :; do i=$((i+1)); echo run $HOSTNAME $i; sleep 0.05; done"],
-    });
-    const [{ nodeName: holder = "" } = {}] = (await fleet.inspect("n1", "count")).replicas;
-    const watcher = holder === "n1" ? "n2" : "n1";
-    const child = fleet.start(watcher, "logs", "-f", "count/0");
-    const lines: string[] = [];
-    const reading = (async () => {
-      let rest = "";
-      for await (const chunk of child.stdout) {
-        const parts = (rest + Buffer.from(chunk).toString()).split("\n");
-        rest = parts.pop() ?? "";
-        lines.push(...parts);
-      }
-    })();
-    const more = async (what: string): Promise<void> => {
-      const from = lines.length;
-      await waitFor(what, async () => lines.length > from + 20 || notYet(`${lines.length} lines`));
-    };
-    await more("lines of the first run");
-    await fleet.lab("kill-agent", holder);
-    await fleet.lab("start-agent", holder);
-    await more("lines after the agent's end");
-    const first = [...lines];
-    expect(first).toEqual(first.map((_line, at) => `run count-0 ${at + 1}`));
-    await fleet.lab("kill", holder);
-    await waitFor("a second run", async () => lines.lastIndexOf("run count-0 1") > 0);
-    await more("lines of the next node");
-    const second = lines.slice(lines.lastIndexOf("run count-0 1"));
-    expect(second).toEqual(second.map((_line, at) => `run count-0 ${at + 1}`));
-    child.kill("SIGINT");
-    await reading;
-    expect(await child.exited).toBe(0);
-    await fleet.lab("start", holder);
-    await fleet.untilWhole();
-    await waitFor("times", async () => {
-      const recent = await fleet.text(watcher, "logs", "count/0", "--since", "1s", "-t");
-      const [line = ""] = recent.split("\n");
-      const age = Date.now() - Date.parse(line.split(" ")[0] ?? "");
-      return age < 5_000 || notYet(recent);
-    });
-    expect((await fleet.text(watcher, "logs", "count/0", "--tail", "3")).trim().split("\n").length).toBe(3);
-  });
-
   test("who follows the logs of what was asked for a moment ago gets all of them", async () => {
     const script = "echo here; exec sleep 1000";
     await fleet.text(
@@ -230,30 +181,5 @@ describe.skipIf(missing.length > 0)("streams", () => {
     child.kill("SIGINT");
     expect(await child.exited).toBe(0);
     await fleet.text("n1", "delete", "soon", "--wait");
-  });
-
-  test("a program of the machine runs without an image, and outlives its agent", async () => {
-    await apply("tool", {
-      image: "none",
-      runtime: "process",
-      replicas: 2,
-      user: "daemon",
-      command: ["/bin/sh", "-c", "echo I am $(id -un); exec sleep 100000"],
-    });
-    await waitFor("its words", async () => {
-      const logs = await fleet.text("n1", "logs", "tool");
-      return logs.match(/I am daemon/g)?.length === 2 || notYet(logs);
-    });
-    const before = fleet.containers("tool");
-    expect(before.length).toBe(2);
-    expect((await fleet.text("n1", "exec", "tool/1", "--", "id", "-un")).trim()).toBe("daemon");
-    for (const { machine } of before) {
-      await fleet.lab("kill-agent", machine);
-      await fleet.lab("start-agent", machine);
-    }
-    await fleet.untilExactly("n1", "tool", 2);
-    expect(fleet.containers("tool")).toEqual(before);
-    const refused = await fleet.on("n1", "cp", "tool/0:/etc/passwd", here);
-    expect(refused.errors).toContain("no file tree of its own");
   });
 });

@@ -5,14 +5,17 @@
 import { once } from "node:events";
 import { connect as connectH2, type ClientHttp2Session } from "node:http2";
 import { connect, type TLSSocket } from "node:tls";
+import { createRng } from "../../../src/core/rng.ts";
+import { isLong, runSeed } from "../../rounds.ts";
 import type { Way, Visits } from "./visitors.ts";
 
 const [host = "", rootFile = "", streams = "", ...addresses] = process.argv.slice(2);
 const ca = await Bun.file(rootFile).text();
-const pauseMs = 25;
+const pauseMs = isLong ? 25 : 60;
 const answerWaitMs = 15_000;
 /** Of one way at one address. A lab may have a tenth of a processor, and would else fall behind for good. */
 const underWayMax = 16;
+const rng = createRng(runSeed);
 
 const done: Record<Way, number> = { fresh: 0, kept: 0, h2: 0, socket: 0, events: 0 };
 const goodbyes = { socket: 0, events: 0 };
@@ -35,7 +38,7 @@ function inTime<T>(work: Promise<T>): Promise<T> {
 
 /** One request in four is a POST. */
 async function request(send: (method: string, body: string) => Promise<string>): Promise<void> {
-  const [method, body] = Math.random() < 0.25 ? ["POST", `order ${++turn}`] : ["GET", ""];
+  const [method, body] = rng.int(4) === 0 ? ["POST", `order ${++turn}`] : ["GET", ""];
   const began = performance.now();
   const answer = await inTime(send(method, body)).catch((error: unknown) => {
     throw new Error(`${method}: ${String(error)}`);
