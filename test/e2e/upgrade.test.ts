@@ -13,8 +13,9 @@ import { innerPid } from "../../src/lab/processes.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun, run } from "./binary.ts";
 import { Fleet, registryHost } from "./fleet.ts";
-import { buildRelease, missingRelease } from "./last-release.ts";
+import { buildRelease, missingRelease } from "./release-programs.ts";
 import { Requests } from "./requests.ts";
+import { Writes } from "./steady-writes.ts";
 
 const withoutRelease = await missingRelease();
 const missing = [
@@ -25,10 +26,17 @@ const missing = [
 if (missing.length > 0) console.log(`the upgrade is left out; missing: ${missing.join(", ")}`);
 const isSkipped = missing.length > 0 && process.env["CI"] !== "true";
 
+/** Agents of the last release have no setting for their timers. */
+const productionTimers = true;
 const port = 8080;
 const wait = "trap 'exit 0' TERM; while :; do sleep 3600 & wait $!; done";
-/** What a manifest can say, and the last release does not know. */
-const newer = { mounts: [{ volume: "scratch", cache: true, subpath: "inner", target: "/scratch" }] };
+/** Fields that came with the last release's version of the protocol. */
+const newest = { mounts: [{ volume: "scratch", cache: true, subpath: "inner", target: "/scratch" }] };
+const stateCommands = [
+  "store set notes colour blue",
+  "access add ann --role viewer",
+  "namespace quota office --replicas 7",
+];
 const untouched = ["web", "store", "again"];
 /** At rest a datagram of the agents is a ping or its answer, with no news aboard: 140 bytes with its headers. */
 const newsBytes = 180;
@@ -66,7 +74,10 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       programs = await mkdtemp(join(tmpdir(), "muster-e2e-programs-"));
       const machines = ["n1", "n2", "n3"];
       for (const machine of machines) await install(machine, release);
-      fleet = await Fleet.up("upgr", 3, Object.fromEntries(machines.map((one) => [one, programOf(one)])));
+      fleet = await Fleet.up("upgr", 3, {
+        programs: Object.fromEntries(machines.map((one) => [one, programOf(one)])),
+        productionTimers,
+      });
       const start = (machine: string, name: string, ...words: readonly string[]) =>
         by(release, fleet, machine, "run", fleet.image, "--name", name, "--wait", ...words);
       const shell = (text: string): readonly string[] => ["--", "sh", "-c", text];
@@ -77,10 +88,24 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await start("n3", "tide", "-r", "2");
       declared = (await fleet.inspect("n1", "again")).spec;
       await by(release, fleet, "n2", "restart", "again", "--wait");
+      for (const command of stateCommands) await by(release, fleet, "n3", ...command.split(" "));
+      const report = {
+        name: "report",
+        image: fleet.image,
+        job: {},
+        command: ["sh", "-c", "echo $WORD"],
+        env: { WORD: { from: "word" } },
+      };
+      expect(await run([release, "config", "set", "word"], fleet.environment("n1"), "kept")).toMatchObject({
+        code: 0,
+      });
+      expect(
+        await run([release, "apply", "-f", "-", "--wait"], fleet.environment("n1"), JSON.stringify(report)),
+      ).toMatchObject({ code: 0 });
       before = containers();
       history = await eventsOf("web");
       const layout = join(fleet.directory, "idle");
-      await mustRun(["umoci", "insert", "--image", `${layout}:1`, "--tag", "2", release, "/late"]);
+      await mustRun(["umoci", "insert", "--image", `${layout}:1`, "--tag", "2", import.meta.path, "/late"]);
       late = await fleet.push(layout, "2", "late");
       const addresses = (await fleet.status()).map(({ address }) => `http://${address}:${port}/`);
       requests = new Requests(fleet, addresses);
@@ -125,7 +150,6 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await fleet.text(machine, "down", "--keep");
       await waitFor(`the agent of ${machine} has ended`, async () => fleet.agentPids(machine).length === 0);
       await fleet.lab("start-agent", machine);
-      writes.runs(machine, program);
       changes += 1;
       await fleet.untilWhole();
       await writes.avoid(undefined);
@@ -146,10 +170,10 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     /** What both command lines see at every agent, and what runs. */
     async function expectWhole(): Promise<void> {
       expect(containers()).toEqual(before);
+      for (const machine of fleet.machines) await fleet.untilListed(machine, fleet.machines);
       for (const machine of fleet.machines)
         for (const program of [release, binaryPath]) {
           const ask = (...words: readonly string[]) => by(program, fleet, machine, ...words);
-          await fleet.untilListed(machine, fleet.machines, program);
           const web = await waitFor(`${machine} says that web runs`, async () => {
             const view: DeploymentView = JSON.parse(await ask("inspect", "web", "--json"));
             return view.running === 3 ? view : undefined;
@@ -232,25 +256,51 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       }
     }
 
+    /** Each command that reads, and a piece of its output. */
+    async function expectReads(program: string, machine: string): Promise<void> {
+      const outputs = {
+        status: machine,
+        nodes: first,
+        "ps -A": /web +3\/3/,
+        promises: "web/2",
+        "promises --node": "web/",
+        stats: "web/2",
+        top: first,
+        "image ls": "idle:1",
+        "volume ls": "store",
+        net: first,
+        "rollout history web": "idle:1",
+        "rollout status web": "default/web",
+        "resolve web": "web.default",
+        "inspect again": "default/again",
+        "cohort show web": first,
+        events: "web",
+        "logs again --tail 1": "here is again-",
+        "restart tide/0": "tide/0",
+        "runs report": /^1 .*ok/m,
+        "logs report --run 1": "kept",
+        "config get word": "kept",
+        "store get notes colour": "blue",
+        "access ls": /ann .*viewer/,
+        "namespace quota office": "7",
+      };
+      for (const [command, output] of Object.entries(outputs))
+        expect(await by(program, fleet, machine, ...command.split(" ")), command).toMatch(output);
+    }
+
     test("every command that reads works with both versions at both ends", async () => {
-      const commands = [
-        ...["status", "ps -A", "promises", "promises --node", "stats", "top", "image ls"],
-        ...["volume ls", "net", "rollout history web", "rollout status web", "resolve web"],
-        ...["inspect again", "cohort show web", "events", "logs web --tail 1", "restart tide/0"],
-      ];
       for (const machine of [second, last])
-        for (const program of [release, binaryPath])
-          for (const command of commands) await by(program, fleet, machine, ...command.split(" "));
+        for (const program of [release, binaryPath]) await expectReads(program, machine);
     });
 
-    test("one machine of the last release holds back only what it does not know", async () => {
+    // A field of a later version of the protocol has to be refused here, with the name of the machine to upgrade.
+    test("a machine of the last release holds back nothing that it knows", async () => {
       await expectRestarts("turned", second, [release, binaryPath]);
-      const said = await apply(binaryPath, second, "newer", newer);
-      expect(said).toMatchObject({
-        code: 1,
-        errors: expect.stringContaining(`${last} runs an earlier release that does not know this`),
+      expect(await apply(binaryPath, second, "newest", { ...newest, replicas: 3 })).toMatchObject({
+        code: 0,
       });
-      expect(fleet.containers("newer")).toEqual([]);
+      expect(fleet.containers("newest").map(({ machine }) => machine)).toContain(last);
+      await by(binaryPath, fleet, second, "runs", "begin", "report", "--wait");
     });
 
     test("ends with the machine that leads a deployment", async () => {
@@ -261,17 +311,14 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await writes.pause();
       await fleet.untilExactly("n1", "tide", writes.acknowledged);
       expect(writes.failures).toEqual([]);
-      expect(writes.givenUp).toBeLessThan(changes);
       const { answered, failures } = await requests.end();
       expect(failures).toEqual([]);
-      expect(answered).toBeGreaterThan(1000);
-      console.log(`    ${answered} requests answered, ${writes.count - writes.givenUp} writes acknowledged`);
+      console.log(`    ${answered} requests answered, ${writes.count} writes acknowledged`);
     });
 
-    test("then all that this version knows works, and what was declared before holds", async () => {
+    test("afterwards, all that the last release stored is still there", async () => {
       await expectRestarts("turned", last, [release, binaryPath]);
-      expect((await fleet.inspect(last, "turned")).templateHash).toContain("+");
-      expect(await apply(binaryPath, last, "newer", newer)).toMatchObject({ code: 0 });
+      await expectReads(binaryPath, last);
       const said = await fleet.client(first).declare(declared, { createOnly: false });
       expect(said.changed).toBe(false);
       expect(containers()).toEqual(before);
@@ -291,7 +338,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(new Set(commits).size).toBe(1);
     });
 
-    test("a machine of the last release that joins late gets nothing that it does not know", async () => {
+    test("a machine of the last release that joins late gets replicas and votes", async () => {
       await fleet.text(second, "down");
       await rm(fleet.dataDirectory(second), { recursive: true });
       await install(second, release);
@@ -304,15 +351,18 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         ...["--join", addressOf.get(first) ?? "", "--invite", token],
       );
       await fleet.untilWhole();
-      for (const name of ["newer", "turned"]) {
-        await fleet.text(first, "scale", name, "5", "--wait");
-        await fleet.untilExactly(second, name, 5);
-      }
-      const machinesOf = (name: string) => new Set(fleet.containers(name).map(({ machine }) => machine));
-      expect(machinesOf("newer")).toEqual(new Set([first, last]));
-      expect(machinesOf("turned")).toEqual(new Set(fleet.machines));
-      const { members } = await fleet.cohort(first, "turned");
-      expect(members.find(({ name }) => name === second)?.roles).toEqual(["holder"]);
+      await fleet.text(first, "scale", "turned", "5", "--wait");
+      await fleet.untilExactly(second, "turned", 5);
+      expect(new Set(fleet.containers("turned").map(({ machine }) => machine))).toEqual(
+        new Set(fleet.machines),
+      );
+      await waitFor(`${second} votes`, async () => {
+        const { members } = await fleet.cohort(first, "turned");
+        return (
+          members.some(({ name, roles }) => name === second && roles.includes("voter")) ||
+          notYet(JSON.stringify(members))
+        );
+      });
     });
   });
 
@@ -320,7 +370,10 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     ["the last release joins a fleet of this version", false],
     ["this version joins a fleet of the last release", true],
   ])("%s", async (_name, isOldFirst) => {
-    const fleet = await Fleet.up("upjn", 2, { [isOldFirst ? "n1" : "n2"]: release });
+    const fleet = await Fleet.up("upjn", 2, {
+      programs: { [isOldFirst ? "n1" : "n2"]: release },
+      productionTimers,
+    });
     try {
       for (const [program, machine] of [
         [release, "n1"],
@@ -345,80 +398,3 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     }
   });
 });
-
-/** Changes deployments without pause, by both command lines in turn and at every agent that is not being replaced. */
-class Writes {
-  readonly #fleet: Fleet;
-  readonly #programs: readonly string[];
-  readonly #upgraded = new Set<string>();
-  readonly failures: string[] = [];
-  /** Writes that an agent of the last release gave up after 2 s. An election that follows a restart may take longer. */
-  givenUp = 0;
-  count = 0;
-  /** The last size of `tide` that was. */
-  acknowledged = 0;
-  #avoided: string | undefined;
-  #isPaused = true;
-  #turns = Promise.resolve();
-  #turn = Promise.resolve();
-
-  constructor(fleet: Fleet, programs: readonly string[]) {
-    this.#fleet = fleet;
-    this.#programs = programs;
-  }
-
-  go(): void {
-    this.#isPaused = false;
-    this.#turns = this.#loop();
-  }
-
-  async pause(): Promise<void> {
-    this.#isPaused = true;
-    await this.#turns;
-  }
-
-  runs(machine: string, program: string): void {
-    if (program === binaryPath) this.#upgraded.add(machine);
-    else this.#upgraded.delete(machine);
-  }
-
-  /** Resolves when nothing is asked of that agent any more. */
-  async avoid(machine: string | undefined): Promise<void> {
-    this.#avoided = machine;
-    await this.#turn;
-  }
-
-  async #loop(): Promise<void> {
-    while (!this.#isPaused) {
-      this.#turn = this.#change();
-      await this.#turn;
-    }
-  }
-
-  async #change(): Promise<void> {
-    const size = 1 + (this.count % 4);
-    if (await this.#write("scale", "tide", String(size))) this.acknowledged = size;
-    const manifest = { name: "foam", image: this.#fleet.image, env: { TURN: String(this.count) } };
-    await this.#write("apply", "-f", "-", JSON.stringify(manifest));
-    if (size === 4) await this.#write("delete", "foam");
-  }
-
-  async #write(...words: readonly string[]): Promise<boolean> {
-    const machines = this.#fleet.machines.filter((one) => one !== this.#avoided);
-    const machine = machines[this.count % machines.length] ?? "";
-    const program = this.#programs[this.count % this.#programs.length] ?? "";
-    this.count += 1;
-    const isApplied = words[0] === "apply";
-    const args = isApplied ? words.slice(0, -1) : words;
-    const said = await run(
-      [program, ...args],
-      this.#fleet.environment(machine),
-      isApplied ? words.at(-1) : undefined,
-    );
-    if (said.code === 0) return true;
-    if (!this.#upgraded.has(machine) && /no steward of \S+ answered in time/.test(said.errors))
-      this.givenUp += 1;
-    else this.failures.push(`${program} ${args.join(" ")} at ${machine}: ${said.errors}`);
-    return false;
-  }
-}

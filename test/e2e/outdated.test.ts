@@ -1,0 +1,58 @@
+/**
+ * A fleet of the outdated release reaches today's build through the last release.
+ * The outdated program takes long to build, so only the long run does this; sim/upgrade.test.ts has the rules.
+ */
+import { afterAll, expect, test } from "bun:test";
+import { readFileSync } from "node:fs";
+import { lastRelease, outdatedRelease } from "../releases/releases.ts";
+import { isLong } from "../rounds.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, missingTools, mustRun } from "./binary.ts";
+import { Fleet } from "./fleet.ts";
+import { buildRelease } from "./release-programs.ts";
+
+const missing = missingTools();
+if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
+const isSkipped = !isLong || missing.length > 0;
+
+let fleet: Fleet | undefined;
+afterAll(async () => fleet?.down());
+
+test.skipIf(isSkipped)(
+  `a machine of ${outdatedRelease.version} cannot join, and is told to upgrade`,
+  async () => {
+    const programs = { n2: await buildRelease(outdatedRelease) };
+    await expect(Fleet.up("outd", 2, { programs, productionTimers: true })).rejects.toThrow(/upgrade/);
+  },
+);
+
+test.skipIf(isSkipped)(
+  `a fleet of ${outdatedRelease.version} is upgraded through ${lastRelease.version}, and its containers keep running`,
+  async () => {
+    const old = await buildRelease(outdatedRelease);
+    const programs = { n1: old, n2: old, n3: old };
+    const lab = (fleet = await Fleet.up("outd", 3, { programs, productionTimers: true }));
+    for (const flags of ["--name web -r 3", "--name db -v data:/data"])
+      await mustRun([old, "run", lab.image, "--wait", ...flags.split(" ")], lab.environment("n1"));
+    await lab.text("n1", "exec", "db", "--", "sh", "-c", "echo kept >/data/word");
+    const containers = () => [...lab.containers("web"), ...lab.containers("db")];
+    const before = containers();
+
+    for (const program of [await buildRelease(), binaryPath])
+      for (const machine of lab.machines) {
+        await lab.text(machine, "down", "--keep");
+        await waitFor(`the agent of ${machine} has ended`, () => lab.agentPids(machine).length === 0);
+        await lab.lab("start-agent", machine, "--program", program);
+        await lab.untilWhole();
+      }
+
+    expect(containers()).toEqual(before);
+    await waitFor("db has its data", async () => {
+      const { out, errors } = await lab.on("n2", "exec", "db", "--", "cat", "/data/word");
+      return out === "kept\n" || notYet(out + errors);
+    });
+    await lab.text("n3", "scale", "web", "4", "--wait");
+    const logs = (await lab.status()).map(({ log }) => readFileSync(log, "utf8"));
+    expect(logs.join("")).not.toContain("message rejected");
+  },
+);
