@@ -15,8 +15,8 @@ export interface GuardHarness {
   dispose(): Promise<void>;
 }
 
-/** Longer than a machine takes to begin a few containers. */
-const longMs = 60_000;
+/** Outlasts every wait, so a container ends only if the guard has seen the shorter lease. */
+const longMs = 3_600_000;
 const shortMs = 500;
 
 export function runGuardSuite(name: string, setup: () => Promise<GuardHarness>): void {

@@ -7,16 +7,15 @@ import { canRun } from "../integration/machine-needs.ts";
 import { silentLogger } from "../integration/oci-rig.ts";
 import { makeProcessRig, processPrograms } from "../integration/process-rig.ts";
 import { waitFor } from "../wait-for.ts";
+import { musterCommand } from "../integration/muster-command.ts";
 import { shellArgs } from "./container-runtime-suite.ts";
 import { runGuardSuite } from "./guard-suite.ts";
-
-const program = new URL("../../src/main.ts", import.meta.url).pathname;
 
 async function setup() {
   const rig = makeProcessRig();
   const directory = join(rig.directory, "leases");
   const { cgroupParent } = rig.options;
-  const command = [process.execPath, program, "internal-guard"];
+  const command = [...musterCommand, "internal-guard"];
   const opened: ProcessGuard[] = [];
   const closeAll = async (): Promise<void> => {
     for (const one of opened) await one.close();
@@ -50,11 +49,11 @@ if (canRun("guard contract: process", processPrograms)) {
   test("the guard goes when nothing is left that could begin, also where nobody has let go of it", async () => {
     const { guard, pid, dispose } = await setup();
     try {
-      await guard.hold("web-0-a", guard.now() + 60_000);
+      await guard.hold("web-0-a", guard.now() + 3_600_000);
       const first = pid();
       await guard.hold("web-0-a", guard.now() - 60_000);
       await waitFor("no guard", async () => (isThere(first) ? undefined : true));
-      await guard.hold("web-0-a", guard.now() + 60_000);
+      await guard.hold("web-0-a", guard.now() + 3_600_000);
       const next = await waitFor("another guard", async () => (pid() === first ? undefined : pid()));
       expect(isThere(next)).toBe(true);
     } finally {
@@ -65,7 +64,7 @@ if (canRun("guard contract: process", processPrograms)) {
   test("another guard begins when somebody kills the one there is", async () => {
     const { guard, pid, dispose } = await setup();
     try {
-      await guard.hold("web-0-a", guard.now() + 60_000);
+      await guard.hold("web-0-a", guard.now() + 3_600_000);
       const first = pid();
       process.kill(first, "SIGKILL");
       const next = await waitFor("another guard", async () => (pid() === first ? undefined : pid()));

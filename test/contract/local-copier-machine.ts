@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { openVolumes } from "../../src/adapters/volumes/local-copier.ts";
 import type { OwnedVolume } from "../../src/ports/volume-copier.ts";
+import { helperCommand } from "../integration/muster-command.ts";
 import type { CopierMachine } from "./volume-copier-suite.ts";
 
 /** Without the rest of the program, a child starts in a tenth of the time. */
@@ -14,7 +15,7 @@ export interface LocalMachine extends CopierMachine {
 }
 
 export function localMachine(top = mkdtempSync(join(tmpdir(), "muster-copier-"))): LocalMachine {
-  const options = { root: join(top, "volumes"), command: [process.execPath, child] };
+  const options = { root: join(top, "volumes"), command: helperCommand("internal-move", child) };
   const { volumes, copier } = openVolumes(options);
   const pathOf = ({ owner, volume }: OwnedVolume): string => join(options.root, owner.deployment, volume);
   return {

@@ -12,11 +12,11 @@ import { MusterClient } from "../../src/edge/client/muster-client.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 import { freePort } from "../contract/free-port.ts";
+import { musterCommand } from "./muster-command.ts";
 
 const isAble = canRun("the agent as a process", ["runc", "conmon", "ip", "nft"]);
 
 const directory = mkdtempSync(join(tmpdir(), "muster-agent-"));
-const main = join(import.meta.dir, "../../src/main.ts");
 const environment = { ...process.env, MUSTER_CONFIG: "/dev/null", MUSTER_PEOPLE_DIR: "off" };
 
 interface Running {
@@ -44,8 +44,7 @@ async function startBy(
   const child = Bun.spawn(
     [
       ...starter,
-      process.execPath,
-      main,
+      ...musterCommand,
       "up",
       "--data-dir",
       dataDirectory,
@@ -86,7 +85,7 @@ async function startBy(
 }
 
 async function muster(...words: readonly string[]) {
-  const child = Bun.spawn([process.execPath, main, ...words], {
+  const child = Bun.spawn([...musterCommand, ...words], {
     env: environment,
     stdio: ["ignore", "pipe", "pipe"],
   });
@@ -139,7 +138,7 @@ test.skipIf(!isAble)("the mask of who starts an agent does not close containers 
 test.skipIf(!isAble)("an agent finds the system's programs whatever PATH its caller has", async () => {
   const dataDirectory = join(directory, "path");
   const words = ["up", "--detach", "--data-dir", dataDirectory, "--listen", "127.0.0.1:0"];
-  const up = Bun.spawn([process.execPath, main, ...words], {
+  const up = Bun.spawn([...musterCommand, ...words], {
     env: { ...environment, PATH: "/usr/bin:/bin" },
   });
   expect(await up.exited).toBe(0);

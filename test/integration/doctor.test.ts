@@ -6,9 +6,9 @@ import { join } from "node:path";
 import { tunnelDefaults } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
 import { enterFreshNetwork, run } from "./fabric-rig.ts";
 import { canRun, containerPrograms, networkPrograms } from "./machine-needs.ts";
+import { musterCommand } from "./muster-command.ts";
 
 const runsHere = canRun("doctor", [...networkPrograms, ...containerPrograms]);
-const mainPath = join(import.meta.dir, "../../src/main.ts");
 
 describe.if(runsHere)("doctor", () => {
   let directory: string;
@@ -24,7 +24,7 @@ describe.if(runsHere)("doctor", () => {
   });
 
   const doctor = async () => {
-    const command = [process.execPath, mainPath, "doctor", "--json", "--data-dir", join(directory, "data")];
+    const command = [...musterCommand, "doctor", "--json", "--data-dir", join(directory, "data")];
     const child = Bun.spawn(command, {
       stdio: ["ignore", "pipe", "inherit"],
       env: { ...process.env, MUSTER_CONFIG: "/dev/null", MUSTER_LISTEN: "[::]:7499" },

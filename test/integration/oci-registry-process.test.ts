@@ -30,7 +30,7 @@ async function speakers(parent: number, mark: string): Promise<readonly number[]
     );
     if (
       status?.includes(`\nPPid:\t${parent}\n`) &&
-      words?.includes("registry-child.ts") &&
+      words?.includes(registryCommand.at(-1) ?? "") &&
       words.includes(mark)
     )
       found.push(Number(name));

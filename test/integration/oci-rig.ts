@@ -11,8 +11,7 @@ import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import type { ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
 import type { LogFields, Logger } from "../../src/ports/logger.ts";
 import { makeBusyboxLayer } from "./machine-needs.ts";
-
-const program = new URL("../../src/main.ts", import.meta.url).pathname;
+import { musterCommand } from "./muster-command.ts";
 
 export interface OciRig {
   readonly directory: string;
@@ -32,7 +31,7 @@ export function makeOciRig(changes: Partial<OciRuntimeOptions> = {}): OciRig {
     ...ociRuntimeDefaults,
     root: join(directory, "oci"),
     cgroupParent: `/${basename(directory)}`,
-    copyCommand: [process.execPath, program, "internal-copy"],
+    copyCommand: [...musterCommand, "internal-copy"],
     diskPauseMs: 100,
     ...changes,
   };

@@ -1,4 +1,4 @@
-/** An OciImageStore in a directory of its own, with the real clock and short patience. */
+/** An OciImageStore in a directory of its own, with the real clock and short backoffs. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,14 +10,11 @@ import {
 import { LineLogger } from "../../src/adapters/system/line-logger.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { SystemEntropy } from "../../src/adapters/system/system-entropy.ts";
+import { patienceMs } from "../contract/patience.ts";
+import { helperCommand } from "./muster-command.ts";
 
-/** How a store run from source starts its unpacking child. */
-export const unpackCommand: readonly string[] = [process.execPath, join(import.meta.dir, "unpack-child.ts")];
-/** The same for the one that speaks to registries. */
-export const registryCommand: readonly string[] = [
-  process.execPath,
-  join(import.meta.dir, "registry-child.ts"),
-];
+export const unpackCommand = helperCommand("internal-unpack", join(import.meta.dir, "unpack-child.ts"));
+export const registryCommand = helperCommand("internal-registry", join(import.meta.dir, "registry-child.ts"));
 
 export interface OciStoreHarness {
   readonly root: string;
@@ -47,6 +44,8 @@ export async function openOciStore(options: Partial<OciImageStoreOptions> = {}):
         unpackCommand,
         registryCommand,
         backoffBaseMs: 10,
+        // The timeout must not end a transfer that the test expects to be cancelled.
+        stallTimeoutMs: patienceMs,
         ...options,
       },
     );

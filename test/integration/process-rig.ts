@@ -10,6 +10,7 @@ import {
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import type { ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
 import { silentLogger } from "./oci-rig.ts";
+import { musterCommand } from "./muster-command.ts";
 
 export const processPrograms = ["conmon", "sh"];
 
@@ -21,14 +22,12 @@ export interface ProcessRig {
   dispose(): Promise<void>;
 }
 
-const program = new URL("../../src/main.ts", import.meta.url).pathname;
-
 export function makeProcessRig(): ProcessRig {
   const directory = mkdtempSync(join(tmpdir(), "muster-process-"));
   const options: ProcessRuntimeOptions = {
     ...processRuntimeDefaults,
     root: join(directory, "processes"),
-    launchCommand: [process.execPath, program, "internal-launch"],
+    launchCommand: [...musterCommand, "internal-launch"],
     cgroupParent: `/${basename(directory)}`,
   };
   const open = (): ContainerRuntime =>
