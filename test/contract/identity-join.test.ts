@@ -16,6 +16,7 @@ import { createInvite, inviteTtlMsMax, parseInvite } from "../../src/node/identi
 import { joinFleet, JoinService, type JoinDial } from "../../src/node/identity/join.ts";
 import { InviteBook } from "../../src/node/identity/invite-book.ts";
 import { freePort } from "./free-port.ts";
+import { patienceMs } from "./patience.ts";
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
 const handlers: TransportHandlers = {
@@ -184,7 +185,7 @@ test("any member admits; the new member is equal and admits the next", async () 
     { id: second.identity.id, addresses: secondTransport.addresses() },
     "m",
     new Uint8Array([1]),
-    { timeoutMs: 3_000 },
+    { timeoutMs: patienceMs },
   );
   expect([...(await call)]).toEqual([1]);
   await firstTransport.close();
@@ -265,7 +266,7 @@ test("requests to join are bounded in size and number, and each must own its key
   const transport = await startMember(home);
   const address = transport.addresses()[0] ?? "";
   const ask = (request: Uint8Array): Promise<string> =>
-    askToJoin(address, { fingerprint: home.fingerprint, request, timeoutMs: 3_000 }).then(
+    askToJoin(address, { fingerprint: home.fingerprint, request, timeoutMs: patienceMs }).then(
       () => "ok",
       (error: unknown) =>
         error instanceof JoinDialError ? `${error.code}: ${error.message}` : String(error),
@@ -317,7 +318,7 @@ test("a member says whether its refusal is an objection, whatever its words are"
   );
   await transport.start(handlers);
   open.push(transport);
-  const options = { fingerprint: identity.fingerprint, request: new Uint8Array(1), timeoutMs: 30_000 };
+  const options = { fingerprint: identity.fingerprint, request: new Uint8Array(1), timeoutMs: patienceMs };
   const ask = () =>
     askToJoin(defined(transport.addresses()[0], "an address"), options).catch((error: unknown) => error);
   expect([await ask(), await ask()]).toMatchObject([

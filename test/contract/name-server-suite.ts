@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { decode, encode } from "dns-packet";
 import type { NameQuestion, NameReply, NameServer } from "../../src/ports/name-server.ts";
+import { patienceMs } from "./patience.ts";
 
 export interface NameServerBench {
   readonly server: NameServer;
@@ -40,8 +41,7 @@ export function addressIn(answer: Uint8Array | undefined): unknown {
 /** What the bench's machine knows of any name. */
 export const machineAnswer = "192.0.2.7";
 
-/** Longer than any answer takes that is to come, and long enough to see that none does. */
-const patienceMs = 10_000;
+/** The wait for a response that must not come. */
 const silenceMs = 200;
 
 export function runNameServerSuite(name: string, open: () => Promise<NameServerBench>): void {

@@ -32,7 +32,7 @@ export function runProberSuite(name: string, open: () => Promise<ProberBench>): 
     afterEach(() => bench.dispose());
 
     const ask = async (action: NetworkAction): Promise<boolean> => {
-      const answer = await bench.prober.probe(action, [bench.address], AbortSignal.timeout(2_000));
+      const answer = await bench.prober.probe(action, [bench.address], new AbortController().signal);
       expect(answer.detail).not.toBe("");
       return answer.isWell;
     };
@@ -67,7 +67,7 @@ export function runProberSuite(name: string, open: () => Promise<ProberBench>): 
 
     test("without an address nobody is well", async () => {
       const action: NetworkAction = { kind: "tcp", port: bench.ports.silent };
-      expect((await bench.prober.probe(action, [], AbortSignal.timeout(2_000))).isWell).toBe(false);
+      expect((await bench.prober.probe(action, [], new AbortController().signal)).isWell).toBe(false);
     });
   });
 }

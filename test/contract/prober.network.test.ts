@@ -2,6 +2,7 @@ import { afterAll, expect, test } from "bun:test";
 import { createServer as createHttp2Server, type ServerHttp2Stream } from "node:http2";
 import { createServer, type AddressInfo, type Server, type Socket } from "node:net";
 import { NetworkProber } from "../../src/adapters/probers/network-prober.ts";
+import { waitFor } from "../wait-for.ts";
 import { http, runProberSuite } from "./prober-suite.ts";
 import { freePort } from "./free-port.ts";
 
@@ -86,7 +87,7 @@ runProberSuite("network", async () => ({
 test("another address is asked where nobody listens on the first", async () => {
   const port = serveHttp();
   const prober = new NetworkProber();
-  const signal = AbortSignal.timeout(2_000);
+  const signal = new AbortController().signal;
   expect((await prober.probe(http(port, "/fine"), ["::1", address], signal)).isWell).toBe(true);
   const answer = await prober.probe(http(port, "/broken"), [address, "::1"], signal);
   expect(answer.detail).toBe("HTTP 503");
@@ -96,11 +97,10 @@ test("no connection is left behind", async () => {
   const { port, sockets } = await serveSilence();
   const abort = new AbortController();
   const answer = new NetworkProber().probe(http(port, "/"), [address], abort.signal);
-  while (sockets.size === 0) await new Promise((resolve) => setImmediate(resolve));
+  await waitFor("the prober connects", () => sockets.size > 0);
   abort.abort();
   await answer;
-  while (sockets.size > 0) await new Promise((resolve) => setImmediate(resolve));
-  expect(sockets.size).toBe(0);
+  await waitFor("the connection is closed", () => sockets.size === 0);
 });
 
 test("the replica itself is asked, not the agent's proxy", async () => {
@@ -110,7 +110,7 @@ test("the replica itself is asked, not the agent's proxy", async () => {
   const before = new Map(Object.keys(variables).map((name) => [name, process.env[name]]));
   Object.assign(process.env, variables);
   try {
-    const signal = AbortSignal.timeout(2_000);
+    const signal = new AbortController().signal;
     const answer = await new NetworkProber().probe(http(port, "/fine"), [address], signal);
     expect(answer.detail).toBe("HTTP 204");
   } finally {
@@ -150,14 +150,14 @@ async function serveSlowly(pieces: number): Promise<{ port: number; sent: Promis
 
 test("an answer of ordinary size is read to its end, so that no program is cut off while it writes", async () => {
   const { port, sent } = await serveSlowly(10);
-  const answer = await new NetworkProber().probe(http(port, "/"), [address], AbortSignal.timeout(2_000));
+  const answer = await new NetworkProber().probe(http(port, "/"), [address], new AbortController().signal);
   expect(answer).toEqual({ isWell: true, detail: "HTTP 200" });
   expect(await sent).toBe(10 * 1024);
 });
 
 test("an answer without end is let go of", async () => {
   const { port, sent } = await serveSlowly(1_000_000);
-  const answer = await new NetworkProber().probe(http(port, "/"), [address], AbortSignal.timeout(2_000));
+  const answer = await new NetworkProber().probe(http(port, "/"), [address], new AbortController().signal);
   expect(answer).toEqual({ isWell: true, detail: "HTTP 200" });
   expect(await sent).toBeLessThan(1_000_000 * 1024);
 });

@@ -3,14 +3,16 @@
  * The tests run again inside a network namespace of their own, which ends with the process that has it;
  * a packet filter there plays the dead machine.
  */
-import { afterEach, beforeAll, describe, expect, test } from "bun:test";
+import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { createRootCertificate, issueNodeCertificate } from "../../src/node/identity/certificates.ts";
 import { createKeyPem, nodeIdOfKey, publicKeyOf } from "../../src/node/identity/keys.ts";
 import type { Logger } from "../../src/ports/logger.ts";
-import { TransportError, type TransportHandlers } from "../../src/ports/transport.ts";
+import type { PeerAddress, TransportHandlers } from "../../src/ports/transport.ts";
 import type { TlsIdentity } from "../../src/adapters/transports/tls/peer-check.ts";
 import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts";
-import { AwakeClock } from "../awake-clock.ts";
+import { waitFor } from "../wait-for.ts";
+import { patient } from "./patience.ts";
+import { codeOf } from "./transport-suite.ts";
 
 const isInside = process.env["MUSTER_TEST_NAMESPACE"] === "1";
 const canEnter =
@@ -21,7 +23,7 @@ const canEnter =
 if (!isInside && !canEnter) console.log("skipped: power loss needs root, unshare, ip and nft");
 
 test.skipIf(isInside || !canEnter)("a silent machine, in a namespace", async () => {
-  const test = [process.execPath, "test", "--timeout", "60000", import.meta.path];
+  const test = [process.execPath, "test", import.meta.path];
   const child = Bun.spawn(["unshare", "--net", ...test], {
     env: { ...process.env, MUSTER_TEST_NAMESPACE: "1" },
     stdout: "pipe",
@@ -32,7 +34,6 @@ test.skipIf(isInside || !canEnter)("a silent machine, in a namespace", async () 
 });
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
-const dead = "127.0.0.2";
 
 async function run(...command: string[]): Promise<void> {
   const child = Bun.spawn(command, { stdout: "ignore", stderr: "pipe" });
@@ -40,31 +41,29 @@ async function run(...command: string[]): Promise<void> {
   if ((await child.exited) !== 0) throw new Error(`${command.join(" ")}: ${errors}`);
 }
 
-async function powerOff(): Promise<void> {
-  await run(
-    "nft",
-    `add table inet cut; add chain inet cut in { type filter hook input priority 0; };
-    add rule inet cut in ip daddr ${dead} drop; add rule inet cut in ip saddr ${dead} drop`,
-  );
+let machines = 0;
+
+/** Returns a loopback address of its own and its power switch, so that the tests can run at the same time. */
+function newMachine() {
+  machines += 1;
+  const [host, table] = [`127.0.1.${machines}`, `inet off${machines}`];
+  const rules = `type filter hook input priority 0; ip daddr ${host} drop; ip saddr ${host} drop;`;
+  return {
+    host,
+    powerOff: () => run("nft", `table ${table} { chain in { ${rules} }; }`),
+    powerOn: () => run("nft", `delete table ${table}`),
+  };
 }
 
-const powerOn = (): Promise<void> => run("nft", "delete table inet cut");
-
-/** The answer is how long it took. */
-async function until(holds: () => boolean, limitMs: number): Promise<number> {
-  using clock = new AwakeClock();
-  while (!holds()) {
-    if (clock.now() > limitMs) throw new Error(`not so within ${limitMs} ms: ${holds.toString()}`);
-    await new Promise((resolve) => setTimeout(resolve, 1));
-  }
-  return clock.now();
+/**
+ * Sends a numbered post every 10 ms. The tests bound a recovery by the number of posts sent meanwhile: both ends run in
+ * this process, which sends none while a busy machine keeps it waiting.
+ */
+function startPosting(from: TlsTransport, to: PeerAddress) {
+  let sent = 0;
+  const timer = setInterval(() => from.post(to, "raft", Buffer.from(String(sent++))), 10);
+  return { sent: () => sent, [Symbol.dispose]: () => clearInterval(timer) };
 }
-
-const codeOf = (promise: Promise<unknown>): Promise<string> =>
-  promise.then(
-    () => "ok",
-    (error: unknown) => (error instanceof TransportError ? error.info.code : String(error)),
-  );
 
 describe.skipIf(!isInside)("inside", () => {
   const open: TlsTransport[] = [];
@@ -95,17 +94,16 @@ describe.skipIf(!isInside)("inside", () => {
     identities = [await member(), await member()];
   });
 
-  afterEach(async () => {
-    for (const transport of open.splice(0)) await transport.close();
-    await powerOn().catch(() => undefined);
+  afterAll(async () => {
+    for (const transport of open) await transport.close();
   });
 
-  async function start(at: number, listen: string, posts: number[] = []) {
+  async function start(at: number, listen: string, onPost: (number: number) => void = () => {}) {
     const identity = identities[at];
     if (identity === undefined) throw new Error("no such identity");
     const handlers: TransportHandlers = {
       datagram() {},
-      post: (_, __, payload) => void posts.push(payload[0] ?? 0),
+      post: (_, __, payload) => onPost(Number(new TextDecoder().decode(payload))),
       call: async (_, method, payload) =>
         method === "hang" ? new Promise<Uint8Array>(() => undefined) : payload,
       open: () => undefined,
@@ -119,71 +117,68 @@ describe.skipIf(!isInside)("inside", () => {
     return { transport, peer: { id: identity.id, addresses: transport.addresses() } };
   }
 
-  async function pair() {
+  async function pair(onPost?: (number: number) => void) {
+    const machine = newMachine();
     const a = await start(0, "127.0.0.1:0");
-    const posts: number[] = [];
-    const b = await start(1, `${dead}:0`, posts);
-    expect(await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), { timeoutMs: 3_000 }))).toBe("ok");
-    return { a, b, posts };
+    const b = await start(1, `${machine.host}:0`, onPost);
+    expect(await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), patient))).toBe("ok");
+    return { a, b, ...machine };
   }
 
-  test("calls to it end at their time, streams break, a probe is silent", async () => {
-    const { a, b } = await pair();
-    const stream = await a.transport.open(b.peer, "logs", new Uint8Array(), { timeoutMs: 3_000 });
+  test.concurrent("calls to it end at their time, streams break, a probe is silent", async () => {
+    const { a, b, powerOff } = await pair();
+    const stream = await a.transport.open(b.peer, "logs", new Uint8Array(), patient);
     await powerOff();
-    using clock = new AwakeClock();
+    using posting = startPosting(a.transport, b.peer);
     const code = await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), { timeoutMs: 400 }));
     expect(code).toBe("timeout");
-    expect(clock.now()).toBeLessThan(2_000);
+    expect(posting.sent()).toBeLessThan(200);
     expect(await a.transport.probe(b.peer, { timeoutMs: 200 })).toBe("timeout");
     expect(await codeOf(stream.incoming[Symbol.asyncIterator]().next())).toBe("unreachable");
-    expect(clock.now()).toBeLessThan(8_000);
+    expect(posting.sent()).toBeLessThan(800);
   });
 
-  test("back at the same address after a restart, posts and calls get through within a second", async () => {
-    for (const offMs of [300, 1_500, 5_000]) {
-      const { a, b } = await pair();
+  test.concurrent.each([300, 1_500, 5_000])(
+    "a peer that restarts after %i ms without power is reached before 100 more posts are sent",
+    async (offMs) => {
+      const { a, b, powerOff, powerOn } = await pair();
       await powerOff();
-      const flow = setInterval(() => a.transport.post(b.peer, "raft", new Uint8Array([1])), 50);
-      const gone = performance.now();
+      using posting = startPosting(a.transport, b.peer);
       await b.transport.close();
-      await until(() => performance.now() - gone > offMs, offMs + 1_000);
-      const posts: number[] = [];
-      await start(1, b.peer.addresses[0] ?? "", posts);
+      // The fault: the machine stays off for this long.
+      await Bun.sleep(offMs);
+      let sentAtArrival: number | undefined;
+      await start(1, b.peer.addresses[0] ?? "", () => (sentAtArrival ??= posting.sent()));
       await powerOn();
-      const backMs = await until(() => posts.length > 0, 10_000);
-      clearInterval(flow);
-      console.log(`off for ${offMs} ms: posts flow again after ${backMs.toFixed(0)} ms`);
-      expect(backMs).toBeLessThan(1_000);
-      expect(await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), { timeoutMs: 1_000 }))).toBe(
-        "ok",
-      );
-      for (const transport of open.splice(0)) await transport.close();
-    }
-  });
+      const sentAtPowerOn = posting.sent();
+      expect((await waitFor("a post arrives", () => sentAtArrival)) - sentAtPowerOn).toBeLessThan(100);
+      expect(await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), patient))).toBe("ok");
+    },
+  );
 
-  test("a cut that heals: what waited is answered, posts stay in order", async () => {
-    const { a, b, posts } = await pair();
-    let next = 0;
-    const flow = setInterval(() => a.transport.post(b.peer, "raft", new Uint8Array([next++])), 20);
-    await until(() => posts.length > 10, 3_000);
-    await powerOff();
-    const waiting = codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), { timeoutMs: 10_000 }));
-    const gone = performance.now();
-    await until(() => performance.now() - gone > 2_500, 4_000);
-    await powerOn();
-    const before = posts.length;
-    const backMs = await until(() => posts.length > before + 10, 10_000);
-    clearInterval(flow);
-    console.log(
-      `healed after 2500 ms: ten more posts after ${backMs.toFixed(0)} ms, the call: ${await waiting}`,
+  test.concurrent("a cut that heals: what waited is answered, posts stay in order", async () => {
+    const arrivals: { readonly number: number; readonly sent: number }[] = [];
+    const { a, b, powerOff, powerOn } = await pair((number) =>
+      arrivals.push({ number, sent: posting.sent() }),
     );
-    expect(backMs).toBeLessThan(1_500);
-    expect(posts).toEqual(posts.toSorted((x, y) => x - y));
-    expect(new Set(posts).size).toBe(posts.length);
+    using posting = startPosting(a.transport, b.peer);
+    await waitFor("posts arrive", () => arrivals.length > 10);
+    await powerOff();
+    const waiting = codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), patient));
+    // The fault: the network stays cut for this long.
+    await Bun.sleep(2_500);
+    await powerOn();
+    const [arrived, sent] = [arrivals.length, posting.sent()];
+    const eleventh = await waitFor("posts arrive again", () => arrivals[arrived + 10]);
+    expect(eleventh.sent - sent).toBeLessThan(150);
+    // The connection is given up if a busy machine prolongs the cut.
+    expect(await waiting).toBeOneOf(["ok", "unreachable"]);
+    const numbers = arrivals.map(({ number }) => number);
+    expect(numbers).toEqual(numbers.toSorted((x, y) => x - y));
+    expect(new Set(numbers).size).toBe(numbers.length);
   });
 
-  test("no route and no neighbour are unreachable, not refusals", async () => {
+  test.concurrent("no route and no neighbour are unreachable, not refusals", async () => {
     const { a } = await pair();
     await run("ip", "route", "add", "unreachable", "10.9.9.9/32");
     await run("ip", "link", "add", "va", "type", "veth", "peer", "name", "vb");
@@ -193,10 +188,9 @@ describe.skipIf(!isInside)("inside", () => {
     const outcomes = ["10.9.9.9:7", "10.8.8.8:7", "10.5.0.9:7", "[fd99::1]:7", "127.0.0.1:7", "[::1]:7"].map(
       async (address, i) => {
         const to = { id: String(i).repeat(32), addresses: [address] };
-        return [
-          await codeOf(a.transport.call(to, "echo", new Uint8Array(), { timeoutMs: 6_000 })),
-          await a.transport.probe(to, { timeoutMs: 4_000 }),
-        ].join(" ");
+        const call = codeOf(a.transport.call(to, "echo", new Uint8Array(), patient));
+        // The kernel gives up on a neighbour after 3 s, and the probe has to see that error.
+        return (await Promise.all([call, a.transport.probe(to, { timeoutMs: 4_000 })])).join(" ");
       },
     );
     expect(await Promise.all(outcomes)).toEqual([

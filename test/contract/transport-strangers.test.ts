@@ -2,7 +2,7 @@ import { afterEach, expect, test } from "bun:test";
 import { createKeyPem, nodeIdOfKey, publicKeyOf } from "../../src/node/identity/keys.ts";
 import { createRootCertificate, issueNodeCertificate } from "../../src/node/identity/certificates.ts";
 import type { Logger } from "../../src/ports/logger.ts";
-import { TransportError, type TransportHandlers } from "../../src/ports/transport.ts";
+import type { TransportHandlers } from "../../src/ports/transport.ts";
 import { DatagramSealer } from "../../src/adapters/transports/tls/datagram-seal.ts";
 import {
   FrameDecoder,
@@ -12,6 +12,11 @@ import {
 } from "../../src/adapters/transports/tls/frames.ts";
 import { tlsOptions, type TlsIdentity } from "../../src/adapters/transports/tls/peer-check.ts";
 import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts";
+import { createRng } from "../../src/core/rng.ts";
+import { runSeed } from "../rounds.ts";
+import { waitFor } from "../wait-for.ts";
+import { patienceMs, patient } from "./patience.ts";
+import { codeOf, probeStranger } from "./transport-suite.ts";
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
 
@@ -75,12 +80,6 @@ async function start(
 
 const portOf = (address: string | undefined): number => Number(address?.split(":").at(-1));
 
-const codeOf = (promise: Promise<unknown>): Promise<string> =>
-  promise.then(
-    () => "ok",
-    (error: unknown) => (error instanceof TransportError ? error.info.code : String(error)),
-  );
-
 /** Sends bytes over TLS with the given options and resolves, with what came back, when the other end closes. */
 function attack(port: number, tls: Bun.TLSOptions, bytes: Uint8Array): Promise<Buffer> {
   return new Promise((resolve) => {
@@ -130,18 +129,14 @@ test("who has no certificate, or one of another fleet, a stale one or only the r
   ]);
   for (const identity of [foreign, { ...foreign, rootPem: mine.rootPem }, stale]) {
     const stranger = await start(identity, counting().handlers);
-    expect(await codeOf(stranger.transport.call(peer, "m", new Uint8Array(), { timeoutMs: 3_000 }))).toBe(
-      "identity",
-    );
-    expect(await codeOf(stranger.transport.open(peer, "m", new Uint8Array(), { timeoutMs: 3_000 }))).toBe(
-      "identity",
-    );
-    expect(await stranger.transport.probe(peer, { timeoutMs: 300 })).toBe("timeout");
+    expect(await codeOf(stranger.transport.call(peer, "m", new Uint8Array(), patient))).toBe("identity");
+    expect(await codeOf(stranger.transport.open(peer, "m", new Uint8Array(), patient))).toBe("identity");
+    expect(await probeStranger(stranger.transport, peer)).toBe("timeout");
     stranger.transport.post(peer, "raft", new Uint8Array(1));
   }
   expect(seen).toEqual([]);
   const friend = await start(mine, counting().handlers);
-  expect(await codeOf(friend.transport.call(peer, "m", new Uint8Array(), { timeoutMs: 3_000 }))).toBe("ok");
+  expect(await codeOf(friend.transport.call(peer, "m", new Uint8Array(), patient))).toBe("ok");
   expect(seen).toEqual(["call"]);
 });
 
@@ -157,17 +152,18 @@ test("TLS below 1.3 and malformed frames end the connection, and nothing else", 
     maxVersion: 0x0303,
   };
   expect((await attack(port, old, new Uint8Array([1]))).byteLength).toBe(0);
+  const rng = createRng(runSeed);
   const bad = [
     new Uint8Array([0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0]),
     encodeFrame(frameTypes.post, 1, new Uint8Array([200, 1])),
     encodeFrame(frameTypes.answer, 1, new Uint8Array()),
     encodeFrame(frameTypes.join, 1, new Uint8Array()),
-    crypto.getRandomValues(new Uint8Array(4_096)),
+    Uint8Array.from({ length: 4_096 }, () => rng.int(256)),
   ];
   await Promise.all(bad.map((bytes) => attack(port, tlsOptions(member), bytes)));
   expect(seen).toEqual([]);
   const friend = await start(await ours(), counting().handlers);
-  expect(await codeOf(friend.transport.call(peer, "m", new Uint8Array(), { timeoutMs: 3_000 }))).toBe("ok");
+  expect(await codeOf(friend.transport.call(peer, "m", new Uint8Array(), patient))).toBe("ok");
 });
 
 test("connections that say nothing keep no member out", async () => {
@@ -180,7 +176,7 @@ test("connections that say nothing keep no member out", async () => {
     ),
   );
   const friend = await start(await ours(), counting().handlers);
-  expect(await codeOf(friend.transport.call(peer, "m", new Uint8Array(), { timeoutMs: 3_000 }))).toBe("ok");
+  expect(await codeOf(friend.transport.call(peer, "m", new Uint8Array(), patient))).toBe("ok");
   for (const socket of idle) socket.terminate();
 });
 
@@ -204,11 +200,11 @@ test("datagrams of another fleet, forged or replayed, are not heard", async () =
   send(good);
   send(good);
   send(ownSealer.seal("payload", new Uint8Array([2])));
-  while (seen.length < 2) await new Promise((resolve) => setTimeout(resolve, 1));
+  await waitFor("two datagrams arrive", () => seen.length >= 2);
   socket.close();
   // A call goes the longer way, so that a third datagram would have been heard by its end.
   const friend = await start(await ours(), counting().handlers);
-  await friend.transport.call(peer, "m", new Uint8Array(), { timeoutMs: 3_000 });
+  await friend.transport.call(peer, "m", new Uint8Array(), patient);
   expect(seen).toEqual(["datagram", "datagram", "call"]);
 });
 
@@ -246,7 +242,7 @@ test("a call is answered, also when its own process stood still until its time w
   ];
   const call = (timeoutMs: number) =>
     asking.transport.call(asked.peer, "echo", Uint8Array.of(7), { timeoutMs });
-  await call(20_000);
+  await call(patienceMs);
   const answer = call(500);
   // The fault: this process stalls for longer than the timeout.
   Bun.sleepSync(700);
@@ -259,9 +255,9 @@ test("several addresses at once, v4 and v6; a taken one fails the start and free
   expect(both.peer.addresses).toHaveLength(2);
   const friend = await start(await ours(), counting().handlers, ["127.0.0.1:0", "[::1]:0"]);
   for (const address of both.peer.addresses)
-    expect(
-      await friend.transport.probe({ id: both.peer.id, addresses: [address] }, { timeoutMs: 3_000 }),
-    ).toBe("answered");
+    expect(await friend.transport.probe({ id: both.peer.id, addresses: [address] }, patient)).toBe(
+      "answered",
+    );
   const taken = both.peer.addresses[0] ?? "";
   const late = new TlsTransport(
     { logger, join: undefined },

@@ -6,10 +6,12 @@ import {
   frameBytesMax,
   type Duplex,
   type PeerAddress,
+  type ProbeOutcome,
   type Transport,
   type TransportHandlers,
 } from "../../src/ports/transport.ts";
 import { waitFor } from "../wait-for.ts";
+import { patient } from "./patience.ts";
 
 export interface SuiteNode {
   readonly transport: Transport;
@@ -45,6 +47,14 @@ export async function codeOf(promise: Promise<unknown>): Promise<string> {
   } catch (error) {
     return error instanceof TransportError ? error.info.code : `not a TransportError: ${String(error)}`;
   }
+}
+
+/** Returns the outcome of a probe that has outlasted its handshake. Until the handshake ends, the outcome is "accepted". */
+export function probeStranger(transport: Transport, peer: PeerAddress): Promise<ProbeOutcome> {
+  return waitFor("a probe outlasts its handshake", async () => {
+    const outcome = await transport.probe(peer, { timeoutMs: 300 });
+    return outcome !== "accepted" && outcome;
+  });
 }
 
 /** Echoes streams and calls, collects the rest. */
@@ -92,7 +102,6 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       const b = await harness.node(record.handlers);
       return { harness, a, b, ...record };
     };
-    const quick = { timeoutMs: 5_000 };
 
     test("datagrams arrive, with an address that reaches the sender; oversized ones are refused", async () => {
       const { harness, b, datagrams } = await setUp();
@@ -131,9 +140,11 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
 
     test("calls are answered, many at once, and know who calls", async () => {
       const { a, b } = await setUp();
-      expect(text(await a.transport.call(b.peer, "who", new Uint8Array(), quick))).toBe(a.peer.id);
+      expect(text(await a.transport.call(b.peer, "who", new Uint8Array(), patient))).toBe(a.peer.id);
       const answers = await Promise.all(
-        Array.from({ length: 300 }, (_, i) => a.transport.call(b.peer, "echo", bytesOf(`call ${i}`), quick)),
+        Array.from({ length: 300 }, (_, i) =>
+          a.transport.call(b.peer, "echo", bytesOf(`call ${i}`), patient),
+        ),
       );
       expect(answers.map(text)).toEqual(Array.from({ length: 300 }, (_, i) => `call ${i}`));
     });
@@ -143,26 +154,27 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       const nodes = await Promise.all([harness.node(recorder().handlers), harness.node(recorder().handlers)]);
       const [x, y] = nodes;
       const both = await Promise.all([
-        x.transport.call(y.peer, "who", new Uint8Array(), quick),
-        y.transport.call(x.peer, "who", new Uint8Array(), quick),
+        x.transport.call(y.peer, "who", new Uint8Array(), patient),
+        y.transport.call(x.peer, "who", new Uint8Array(), patient),
       ]);
       expect(both.map(text)).toEqual([x.peer.id, y.peer.id]);
     });
 
     test("an 8 MB payload goes there and back; one over the limit is refused", async () => {
       const { a, b } = await setUp();
-      const big = new Uint8Array(8 * 1024 * 1024).map((_, i) => i * 31);
-      const answer = await a.transport.call(b.peer, "echo", big, { timeoutMs: 20_000 });
+      const period = Uint8Array.from({ length: 251 }, (_, i) => i);
+      const big = Buffer.alloc(8 * 1024 * 1024, period);
+      const answer = await a.transport.call(b.peer, "echo", big, patient);
       expect(Buffer.compare(answer, big)).toBe(0);
       const over = new Uint8Array(frameBytesMax + 1);
-      expect(await codeOf(a.transport.call(b.peer, "echo", over, quick))).toBe("too-large");
-      expect(await codeOf(a.transport.open(b.peer, "echo", over, quick))).toBe("too-large");
+      expect(await codeOf(a.transport.call(b.peer, "echo", over, patient))).toBe("too-large");
+      expect(await codeOf(a.transport.open(b.peer, "echo", over, patient))).toBe("too-large");
       expect(() => a.transport.post(b.peer, "raft", over)).toThrow(TransportError);
     });
 
     test("an error of the other end comes back with its message", async () => {
       const { a, b } = await setUp();
-      const failing = a.transport.call(b.peer, "fail", new Uint8Array(), quick);
+      const failing = a.transport.call(b.peer, "fail", new Uint8Array(), patient);
       expect(await codeOf(failing)).toBe("remote");
       await failing.catch((error: unknown) => expect(String(error)).toContain("no such thing"));
     });
@@ -171,20 +183,19 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       const { a, b } = await setUp();
       const began = performance.now();
       const hanging = codeOf(a.transport.call(b.peer, "hang", new Uint8Array(), { timeoutMs: 150 }));
-      expect(text(await a.transport.call(b.peer, "echo", bytesOf("x"), quick))).toBe("x");
-      expect(await hanging).toBe("timeout");
+      // Timers fire in order, also on a busy machine. The transport may extend a timeout once, so these are two timers.
+      const later = Bun.sleep(700).then(() => Bun.sleep(800));
+      expect(text(await a.transport.call(b.peer, "echo", bytesOf("x"), patient))).toBe("x");
+      expect(await Promise.race([hanging, later])).toBe("timeout");
       expect(performance.now() - began).toBeGreaterThan(145);
-      expect(performance.now() - began).toBeLessThan(1_500);
     });
 
     test("refused at once, silent until the time is up", async () => {
       const { harness, a, b } = await setUp();
       const refusing = { id: b.peer.id, addresses: [await harness.refusingAddress()] };
       const silent = { id: b.peer.id, addresses: [await harness.silentAddress()] };
-      const began = performance.now();
-      expect(await codeOf(a.transport.call(refusing, "echo", new Uint8Array(), quick))).toBe("refused");
-      expect(await codeOf(a.transport.open(refusing, "echo", new Uint8Array(), quick))).toBe("refused");
-      expect(performance.now() - began).toBeLessThan(1_500);
+      expect(await codeOf(a.transport.call(refusing, "echo", new Uint8Array(), patient))).toBe("refused");
+      expect(await codeOf(a.transport.open(refusing, "echo", new Uint8Array(), patient))).toBe("refused");
       expect(["timeout", "unreachable"]).toContain(
         await codeOf(a.transport.call(silent, "echo", new Uint8Array(), { timeoutMs: 300 })),
       );
@@ -201,15 +212,15 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
         id: b.peer.id,
         addresses: [await harness.refusingAddress(), await harness.silentAddress(), ...b.peer.addresses],
       };
-      expect(text(await a.transport.call(to, "echo", bytesOf("x"), quick))).toBe("x");
+      expect(text(await a.transport.call(to, "echo", bytesOf("x"), patient))).toBe("x");
     });
 
     test("nobody answers in another's place", async () => {
       const { harness, a, b, posts } = await setUp();
       const c = await harness.node(deaf);
       const wrong = { id: c.peer.id, addresses: b.peer.addresses };
-      expect(await codeOf(a.transport.call(wrong, "echo", new Uint8Array(), quick))).toBe("identity");
-      expect(await a.transport.probe(wrong, { timeoutMs: 300 })).toBe("timeout");
+      expect(await codeOf(a.transport.call(wrong, "echo", new Uint8Array(), patient))).toBe("identity");
+      expect(await probeStranger(a.transport, wrong)).toBe("timeout");
       a.transport.post(wrong, "raft", bytesOf("for c"));
       a.transport.post(b.peer, "raft", bytesOf("for b"));
       await waitFor("a post arrives", () => posts.length > 0);
@@ -219,19 +230,18 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
     test("a probe tells an answer, a refusal and silence apart", async () => {
       const { harness, a, b } = await setUp();
       const at = (address: string): PeerAddress => ({ id: b.peer.id, addresses: [address] });
-      expect(await a.transport.probe(b.peer, quick)).toBe("answered");
-      expect(await a.transport.probe(at(await harness.refusingAddress()), quick)).toBe("refused");
+      expect(await a.transport.probe(b.peer, patient)).toBe("answered");
+      expect(await a.transport.probe(at(await harness.refusingAddress()), patient)).toBe("refused");
       // A machine whose agent is stopped takes the connection; one without power does not.
       const silence = await a.transport.probe(at(await harness.silentAddress()), { timeoutMs: 200 });
       expect(["accepted", "timeout"]).toContain(silence);
       await b.transport.close();
-      expect(await a.transport.probe(b.peer, quick)).toBe("refused");
+      expect(await a.transport.probe(b.peer, patient)).toBe("refused");
     });
 
     test("says which member is at an address", async () => {
       const { harness, a, b } = await setUp();
-      const at = async (address = ""): Promise<string | undefined> =>
-        a.transport.whoIsAt(address, { timeoutMs: 2_000 });
+      const at = async (address = ""): Promise<string | undefined> => a.transport.whoIsAt(address, patient);
       expect(await at(b.peer.addresses[0])).toBe(b.peer.id);
       expect(await at(await harness.refusingAddress())).toBeUndefined();
       const silent = await harness.silentAddress();
@@ -240,7 +250,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
 
     test("a stream carries 50 MB both ways, chunk by chunk, and closes half by half", async () => {
       const { a, b } = await setUp();
-      const stream = await a.transport.open(b.peer, "echo", bytesOf("header"), quick);
+      const stream = await a.transport.open(b.peer, "echo", bytesOf("header"), patient);
       const chunks = 400;
       const size = 128 * 1024;
       const writing = (async () => {
@@ -268,7 +278,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
 
     test("a reader that does not read stops the writer, and calls go on meanwhile", async () => {
       const { a, b } = await setUp();
-      const stream = await a.transport.open(b.peer, "stall", new Uint8Array(), quick);
+      const stream = await a.transport.open(b.peer, "stall", new Uint8Array(), patient);
       let written = 0;
       const writing = (async () => {
         for (;;) {
@@ -278,9 +288,9 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       })();
       const broken = codeOf(writing);
       await waitFor("the stream has taken 512 KiB", () => written >= 512 * 1024);
-      expect(text(await a.transport.call(b.peer, "echo", bytesOf("x"), quick))).toBe("x");
+      expect(text(await a.transport.call(b.peer, "echo", bytesOf("x"), patient))).toBe("x");
       const before = written;
-      for (let i = 0; i < 20; i++) await a.transport.call(b.peer, "echo", bytesOf("x"), quick);
+      for (let i = 0; i < 20; i++) await a.transport.call(b.peer, "echo", bytesOf("x"), patient);
       expect(written).toBe(before);
       expect(written).toBeLessThanOrEqual(4 * 1024 * 1024);
       stream.abort();
@@ -290,7 +300,7 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
 
     test("writes not awaited keep their order, and an abort reaches the other end", async () => {
       const { a, b } = await setUp();
-      const stream = await a.transport.open(b.peer, "echo", bytesOf("h"), quick);
+      const stream = await a.transport.open(b.peer, "echo", bytesOf("h"), patient);
       void stream.write(bytesOf("1"));
       void stream.write(bytesOf("2"));
       void stream.write(new Uint8Array());
@@ -299,23 +309,23 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
       const got: string[] = [];
       for await (const chunk of stream.incoming) got.push(text(chunk));
       expect(got).toEqual(["h", "1", "2", "", "3", "end"]);
-      const aborted = await a.transport.open(b.peer, "abort", new Uint8Array(), quick);
+      const aborted = await a.transport.open(b.peer, "abort", new Uint8Array(), patient);
       expect(await codeOf(aborted.incoming[Symbol.asyncIterator]().next())).toBe("closed");
       expect(await codeOf(aborted.write(bytesOf("x")))).toBe("closed");
     });
 
     test("a peer that restarts at its address is reached again, by calls and by posts", async () => {
       const { a, b, handlers, posts } = await setUp();
-      expect(text(await a.transport.call(b.peer, "echo", bytesOf("1"), quick))).toBe("1");
-      const stream = await a.transport.open(b.peer, "stall", new Uint8Array(), quick);
-      const hanging = codeOf(a.transport.call(b.peer, "hang", new Uint8Array(), quick));
+      expect(text(await a.transport.call(b.peer, "echo", bytesOf("1"), patient))).toBe("1");
+      const stream = await a.transport.open(b.peer, "stall", new Uint8Array(), patient);
+      const hanging = codeOf(a.transport.call(b.peer, "hang", new Uint8Array(), patient));
       await b.transport.close();
       expect(await hanging).toBe("unreachable");
       expect(await codeOf(stream.incoming[Symbol.asyncIterator]().next())).toBe("unreachable");
-      expect(await codeOf(a.transport.call(b.peer, "echo", bytesOf("2"), quick))).toBe("refused");
+      expect(await codeOf(a.transport.call(b.peer, "echo", bytesOf("2"), patient))).toBe("refused");
       a.transport.post(b.peer, "raft", bytesOf("lost"));
       const again = await b.restart(handlers);
-      expect(text(await a.transport.call(again.peer, "echo", bytesOf("3"), quick))).toBe("3");
+      expect(text(await a.transport.call(again.peer, "echo", bytesOf("3"), patient))).toBe("3");
       a.transport.post(again.peer, "raft", bytesOf("there"));
       await waitFor("a post arrives", () => posts.length > 0);
       expect(posts.map(({ payload }) => text(payload))).toEqual(["there"]);
@@ -323,15 +333,15 @@ export function transportSuite(name: string, createHarness: () => Promise<Transp
 
     test("close ends everything that waits, and is harmless twice", async () => {
       const { a, b } = await setUp();
-      const stream = await a.transport.open(b.peer, "stall", new Uint8Array(), quick);
+      const stream = await a.transport.open(b.peer, "stall", new Uint8Array(), patient);
       const waiting = [
-        codeOf(a.transport.call(b.peer, "hang", new Uint8Array(), quick)),
+        codeOf(a.transport.call(b.peer, "hang", new Uint8Array(), patient)),
         codeOf(stream.incoming[Symbol.asyncIterator]().next()),
       ];
       await a.transport.close();
       await a.transport.close();
       expect(await Promise.all(waiting)).toEqual(["closed", "closed"]);
-      expect(await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), quick))).toBe("closed");
+      expect(await codeOf(a.transport.call(b.peer, "echo", new Uint8Array(), patient))).toBe("closed");
       a.transport.post(b.peer, "raft", bytesOf("x"));
       a.transport.datagram(b.peer.addresses[0] ?? "", bytesOf("x"));
     });

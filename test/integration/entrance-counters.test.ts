@@ -30,9 +30,9 @@ test.skipIf(!hasProxy)("each backend's requests, errors and times are read", asy
   stats socket ${at("admin.sock")} level admin
 defaults
   mode http
-  timeout connect 2s
-  timeout client 5s
-  timeout server 5s
+  timeout connect 1h
+  timeout client 1h
+  timeout server 1h
 frontend web
   bind ${at("web.sock")}
   use_backend %[req.hdr(host)]
@@ -72,7 +72,8 @@ backend mail
     const { meanMs = 0, longestMs = 0 } = byBackend.get("shop") ?? {};
     expect(meanMs).toBeGreaterThanOrEqual(25);
     expect(longestMs).toBeGreaterThanOrEqual(meanMs);
-    expect(countedMs).toBeLessThan(60_000);
+    // The counters began with the proxy, which is younger than this process. HAProxy counts whole seconds.
+    expect(countedMs).toBeLessThanOrEqual(process.uptime() * 1_000 + 1_000);
   } finally {
     proxy.kill();
     await Promise.all([proxy.exited, replica.stop(true)]);

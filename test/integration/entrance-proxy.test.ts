@@ -13,7 +13,7 @@ import { askAt, readProcesses } from "../../src/programs/entrance/haproxy/master
 import { settle } from "../../src/programs/entrance/owners.ts";
 import { selfSigned } from "../../src/programs/entrance/self-signed.ts";
 import { claimsOf, wantedOf, type Facts, type Wanted } from "../../src/programs/entrance/wanted.ts";
-import { waitFor } from "../wait-for.ts";
+import { notYet, waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 import { RealHaproxy, routeOf, startReplica, visitAt, type Visit } from "./real-haproxy.ts";
 import { freePorts } from "../contract/free-port.ts";
@@ -62,8 +62,10 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     });
   }
   async function bring(wanted: Wanted): Promise<void> {
-    for (const endMs = Date.now() + 15_000; !(await driver.bring(wanted)); await Bun.sleep(20))
-      if (Date.now() > endMs) throw new Error(`${driver.fault?.message}\n${await proxy.alerts()}`);
+    await waitFor(
+      "the proxy has the configuration",
+      async () => (await driver.bring(wanted)) || notYet(`${driver.fault?.message}\n${await proxy.alerts()}`),
+    );
     if (driver.fault !== undefined) throw new Error(await proxy.alerts());
   }
   const serve = (sites: Json, ready = [1], draining: number[] = []) =>
@@ -377,7 +379,10 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     // The network has the first word: it resets connections to a dead machine, and then requests are sent again.
     expect(await young.echo()).toBe("2 hello");
     for (const { echo } of [young, webSocket])
-      while ((await echo()) !== "closed") await serve(sites, [3]).then(() => Bun.sleep(200));
+      await waitFor("the session is closed", async () => {
+        await serve(sites, [3]);
+        return (await echo()) === "closed";
+      });
     other.destroy();
   });
 

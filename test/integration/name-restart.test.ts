@@ -3,15 +3,12 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { waitFor } from "../wait-for.ts";
 import { run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { makeNameServerRig } from "./name-server-rig.ts";
 
 const lookups = 20;
-/** musl asks again every 2.5 s, glibc every 5 s. */
-const patienceMs = 2_500;
-/** So long after its start the server may have answered all that waited. */
-const answerMs = 500;
 
 interface Resolver {
   readonly program: string;
@@ -27,9 +24,10 @@ if (canRun("names over a restart", [...networkPrograms, "getent", "unshare"]))
     beforeEach(async () => {
       rig = await makeNameServerRig();
       directory = mkdtempSync(join(tmpdir(), "muster-lookups-"));
+      // With one attempt a lost query fails its lookup. 30 s is the longest timeout that glibc accepts.
       writeFileSync(
         join(directory, "resolv.conf"),
-        "search shop.muster.internal muster.internal\nnameserver 169.254.1.1\n",
+        "search shop.muster.internal muster.internal\nnameserver 169.254.1.1\noptions timeout:30 attempts:1\n",
       );
     });
     afterEach(async () => {
@@ -91,12 +89,14 @@ if (canRun("names over a restart", [...networkPrograms, "getent", "unshare"]))
         expect(await lookUp(program)).toBe(datagrams * lookups);
         first.kill("SIGKILL");
         await first.exited;
-        const askedAt = performance.now();
+        const before = await sent();
         const asked = lookUp(program);
+        await waitFor(
+          "all queries are sent",
+          async () => (await sent()) - before >= (datagrams * lookups) / 2,
+        );
         const second = await startServer();
-        // On a busy machine it takes longer than the programs wait.
-        const rounds = 1 + Math.floor((performance.now() - askedAt + answerMs) / patienceMs);
-        expect(await asked).toBeLessThanOrEqual(rounds * datagrams * lookups);
+        expect(await asked).toBe(datagrams * lookups);
         expect(await lookUp(program)).toBe(datagrams * lookups);
         second.kill("SIGKILL");
         await second.exited;

@@ -4,10 +4,10 @@ import { existsSync, readFileSync } from "node:fs";
 import { decode } from "dns-packet";
 import { addressIn, answerWith, machineAnswer, questionFor } from "../contract/name-server-suite.ts";
 import { waitFor } from "../wait-for.ts";
+import { patienceMs } from "../contract/patience.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { makeNameServerRig, type Resolver } from "./name-server-rig.ts";
 
-const patienceMs = 10_000;
 const codes = { failed: 2, noSuchName: 3, refused: 5 } as const;
 const cut = 1 << 9;
 

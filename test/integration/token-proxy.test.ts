@@ -111,12 +111,14 @@ function playAgent(
   return asked;
 }
 
-/** The value, once it has stood still for a while. */
-async function settled(read: () => number): Promise<number> {
-  for (let before = -1; ; await Bun.sleep(150)) {
-    if (read() > 0 && read() === before) return before;
-    before = read();
-  }
+/** Returns the value once it is positive and has stayed the same for five polls. */
+function settled(read: () => number): Promise<number> {
+  const values: number[] = [];
+  return waitFor("the value stops changing", () => {
+    const value = read();
+    values.push(value);
+    return value > 0 && values.at(-6) === value && value;
+  });
 }
 
 test("a request has the rights of its token, whatever else it claims", async () => {
