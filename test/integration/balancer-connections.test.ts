@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { Balancer } from "../../src/adapters/fabrics/host/services/balancer.ts";
 import { VirtualClock } from "../../sim/world/virtual-clock.ts";
 import { waitFor } from "../wait-for.ts";
-import { BalancerRig, type Caller, machineAddresses, namesOf, publishedAt, service } from "./balancer-rig.ts";
+import { BalancerRig, machineAddresses, namesOf, publishedAt, service } from "./balancer-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 
 const repeat = (text: string, times: number): string[] => Array.from({ length: times }, () => text);
@@ -30,20 +30,20 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const { ipv4 } = await balancer.setService({ ...service, replicas: [a], ports });
     const outside = rig.caller(rig.neighbour);
     const inside = rig.caller(b.namespace);
-    const heard = async (): Promise<readonly string[]> => {
+    const heard = async (how = ""): Promise<readonly string[]> => {
       const answers = [
-        await outside.ask("udp-from 4000 10.99.0.1 8080"),
-        await outside.ask("udp-from 4000 fd99::1 8080"),
-        await inside.ask(`udp-from 4000 ${ipv4} 80`),
-        await inside.ask(`udp-from 4000 ${service.ipv6} 80`),
+        await outside.ask(`${how}udp-from 4000 10.99.0.1 8080`),
+        await outside.ask(`${how}udp-from 4000 fd99::1 8080`),
+        await inside.ask(`${how}udp-from 4000 ${ipv4} 80`),
+        await inside.ask(`${how}udp-from 4000 ${service.ipv6} 80`),
         // By its own address it is reached as long as it runs.
-        await inside.ask(`udp-from 4001 ${a.ipv4} 80`),
+        await inside.ask(`${how}udp-from 4001 ${a.ipv4} 80`),
       ];
       return answers.flatMap(namesOf).map((name) => name.split(" ")[0] ?? "");
     };
     expect(await heard()).toEqual(["a", "a", "a", "a", "a"]);
     const isHeard = (expected: readonly string[]): Promise<true> =>
-      waitFor(expected.join(" "), async () => (Bun.deepEquals(await heard(), expected) ? true : undefined));
+      waitFor(expected.join(" "), async () => Bun.deepEquals(await heard("briefly "), expected));
     await balancer.setService({ ...service, replicas: [b], ports });
     await isHeard(["b", "b", "b", "b", "a"]);
     await balancer.setService({ ...service, replicas: [], ports });
@@ -84,7 +84,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     await rig.ip(a.namespace, "link set eth0 down");
     const isReset = callers.map((caller) =>
       waitFor("it is reset", async () => {
-        const [answer] = namesOf(await caller.ask("again"));
+        const [answer] = namesOf(await caller.ask("briefly again"));
         return answer === "ECONNRESET" ? true : undefined;
       }),
     );
@@ -112,15 +112,6 @@ describe.if(canRun("connections through services", networkPrograms))("connection
       await rig.ip(a.namespace, "link set eth0 arp on");
       await rig.ip(rig.fabric, `neigh replace ${a.ipv4} lladdr ${address} dev ${link} nud reachable`);
     };
-    /** However long it takes: programs are more patient than the one that asks here. */
-    const answerTo = async (caller: Caller, asked: ReturnType<Caller["ask"]>): Promise<string> => {
-      const [first = ""] = namesOf(await asked);
-      if (first !== "silence") return first;
-      return waitFor("an answer", async () => {
-        const [heard = ""] = namesOf(await caller.ask("again"));
-        return heard === "silence" ? undefined : heard;
-      });
-    };
     const { ipv4 } = await looking.setService({ ...service, replicas: [a] });
     const [late, never] = [rig.caller(b.namespace), rig.caller(b.namespace)];
 
@@ -130,7 +121,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     await looking.setService({ ...service, replicas: [b] });
     await pass(clock, 500);
     await answer();
-    expect(await answerTo(late, asked)).toBe(`a ${b.ipv4}`);
+    expect(namesOf(await asked)[0]).toBe(`a ${b.ipv4}`);
 
     await looking.setService({ ...service, replicas: [a] });
     await keepWaiting();
@@ -138,7 +129,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     await isWaiting();
     await looking.setService({ ...service, replicas: [b] });
     await pass(clock, 1_000);
-    expect(await answerTo(never, first)).toStartWith("b ");
+    expect(namesOf(await first)[0]).toStartWith("b ");
   });
 
   test("who reads slowly has all that a leaving replica sends", async () => {
@@ -172,7 +163,7 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const { ipv4 } = await looking.setService({ ...service, replicas: [a] });
     const caller = rig.caller(b.namespace);
     await rig.ip(rig.fabric, `neigh replace ${a.ipv4} lladdr 02:00:00:00:00:01 dev mstr-r0`);
-    expect(namesOf(await caller.ask(`open ${ipv4} 80 4000`))).toEqual(["silence"]);
+    expect(namesOf(await caller.ask(`briefly open ${ipv4} 80 4000`))).toEqual(["silence"]);
     await caller.ask("drop");
     await looking.setService({ ...service, replicas: [b] });
     const givenUp = looking.giveUp([a]);
@@ -273,11 +264,10 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const a = await rig.addReplica("a", 0);
     const b = await rig.addReplica("b", 1);
     const { ipv4 } = await balancer.setService({ ...service, replicas: [b], ports: publishedAt(8080) });
-    const [inside, outside] = [rig.caller(a.namespace), rig.caller(rig.neighbour)];
-    const hosts = [ipv4, service.ipv6];
-    for (const [index, host] of hosts.entries()) {
-      const asked = [inside.ask(`later ${host} 80`), outside.ask(`later ${machineAddresses[index]} 8080`)];
-      expect((await Promise.all(asked)).flatMap(namesOf).map((name) => name[0])).toEqual(["b", "b"]);
-    }
+    const asked = [
+      ...[ipv4, service.ipv6].map((host) => rig.caller(a.namespace).ask(`later ${host} 80`)),
+      ...machineAddresses.map((host) => rig.caller(rig.neighbour).ask(`later ${host} 8080`)),
+    ];
+    expect((await Promise.all(asked)).flatMap(namesOf).map((name) => name[0])).toEqual(["b", "b", "b", "b"]);
   });
 });

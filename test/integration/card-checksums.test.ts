@@ -1,11 +1,11 @@
 /** A card that damages what it should complete, as a rule on the way that changes the sums of such packets. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { CardChecksums } from "../../src/adapters/fabrics/host/services/card-checksums.ts";
-import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import { enterFreshNetwork, run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
+import { shortTimerClock } from "./short-timer-clock.ts";
 
 const runsHere = canRun("checksums of cards", networkPrograms);
 
@@ -31,7 +31,7 @@ describe.if(runsHere)("checksums that a card completes", () => {
     for (const line of tunnel(2, 1)) await run("nsenter", `--net=${outside}`, "ip", ...line.split(" "));
     atPause = new Map();
     let pauses = 0;
-    const system = new SystemClock();
+    const system = shortTimerClock(200);
     const clock: Clock = {
       now: () => system.now(),
       wallMs: () => system.wallMs(),

@@ -14,6 +14,7 @@ import {
 } from "../../src/adapters/fabrics/host/host-overlay.ts";
 import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
 import { interfacePrefix } from "../../src/adapters/fabrics/host/own-names.ts";
+import type { Clock } from "../../src/ports/clock.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { waitFor } from "../wait-for.ts";
@@ -66,7 +67,7 @@ export interface FabricRig {
 /** What the rig's fabrics keep replicas from, as an agent keeps them from its own port. */
 export const agentPort = 7440;
 
-export async function makeFabricRig(): Promise<FabricRig> {
+export async function makeFabricRig(clock: Clock = new SystemClock()): Promise<FabricRig> {
   const leave = await enterFreshNetwork();
   const statePath = mkdtempSync(join(tmpdir(), "muster-fabric-"));
   const options: HostFabricOptions = {
@@ -77,7 +78,7 @@ export async function makeFabricRig(): Promise<FabricRig> {
   };
   const opened: HostFabric[] = [];
   const open = (change: Partial<HostFabricOptions> = {}): HostFabric => {
-    const fabric = new HostFabric({ clock: new SystemClock(), log: quiet }, { ...options, ...change });
+    const fabric = new HostFabric({ clock, log: quiet }, { ...options, ...change });
     opened.push(fabric);
     return fabric;
   };
@@ -125,4 +126,12 @@ export async function run(...command: readonly string[]): Promise<string> {
   ]);
   if ((await child.exited) !== 0) throw new Error(`${command.join(" ")}: ${said.trim()}`);
   return out;
+}
+
+/** Runs the lines as commands of `ip`, all in one process. */
+export async function ipBatch(...lines: readonly string[]): Promise<void> {
+  const input = Buffer.from(`${lines.join("\n")}\n`);
+  const child = Bun.spawn(["ip", "-batch", "-"], { stdio: [input, "ignore", "pipe"] });
+  const errors = await child.stderr.text();
+  if ((await child.exited) !== 0) throw new Error(`ip: ${errors.trim()}\n${input}`);
 }

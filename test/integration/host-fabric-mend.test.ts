@@ -4,13 +4,13 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
 import { machineLink, replicaLink } from "../../src/adapters/fabrics/host/own-names.ts";
-import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import type { PortSpec } from "../../src/model/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import { waitFor } from "../wait-for.ts";
 import { makeFabricRig, quiet, run, type FabricRig } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
+import { shortTimerClock } from "./short-timer-clock.ts";
 
 const addressOf = (last: number): string => `fd12:3456:789a:bcde:f012:3456:0:${last.toString(16)}`;
 const web: PortSpec = { container: 80, published: 18080, protocol: "tcp" };
@@ -22,7 +22,7 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("mending of t
     rig.fabric.attach({ id, owner: `shop/${id}`, ipv6: addressOf(last), ports });
 
   beforeEach(async () => {
-    rig = await makeFabricRig();
+    rig = await makeFabricRig(shortTimerClock(100));
     parties = new NetworkParties();
   });
   afterEach(async () => {
@@ -105,7 +105,7 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("mending of t
     for (const talk of talks) expect(await talk("still")).toBe("still");
     const said: unknown[] = [];
     const log = { ...quiet, warn: (...line: readonly unknown[]) => void said.push(line) };
-    const next = new HostFabric({ clock: new SystemClock(), log }, rig.options);
+    const next = new HostFabric({ clock: shortTimerClock(100), log }, rig.options);
     expect(await next.list()).toEqual([a, b]);
     await waitFor("the links have moved", async () =>
       (await run("ip", "-br", "link")).includes(replicaLink(rig.options.key, "a")) ||
@@ -145,16 +145,16 @@ describe.if(canRun("mending of the host fabric", networkPrograms))("mending of t
       run("nsenter", `--net=${join(statePath, "fabric")}`, ...command);
     const works = async (): Promise<true | undefined> => {
       const answers = await Promise.all([
-        parties.ask(b.networkNamespace, "tcp", a.ipv4, 80),
-        parties.ask(b.networkNamespace, "tcp", a.ipv6, 80),
-        parties.ask(undefined, "tcp", a.ipv4, 80),
-        parties.ask(undefined, "tcp", a.ipv6, 80),
-        parties.ask(undefined, "tcp", "127.0.0.1", 18080),
-        parties.ask(undefined, "tcp", "::1", 18080),
+        parties.askBriefly(b.networkNamespace, "tcp", a.ipv4, 80),
+        parties.askBriefly(b.networkNamespace, "tcp", a.ipv6, 80),
+        parties.askBriefly(undefined, "tcp", a.ipv4, 80),
+        parties.askBriefly(undefined, "tcp", a.ipv6, 80),
+        parties.askBriefly(undefined, "tcp", "127.0.0.1", 18080),
+        parties.askBriefly(undefined, "tcp", "::1", 18080),
       ]);
       return answers.every((answer) => answer?.startsWith("a ") === true) ? true : undefined;
     };
-    expect(await works()).toBe(true);
+    await waitFor("the replica is reached", works);
     const damages = [
       () => run("ip", "link", "delete", machineLink(key)),
       () => run("ip", "link", "set", machineLink(key), "down"),

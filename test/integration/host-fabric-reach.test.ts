@@ -85,8 +85,8 @@ describe.if(runsHere)("reach of the host fabric", () => {
     await parties.tell(a.networkNamespace, 81, "a", "::1");
     expect(await parties.ask(a.networkNamespace, "tcp", "127.0.0.1", 80)).toBe("a 127.0.0.1");
     expect(await parties.ask(a.networkNamespace, "udp", "::1", 81)).toBe("a ::1");
-    expect(await parties.ask(b.networkNamespace, "tcp", "127.0.0.1", 80)).toBeUndefined();
-    expect(await parties.ask(b.networkNamespace, "tcp", a.ipv4, 80)).toBeUndefined();
+    expect(await parties.askBriefly(b.networkNamespace, "tcp", "127.0.0.1", 80)).toBeUndefined();
+    expect(await parties.askBriefly(b.networkNamespace, "tcp", a.ipv4, 80)).toBeUndefined();
   });
 
   test("what leaves the machine has the machine's address", async () => {
@@ -103,14 +103,14 @@ describe.if(runsHere)("reach of the host fabric", () => {
     const outside = await parties.addNeighbour();
     const a = await attach("a", 1);
     await parties.tell(outside, 80, "world");
-    const ask = () => parties.ask(a.networkNamespace, "tcp", "10.99.0.2", 80);
+    const request = [a.networkNamespace, "tcp", "10.99.0.2", 80] as const;
     const chain =
       "type filter hook forward priority filter; policy accept; reject with icmpx admin-prohibited;";
     await run("nft", `table inet wall { chain f { ${chain} }; }`);
-    expect(await ask()).toBeUndefined();
+    expect(await parties.askBriefly(...request)).toBeUndefined();
     for (const side of ["iifname", "oifname"])
       await run("nft", `insert rule inet wall f ${side} "mstr-*" accept`);
-    expect(await ask()).toBe("world 10.99.0.1");
+    expect(await parties.ask(...request)).toBe("world 10.99.0.1");
     await run("nft", "delete table inet wall");
   });
 
@@ -124,7 +124,8 @@ describe.if(runsHere)("reach of the host fabric", () => {
     const asked = protocols.flatMap((protocol) =>
       [nodeV4, nodeV6, "169.254.1.1"].flatMap((host) =>
         [7500, agentPort, 7501, 7502].map(async (port) => {
-          const answer = await parties.ask(a.networkNamespace, protocol, host, port);
+          const request = [a.networkNamespace, protocol, host, port] as const;
+          const answer = await (port === 7500 ? parties.ask(...request) : parties.askBriefly(...request));
           return answer === undefined ? undefined : `${protocol} ${port} ${answer.split(" ")[0]}`;
         }),
       ),
@@ -136,8 +137,8 @@ describe.if(runsHere)("reach of the host fabric", () => {
     await inside(a, "sysctl", "-qw", "net.ipv4.conf.all.route_localnet=1");
     await inside(a, "ip", "route", "del", "local", "127.0.0.0/8", "dev", "lo", "table", "local");
     await inside(a, "ip", "route", "del", "local", "127.0.0.1", "dev", "lo", "table", "local");
-    await inside(a, "ip", "route", "add", "127.0.0.1/32", "via", "169.254.1.1", "dev", "eth0");
-    expect(await parties.ask(a.networkNamespace, "tcp", "127.0.0.1", 7501, a.ipv4)).toBeUndefined();
+    await inside(a, "ip", "route", "add", "127.0.0.1/32", "via", "169.254.1.1", "dev", "eth0", "src", a.ipv4);
+    expect(await parties.askBriefly(a.networkNamespace, "tcp", "127.0.0.1", 7501)).toBeUndefined();
   });
 
   test("a resolver on the node's loopback is asked by way of the node, and nothing else there is", async () => {
@@ -148,10 +149,11 @@ describe.if(runsHere)("reach of the host fabric", () => {
     const a = await fabric.attach({ id: "a", owner: "shop/a", ipv6: addressOf(1), ports: [] });
     await parties.tell(undefined, 53, "names", "127.0.0.1");
     await parties.tell(undefined, 54, "other", "127.0.0.1");
-    for (const protocol of protocols) {
+    for (const protocol of protocols)
       expect(await parties.ask(a.networkNamespace, protocol, "169.254.1.1", 53)).toBe("names 127.0.0.1");
-      expect(await parties.ask(a.networkNamespace, protocol, "169.254.1.1", 54)).toBeUndefined();
-    }
+    await parties.expectNoResponse(
+      protocols.map((protocol) => [a.networkNamespace, protocol, "169.254.1.1", 54]),
+    );
     rmSync(directory, { recursive: true });
   });
 
@@ -162,10 +164,16 @@ describe.if(runsHere)("reach of the host fabric", () => {
     await parties.tell(undefined, 7500, "node");
     await inside(a, "ip", "addr", "add", "10.99.0.77/32", "dev", "eth0");
     await inside(a, "ip", "addr", "add", `${b.ipv6}/128`, "dev", "eth0", "nodad");
-    expect(await parties.ask(a.networkNamespace, "udp", nodeV4, 7500, a.ipv4)).toBe(`node ${a.ipv4}`);
-    expect(await parties.ask(a.networkNamespace, "udp", nodeV6, 7500, a.ipv6)).toBe(`node ${a.ipv6}`);
-    expect(await parties.ask(a.networkNamespace, "udp", nodeV4, 7500, "10.99.0.77")).toBeUndefined();
-    expect(await parties.ask(a.networkNamespace, "udp", nodeV6, 7500, b.ipv6)).toBeUndefined();
+    expect(await parties.ask(a.networkNamespace, "udp", nodeV4, 7500, { hostname: a.ipv4 })).toBe(
+      `node ${a.ipv4}`,
+    );
+    expect(await parties.ask(a.networkNamespace, "udp", nodeV6, 7500, { hostname: a.ipv6 })).toBe(
+      `node ${a.ipv6}`,
+    );
+    await parties.expectNoResponse([
+      [a.networkNamespace, "udp", nodeV4, 7500, { hostname: "10.99.0.77" }],
+      [a.networkNamespace, "udp", nodeV6, 7500, { hostname: b.ipv6 }],
+    ]);
   });
 
   test("a sender of datagrams that never pauses reaches whoever has the port by then", async () => {
@@ -173,19 +181,22 @@ describe.if(runsHere)("reach of the host fabric", () => {
     // Keeps the table: with it the kernel forgets connections by itself.
     const other = await attach("other", 3);
     await parties.tell(outside, 18080, "world");
-    const askOut = () => parties.ask(other.networkNamespace, "udp", "10.99.0.2", 18080, other.ipv4, "4000");
+    const askOut = () =>
+      parties.ask(other.networkNamespace, "udp", "10.99.0.2", 18080, { hostname: other.ipv4, port: 4000 });
     expect(await askOut()).toBe("world 10.99.0.1");
     // The same port each time: to the kernel it is one connection as long as it lasts.
-    const ask = () => parties.ask(outside, "udp", nodeV4, 18080, "10.99.0.2", "4000");
+    const request = [outside, "udp", nodeV4, 18080, { hostname: "10.99.0.2", port: 4000 }] as const;
+    // The client sends again and again, so its conntrack entry never expires.
+    const ask = () => parties.ask(...request);
     // Tried before anybody published the port, too.
-    expect(await ask()).toBeUndefined();
+    expect(await parties.askBriefly(...request)).toBeUndefined();
     const a = await attach("a", 1, published);
     await parties.tell(a.networkNamespace, 80, "a");
     expect(await ask()).toBe("a 10.99.0.2");
     await rig.fabric.detach("a");
     const program = await parties.tell(undefined, 18080, "node");
     expect(await ask()).toBe("node 10.99.0.2");
-    await program.stop();
+    program.stop();
     const b = await attach("b", 2, published);
     await parties.tell(b.networkNamespace, 80, "b");
     expect(await ask()).toBe("b 10.99.0.2");

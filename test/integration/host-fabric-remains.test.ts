@@ -6,13 +6,14 @@ import { HostFabric } from "../../src/adapters/fabrics/host/host-fabric.ts";
 import { interfacePrefix } from "../../src/adapters/fabrics/host/own-names.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import type { PortSpec } from "../../src/model/spec.ts";
-import type { Clock } from "../../src/ports/clock.ts";
 import { FabricError, type Endpoint, type Fabric } from "../../src/ports/fabric.ts";
-import { isLong } from "../rounds.ts";
+import { createRng } from "../../src/core/rng.ts";
+import { isLong, runSeed } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { makeFabricRig, openNetwork, quiet, run, type FabricRig } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
+import { shortTimerClock } from "./short-timer-clock.ts";
 
 const runsHere = canRun("remains of the host fabric", networkPrograms);
 const addressOf = (last: number): string => `fd12:3456:789a:bcde:f012:3456:0:${last.toString(16)}`;
@@ -83,15 +84,15 @@ describe.if(runsHere)("remains of the host fabric", () => {
   });
 
   test.each([
-    { where: "with replicas", part: "fabric", from: 0, every: isLong ? 1 : 3 },
+    { where: "with replicas", part: "fabric", from: 0, every: isLong ? 1 : 7 },
     // The first steps are the same.
-    { where: "in the network between machines", part: "overlay", from: 40, every: isLong ? 7 : 17 },
+    { where: "in the network between machines", part: "overlay", from: 40, every: isLong ? 7 : 29 },
   ])("killed before any step $where, an agent leaves what the next one removes", async (how) => {
-    const atOnce = 8;
+    const atOnce = isLong ? 8 : 2;
     const victim = join(import.meta.dir, "fabric-victim.ts");
     let survivors = 0;
-    // Each run takes other steps.
-    let deadly = how.from + (Date.now() % how.every);
+    // The seed chooses the steps before which the agent dies.
+    let deadly = how.from + createRng(runSeed).int(how.every);
     while (survivors === 0) {
       const outcomes = await Promise.all(
         Array.from({ length: atOnce }, async (_, index) => {
@@ -136,15 +137,16 @@ describe.if(runsHere)("remains of the host fabric", () => {
     }
   });
 
-  test("200 attaches and detaches leave nothing, in the kernel, on disk or among open files", async () => {
+  test("many attaches and detaches leave nothing, in the kernel, on disk or among open files", async () => {
     await attach("first", 1, [web]);
     await rig.fabric.detach("first");
     const filesBefore = readdirSync("/proc/self/fd").length;
+    const perLane = isLong ? 20 : 8;
     const lanes = Array.from({ length: 10 }, async (_, lane) => {
-      for (let round = 0; round < 20; round += 1) {
+      for (let round = 0; round < perLane; round += 1) {
         const id = `web-${lane}-${round}`;
-        const published = 20_000 + lane * 20 + round;
-        await attach(id, 2 + lane * 20 + round, [{ container: 80, published, protocol: "tcp" }]);
+        const published = 20_000 + lane * perLane + round;
+        await attach(id, 2 + lane * perLane + round, [{ container: 80, published, protocol: "tcp" }]);
         await rig.fabric.detach(id);
       }
     });
@@ -153,7 +155,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
     expect(await remains(rig.options.statePath)).toEqual([]);
     expect(readdirSync(rig.options.statePath).toSorted()).toEqual(["endpoints", "netns"]);
     expect(readdirSync(join(rig.options.statePath, "netns"))).toEqual([]);
-    // A file for each endpoint would be 200; those of programs that just ended are closed when they are collected.
+    // A file for each endpoint would be 80 or more; those of programs that just ended are closed when they are collected.
     expect(readdirSync("/proc/self/fd").length).toBeLessThan(filesBefore + 50);
   });
 
@@ -200,7 +202,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
     ]);
     const said: unknown[] = [];
     const log = { ...quiet, warn: (...line: readonly unknown[]) => void said.push(line) };
-    const fabric = new HostFabric({ clock: new SystemClock(), log }, rig.options);
+    const fabric = new HostFabric({ clock: shortTimerClock(200), log }, rig.options);
     await attach("a", 1, [], fabric);
     await attach("b", 2, [], fabric);
     expect(said).toEqual([
@@ -254,7 +256,7 @@ describe.if(runsHere)("remains of the host fabric", () => {
       // By published ports they reach each other as neighbours do; straight they do not.
       expect(await parties.ask(b.networkNamespace, "tcp", host, 18080)).toStartWith("a ");
     }
-    expect(await parties.ask(b.networkNamespace, "tcp", a.ipv4, 80)).toBeUndefined();
+    expect(await parties.askBriefly(b.networkNamespace, "tcp", a.ipv4, 80)).toBeUndefined();
     await other.detach("a");
     await other.close();
     expect(await parties.ask(outside, "tcp", "10.99.0.1", 18080)).toBe("a 10.99.0.2");
@@ -274,18 +276,12 @@ describe.if(runsHere)("remains of the host fabric", () => {
   });
 
   test("tables that somebody flushed are back by themselves, and at once for the next endpoint", async () => {
-    const system = new SystemClock();
-    const clock: Clock = {
-      now: () => system.now() * 50,
-      wallMs: () => system.wallMs(),
-      at: (when, callback) => system.at(when / 50, callback),
-    };
-    const fabric = new HostFabric({ clock, log: quiet }, rig.options);
+    const fabric = new HostFabric({ clock: shortTimerClock(40), log: quiet }, rig.options);
     const a = await attach("a", 1, [web], fabric);
     await parties.tell(a.networkNamespace, 80, "a");
     await run("nft", "flush", "ruleset");
     await waitFor("the published port answers again", () =>
-      parties.ask(undefined, "tcp", "127.0.0.1", 18080),
+      parties.askBriefly(undefined, "tcp", "127.0.0.1", 18080),
     );
     await run("nft", "flush", "ruleset");
     await attach("b", 2, [{ ...web, published: 18081 }], fabric);

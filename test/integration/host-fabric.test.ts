@@ -10,12 +10,8 @@ import { makeFabricRig, run, type FabricRig } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 
 const runsHere = canRun("host fabric on this machine", networkPrograms);
-/**
- * A process of its own, because a fetch goes out from where its process began,
- * and `wget` of a static busybox resolves no names.
- */
-const fetchScript =
-  "process.stdout.write(await (await fetch(process.argv.at(-1), { signal: AbortSignal.timeout(2000) })).text())";
+/** The wait for a response that must not come. */
+const silenceSeconds = 2;
 const addressOf = (last: number): string => `fd12:3456:789a:bcde:f012:3456:0:${last.toString(16)}`;
 const web = { container: 80, published: 18080, protocol: "tcp" as const };
 
@@ -68,9 +64,10 @@ describe.if(runsHere)("host fabric on this machine", () => {
       ),
     );
   };
-  const fetchFrom = async (namespace: string | undefined, url: string): Promise<string> => {
+  const fetchFrom = async (namespace: string | undefined, url: string, seconds = 120): Promise<string> => {
     const enter = namespace === undefined ? [] : ["nsenter", `--net=${namespace}`];
-    return (await run(...enter, process.execPath, "--eval", fetchScript, url)).trim();
+    const wget = ["busybox", "wget", "-q", "-Y", "off", "-O", "-", url];
+    return (await run(...enter, "timeout", String(seconds), ...wget)).trim();
   };
   const attach = (id: string, last: number, ports: readonly PortSpec[] = []): Promise<Endpoint> =>
     rig.fabric.attach({ id, owner: `shop/${id}`, ipv6: addressOf(last), ports });
@@ -124,7 +121,9 @@ describe.if(runsHere)("host fabric on this machine", () => {
       expect(await fetchFrom(undefined, `http://${host}:18080/a.txt`)).toBe("a");
     const urls = ["http://10.99.0.1:18080/a.txt", "http://[fd99::1]:18080/a.txt"];
     const outcomes = await Promise.allSettled(
-      [outside, b.networkNamespace].flatMap((from) => urls.map((url) => fetchFrom(from, url))),
+      [outside, b.networkNamespace].flatMap((from) =>
+        urls.map((url) => fetchFrom(from, url, silenceSeconds)),
+      ),
     );
     expect(outcomes.map(({ status }) => status)).toEqual(Array(4).fill("rejected"));
   });
@@ -136,7 +135,7 @@ describe.if(runsHere)("host fabric on this machine", () => {
     await run("nsenter", `--net=${outside}`, "ip", "route", "add", `${a.ipv4}/32`, "via", "10.99.0.1");
     await run("nsenter", `--net=${outside}`, "ip", "route", "add", `${a.ipv6}/128`, "via", "fd99::1");
     const urls = [`http://${a.ipv4}/a.txt`, `http://[${a.ipv6}]/a.txt`];
-    const outcomes = await Promise.allSettled(urls.map((url) => fetchFrom(outside, url)));
+    const outcomes = await Promise.allSettled(urls.map((url) => fetchFrom(outside, url, silenceSeconds)));
     expect(outcomes.map((outcome) => outcome.status)).toEqual(["rejected", "rejected"]);
   });
 

@@ -38,8 +38,14 @@ describe.if(canRun("network modes of the host fabric", networkPrograms))("networ
       ] as const) {
         expect(await parties.ask(other.networkNamespace, protocol, address, 7500)).toBe(`node ${client}`);
         expect(await parties.ask(undefined, protocol, address, 7500)).toBe(`node ${client}`);
-        expect(await parties.ask(other.networkNamespace, protocol, address, agentPort)).toBeUndefined();
       }
+    await parties.expectNoResponse(
+      protocols.flatMap((protocol) =>
+        [host.ipv4, host.ipv6].map(
+          (address) => [other.networkNamespace, protocol, address, agentPort] as const,
+        ),
+      ),
+    );
     // Of all that listens on the machine the declared ports are the replica's.
     expect(await rig.fabric.listeners("host")).toContainEqual(
       expect.objectContaining({ port: 7500, protocol: "tcp" }),
@@ -60,13 +66,17 @@ describe.if(canRun("network modes of the host fabric", networkPrograms))("networ
     for (const protocol of protocols) {
       expect(await parties.ask(inner.networkNamespace, protocol, other.ipv4, 80)).toBe(`other ${inner.ipv4}`);
       expect(await parties.ask(inner.networkNamespace, protocol, other.ipv6, 80)).toBe(`other ${inner.ipv6}`);
-      for (const host of ["10.99.0.2", "fd99::2"]) {
-        expect(await parties.ask(inner.networkNamespace, protocol, host, 80)).toBeUndefined();
+      for (const host of ["10.99.0.2", "fd99::2"])
         expect(await parties.ask(other.networkNamespace, protocol, host, 80)).toStartWith("world");
-      }
-      for (const host of ["10.99.0.1", "fd99::1", "169.254.1.1"])
-        expect(await parties.ask(inner.networkNamespace, protocol, host, 7500)).toBeUndefined();
     }
+    await parties.expectNoResponse(
+      protocols.flatMap((protocol) => [
+        ...["10.99.0.2", "fd99::2"].map((host) => [inner.networkNamespace, protocol, host, 80] as const),
+        ...["10.99.0.1", "fd99::1", "169.254.1.1"].map(
+          (host) => [inner.networkNamespace, protocol, host, 7500] as const,
+        ),
+      ]),
+    );
     expect(await parties.ask(outside, "tcp", "10.99.0.1", 18080)).toBe("inner 10.99.0.2");
     expect(await parties.ask(undefined, "tcp", inner.ipv4, 80)).toStartWith("inner");
   });

@@ -1,88 +1,118 @@
-/** Who talks in tests of the fabric: a neighbour machine, programs that tell who reached them, and those who ask. */
-import { mkdtempSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
+/**
+ * The servers, clients and neighbour machine of fabric tests. Servers and clients are sockets of the test's process, each
+ * opened in its network namespace.
+ */
+import { expect } from "bun:test";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { waitFor } from "../wait-for.ts";
-import { run } from "./fabric-rig.ts";
+import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
+import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/network-namespace.ts";
+import { ipBatch } from "./fabric-rig.ts";
 
-const tellerPath = join(import.meta.dir, "network-teller.ts");
-const askerPath = join(import.meta.dir, "network-asker.ts");
+/** The wait for a response that must not come. It includes the kernel's first retransmission of a SYN. */
+const silenceMs = 1_500;
+/** Only a hang takes this long. */
+const hangMs = 120_000;
+const resendMs = 200;
+
+type Request = readonly [
+  from: string | undefined,
+  protocol: "tcp" | "udp",
+  host: string,
+  port: number,
+  /** The local address and port of a UDP client. */
+  local?: { readonly hostname: string; readonly port?: number },
+];
+
+const withoutV4Prefix = (address: string): string => address.replace(/^::ffff:/, "");
 
 export class NetworkParties {
   readonly #directory = mkdtempSync(join(tmpdir(), "muster-net-"));
   readonly #children: Bun.Subprocess[] = [];
   readonly #mounts: string[] = [];
+  readonly #servers: { stop(): void }[] = [];
+  readonly #libc = openNetworkCalls();
+  readonly #namespaces = new NetworkNamespaces(this.#libc);
 
   /** A neighbour machine on a link of its own: fd99::2 and 10.99.0.2, this one has ...1. Its namespace's path. */
   async addNeighbour(mtuBytes = 1_500): Promise<string> {
     const outside = join(this.#directory, "outside");
-    writeFileSync(outside, "");
-    await run("unshare", `--net=${outside}`, "true");
+    this.#namespaces.create(outside, () => {});
     this.#mounts.push(outside);
-    // `ip link` names a namespace by a process in it.
-    const anchor = this.#spawn("nsenter", `--net=${outside}`, "sleep", "1000");
-    await waitFor("the anchor is in its namespace", async () =>
-      readlinkSync(`/proc/${anchor.pid}/ns/net`) === readlinkSync("/proc/thread-self/ns/net")
-        ? undefined
-        : true,
-    );
-    for (const line of [
-      `link add up0 mtu ${mtuBytes} type veth peer name eth0 netns ${anchor.pid}`,
+    await ipBatch(
+      `link add up0 mtu ${mtuBytes} type veth peer name eth0 netns ${outside}`,
       "addr add 10.99.0.1/24 dev up0",
       "addr add fd99::1/64 dev up0 nodad",
       "link set up0 up",
-    ])
-      await run("ip", ...line.split(" "));
-    for (const line of [
-      "link set lo up",
-      "addr add 10.99.0.2/24 dev eth0",
-      "addr add fd99::2/64 dev eth0 nodad",
-      "link set eth0 up",
-    ])
-      await run("nsenter", `--net=${outside}`, "ip", ...line.split(" "));
+    );
+    await this.#within(outside, () =>
+      ipBatch(
+        "link set lo up",
+        "addr add 10.99.0.2/24 dev eth0",
+        "addr add fd99::2/64 dev eth0 nodad",
+        "link set eth0 up",
+      ),
+    );
     return outside;
   }
 
-  /** Answers on a port of a namespace (undefined: this one) until `stop` is called. */
+  /**
+   * Serves TCP and UDP on a port of a namespace (undefined: this one) until `stop` is called. Each response is `name` and the
+   * client's address as the server sees it.
+   */
   async tell(
     namespace: string | undefined,
     port: number,
     name: string,
-    host?: string,
-  ): Promise<{ stop(): Promise<void> }> {
-    const command = [process.execPath, tellerPath, String(port), name, ...(host === undefined ? [] : [host])];
-    const child = Bun.spawn([...entering(namespace), ...command], {
-      stdio: ["ignore", "pipe", "inherit"],
-    });
-    this.#children.push(child);
-    const reader = child.stdout.getReader();
-    const { value } = await reader.read();
-    if (value === undefined) throw new Error(`no teller on port ${port}`);
-    return {
-      stop: async () => {
-        child.kill("SIGKILL");
-        await child.exited;
+    hostname = "::",
+  ): Promise<{ stop(): void }> {
+    const responseTo = (address: string): string => `${name} ${withoutV4Prefix(address)}`;
+    const tcp = this.#within(namespace, () =>
+      Bun.listen({
+        hostname,
+        port,
+        socket: {
+          open: (socket) => void socket.end(responseTo(socket.remoteAddress)),
+          data() {},
+          error() {},
+        },
+      }),
+    );
+    const udp = await this.#within(namespace, () =>
+      Bun.udpSocket({
+        hostname,
+        port,
+        socket: {
+          data: (socket, _, fromPort, address) => void socket.send(responseTo(address), fromPort, address),
+          error() {},
+        },
+      }),
+    );
+    const server = {
+      stop: () => {
+        tcp.stop(true);
+        udp.close();
       },
     };
+    this.#servers.push(server);
+    return server;
   }
 
-  /**
-   * What a teller says to one who asks from a namespace, and from a local address and port when they are given;
-   * undefined when nothing comes back.
-   */
-  async ask(
-    from: string | undefined,
-    protocol: "tcp" | "udp",
-    host: string,
-    port: number,
-    ...local: readonly string[]
-  ): Promise<string | undefined> {
-    const command = [process.execPath, askerPath, protocol, host, String(port), ...local];
-    const child = Bun.spawn([...entering(from), ...command], {
-      stdio: ["ignore", "pipe", "ignore"],
-    });
-    const said = await new Response(child.stdout).text();
-    return (await child.exited) === 0 ? said : undefined;
+  /** Returns a server's response however long it takes, or undefined if the TCP connection fails. */
+  ask(...request: Request): Promise<string | undefined> {
+    return this.#send(request, hangMs);
+  }
+
+  /** Returns a server's response, or undefined if none comes soon. Use it where none is expected, or inside `waitFor`. */
+  askBriefly(...request: Request): Promise<string | undefined> {
+    return this.#send(request, silenceMs);
+  }
+
+  /** Sends all requests at the same time, and fails the test if one of them gets a response. */
+  async expectNoResponse(requests: readonly Request[]): Promise<void> {
+    const responses = await Promise.all(requests.map((request) => this.askBriefly(...request)));
+    expect(requests.filter((_, index) => responses[index] !== undefined)).toEqual([]);
   }
 
   /** A program that runs until the end, and is spoken with. */
@@ -97,17 +127,47 @@ export class NetworkParties {
       child.kill("SIGKILL");
       await child.exited;
     }
-    for (const mount of this.#mounts.splice(0)) await run("umount", mount);
+    for (const server of this.#servers.splice(0)) server.stop();
+    for (const mount of this.#mounts.splice(0)) this.#namespaces.remove(mount);
+    this.#namespaces.close();
+    this.#libc.close();
     rmSync(this.#directory, { recursive: true, force: true });
   }
 
-  #spawn(...command: readonly string[]): Bun.Subprocess {
-    const child = Bun.spawn([...command], { stdio: ["ignore", "ignore", "ignore"] });
-    this.#children.push(child);
-    return child;
+  async #send([from, protocol, host, port, local]: Request, timeoutMs: number): Promise<string | undefined> {
+    const { promise, resolve } = Promise.withResolvers<string | undefined>();
+    const data = (_: unknown, bytes: Buffer): void => resolve(bytes.toString());
+    const fail = (): void => resolve(undefined);
+    using cleanUps = new DisposableStack();
+    // A response that arrived while this process did not run is read first.
+    cleanUps.adopt(
+      setTimeout(() => setImmediate(fail), timeoutMs),
+      clearTimeout,
+    );
+    if (protocol === "tcp") {
+      const socket = { data, close: fail, error: fail };
+      this.#within(from, () => Bun.connect({ hostname: host, port, socket })).catch(fail);
+    } else {
+      const bound = { hostname: host.includes(":") ? "::" : "0.0.0.0", ...local };
+      const socket = await this.#within(from, () =>
+        Bun.udpSocket({ ...bound, socket: { data, error() {} } }),
+      );
+      cleanUps.defer(() => socket.close());
+      const send = (): void => {
+        try {
+          socket.send("who am I", port, host);
+        } catch {
+          // The route is missing, or an earlier datagram was refused. The next attempt may succeed.
+        }
+      };
+      send();
+      cleanUps.adopt(setInterval(send, resendMs), clearInterval);
+    }
+    return await promise;
   }
-}
 
-function entering(namespace: string | undefined): readonly string[] {
-  return namespace === undefined ? [] : ["nsenter", `--net=${namespace}`];
+  /** Calls `open` in a namespace. It has to create its socket or start its process before it returns. */
+  #within<T>(namespace: string | undefined, open: () => T): T {
+    return namespace === undefined ? open() : this.#namespaces.within(namespace, open);
+  }
 }

@@ -171,25 +171,17 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     const deaf = "table inet deaf { chain in { type filter hook prerouting priority -500; drop; }; }";
     await rig.in(dead.namespace, "nft", deaf);
     await machine.overlayCall("setService", serviceOf(replicas.filter(isOfDead)));
-    const askers = ["10.77.0.1", "fd77::1"].map((address) => {
-      const asker = rig.asker(rig.outside);
-      return { asker, first: asker.ask(`open ${address} 8080`) };
-    });
+    const asked = ["10.77.0.1", "fd77::1"].map((address) =>
+      rig.asker(rig.outside).ask(`open ${address} 8080`),
+    );
     await waitFor("both are connecting", async () => {
       const said = await rig.in(rig.outside, "ss", "-Htn", "state", "syn-sent");
-      return said.trim().split("\n").length === askers.length ? true : undefined;
+      return said.trim().split("\n").length === asked.length;
     });
     await machine.overlayCall("setService", serviceOf(replicas.filter((replica) => !isOfDead(replica))));
     await machine.overlayCall("setPeers", peers.slice(0, 2));
-    for (const { asker, first } of askers) {
-      const heard = Object.keys(await first);
-      await waitFor("another one answers", async () => {
-        if (/^r[0-3] /.test(heard.at(-1) ?? "")) return true;
-        expect(heard.at(-1)).toBe("silence");
-        heard.push(...Object.keys(await asker.ask("again")));
-        return undefined;
-      });
-    }
+    for (const answers of await Promise.all(asked))
+      expect(Object.keys(answers)).toEqual([expect.stringMatching(/^r[0-3] /)]);
     await rig.in(dead.namespace, "nft", "delete table inet deaf");
     await machine.overlayCall("setPeers", peers);
     await machine.overlayCall("setService", serviceOf(replicas));

@@ -3,23 +3,24 @@
  * time from another port. `open HOST PORT [LOCAL_PORT]` opens a connection over TCP and keeps it, `again` asks over it once more, and
  * `drop` closes it. `much` asks over it for a long answer, of which nothing is read before `read`. `udp-from LOCAL_PORT HOST PORT` sends
  * a datagram from that port. `later HOST PORT` says over TCP that this was all, and waits for an answer.
- * An answer is the replica's, or the error's code, or `silence`.
+ * An answer is the replica's, or the error's code, or `silence`. A line that may get no answer begins with `briefly`; all
+ * others wait as long as a busy machine needs.
  */
 import { createSocket } from "node:dgram";
 import { connect, type Socket } from "node:net";
 import { createInterface } from "node:readline";
 
-const patienceMs = 1_500;
-const laterPatienceMs = 6_000;
-const readPatienceMs = 30_000;
+const briefMs = 1_500;
+/** Only a hang takes this long. */
+const hangMs = 120_000;
+/** The kernel completes a handshake whatever the replica's process does. After this time it has lost the second SYN too. */
+const handshakeMs = 2_500;
+let patienceMs = hangMs;
 let kept: Socket | undefined;
 
-function answerOf(
-  listen: (answer: (text: string) => void) => void,
-  waitMs: number = patienceMs,
-): Promise<string> {
+function answerOf(listen: (answer: (text: string) => void) => void): Promise<string> {
   return new Promise((resolve) => {
-    const timer = setTimeout(() => resolve("silence"), waitMs);
+    const timer = setTimeout(() => resolve("silence"), patienceMs);
     listen((text) => {
       clearTimeout(timer);
       resolve(text);
@@ -53,7 +54,7 @@ function later(host: string, port: number): Promise<string> {
     socket.on("data", (data) => answer(data.toString()));
     socket.on("error", (error) => answer(codeOf(error)));
     socket.end("later");
-  }, laterPatienceMs);
+  });
 }
 
 function readAll(socket: Socket): Promise<string> {
@@ -64,12 +65,16 @@ function readAll(socket: Socket): Promise<string> {
     socket.on("error", (error) => answer(codeOf(error)));
     socket.on("end", () => answer(`${bytes} bytes`));
     socket.resume();
-  }, readPatienceMs);
+  });
 }
 
 async function byTcp(host: string, port: number): Promise<string> {
   const socket = connect({ host, port });
+  const giveUp = (): void => void (socket.connecting && socket.destroy(new Error("silence")));
+  // A handshake that ended while this process did not run is seen first.
+  const timer = setTimeout(() => setImmediate(giveUp), handshakeMs);
   const answer = await over(socket);
+  clearTimeout(timer);
   socket.removeAllListeners();
   socket.on("error", () => {});
   socket.resetAndDestroy();
@@ -89,7 +94,8 @@ async function byUdp(host: string, port: number, localPort = 0): Promise<string>
 }
 
 async function carryOut(line: string): Promise<Readonly<Record<string, number>>> {
-  const [verb = "", ...rest] = line.split(" ");
+  patienceMs = line.startsWith("briefly ") ? briefMs : hangMs;
+  const [verb = "", ...rest] = line.replace(/^briefly /, "").split(" ");
   const answers: Record<string, number> = {};
   const count = (answer: string): void => void (answers[answer] = (answers[answer] ?? 0) + 1);
   if (verb === "open") {

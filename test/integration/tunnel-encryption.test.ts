@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Tunnel } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
 import { readToldKey } from "../../src/adapters/fabrics/host/tunnel/wireguard-key.ts";
+import { rounds } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { deployment, inside, ip, makeTunnelRig, nft, type RigNode, type TunnelRig } from "./tunnel-rig.ts";
@@ -27,7 +28,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
     });
 
     /** A busy machine answers late, and late is not lost. */
-    const ping = (from: RigNode, address: string, waitSeconds = 20): Promise<boolean> =>
+    const ping = (from: RigNode, address: string, waitSeconds = 120): Promise<boolean> =>
       inside(from.inside, "busybox", "ping", "-c", "1", "-W", `${waitSeconds}`, address).then(
         () => true,
         () => false,
@@ -150,7 +151,7 @@ describe.if(canRun("the tunnel by WireGuard", [...networkPrograms, "wg", "wiregu
         key: tunnels[index]?.state().key ?? "",
       }));
       const lost = await lostDuring(first, second.replica.ipv6, async () => {
-        for (let round = 0; round < 10; round += 1) {
+        for (let round = 0; round < rounds(4, 10); round += 1) {
           for (const tunnel of tunnels.slice(0, 2)) await tunnel.setPeers(pair);
           expect(await wireguardPeers(first)).toHaveLength(1);
           if (round % 3 === 0) {

@@ -1,6 +1,8 @@
 /** Agents that die while they set up the tunnel, and those that come after them. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { Tunnel } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
+import { createRng } from "../../src/core/rng.ts";
+import { runSeed } from "../rounds.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { deployment, inside, makeTunnelRig, type RigNode, type TunnelRig } from "./tunnel-rig.ts";
 
@@ -55,9 +57,9 @@ describe.if(canRun("the tunnel after a crash", networkPrograms))("the tunnel aft
     await clean.remove();
     const before = await remains(own);
 
-    // Some eighty changes, a second each: every run takes others of them.
+    // The setup makes some eighty changes. The seed chooses before which of them the agent dies.
     const stride = 10;
-    let steps = Math.floor(Math.random() * stride);
+    let steps = createRng(runSeed).int(stride);
     for (let isKilled = true; isKilled; steps += stride) {
       const victim = rig.reopen(own, steps);
       isKilled = await setUp(victim, own, [second, third]).then(

@@ -2,20 +2,31 @@
  * Machines on one switch, each with a fabric's namespace and one replica, all of it network namespaces of this machine:
  * what the tunnel is given by the fabric, and nothing of this machine's own network.
  */
-import { closeSync, openSync } from "node:fs";
+import { writeSetting } from "../../src/adapters/fabrics/host/kernel/machine-network.ts";
+import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/network-namespace.ts";
 import { openNetworkCalls, type NetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-calls.ts";
 import type { EncryptionOptions } from "../../src/adapters/fabrics/host/tunnel/encryption.ts";
 import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
 import { Tunnel, tunnelDefaults } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { nodeAddress, replicaAddress } from "../../src/model/network/address.ts";
+import type { Clock } from "../../src/ports/clock.ts";
 import type { OverlayPeer, OverlayPlace, OverlayReplica } from "../../src/ports/overlay.ts";
-import { quiet, run } from "./fabric-rig.ts";
+import { ipBatch, quiet, run } from "./fabric-rig.ts";
 
 export const fleetPrefix = "fd123456";
 export const deployment = "aaaabbbbccccdddd0000000000000000";
 const table = "muster-test";
-const newNetworkNamespace = 0x4000_0000;
+const withoutDad = { "ipv6/conf/default/accept_dad": "0" };
+const fabricSettings = {
+  ...withoutDad,
+  "ipv4/ip_forward": "1",
+  "ipv6/conf/all/forwarding": "1",
+  "ipv4/conf/all/rp_filter": "0",
+  "ipv4/conf/default/rp_filter": "0",
+  "ipv4/conf/all/send_redirects": "0",
+  "ipv4/conf/default/send_redirects": "0",
+};
 
 /** Of machine, fabric and replica of one node. */
 export interface RigNode {
@@ -82,35 +93,38 @@ export async function ip(namespace: string, ...lines: readonly string[]): Promis
   await feed(["ip", "-n", namespace, "-batch", "-"], lines.join("\n"));
 }
 
-export async function feed(command: readonly string[], text: string): Promise<void> {
-  const child = Bun.spawn([...command], { stdin: Buffer.from(text), stdout: "ignore", stderr: "pipe" });
-  const said = await new Response(child.stderr).text();
+export async function feed(command: readonly string[], text: string): Promise<string> {
+  const child = Bun.spawn([...command], { stdin: Buffer.from(text), stdout: "pipe", stderr: "pipe" });
+  const [output, said] = await Promise.all([child.stdout.text(), child.stderr.text()]);
   if ((await child.exited) !== 0) throw new Error(`${command.join(" ")}: ${said.trim()}\n${text}`);
+  return output;
 }
 
-export const nft = (namespace: string, script: string): Promise<void> =>
-  feed(["nsenter", `--net=/run/netns/${namespace}`, "nft", "-f", "-"], script);
+function kill(pid: number): void {
+  try {
+    process.kill(pid, "SIGKILL");
+  } catch {
+    // The process has ended since it was listed.
+  }
+}
 
-export async function makeTunnelRig(family: 4 | 6 = 6): Promise<TunnelRig> {
+export async function nft(namespace: string, script: string): Promise<void> {
+  await feed(["nsenter", `--net=/run/netns/${namespace}`, "nft", "-f", "-"], script);
+}
+
+export async function makeTunnelRig(family: 4 | 6 = 6, clock: Clock = new SystemClock()): Promise<TunnelRig> {
   const libc = openNetworkCalls();
   const prefix = `mt${Buffer.from(crypto.getRandomValues(new Uint8Array(2))).toString("hex")}-`;
   const namespaces: string[] = [];
-  const add = async (name: string): Promise<string> => {
+  const kernel = new NetworkNamespaces(libc);
+  const within = <T>(namespace: string, open: () => T): T => kernel.within(`/run/netns/${namespace}`, open);
+  const add = async (name: string, settings: Readonly<Record<string, string>> = {}): Promise<string> => {
     namespaces.push(prefix + name);
     await run("ip", "netns", "add", prefix + name);
+    within(prefix + name, () => {
+      for (const [setting, value] of Object.entries(settings)) writeSetting(setting, value);
+    });
     return prefix + name;
-  };
-  const within = <T>(namespace: string, open: () => T): T => {
-    const home = openSync("/proc/thread-self/ns/net", "r");
-    const there = openSync(`/run/netns/${namespace}`, "r");
-    try {
-      if (libc.symbols.setns(there, newNetworkNamespace) !== 0) throw new Error(`cannot enter ${namespace}`);
-      return open();
-    } finally {
-      libc.symbols.setns(home, newNetworkNamespace);
-      closeSync(home);
-      closeSync(there);
-    }
   };
   let changes = 0;
   const opened: Tunnel[] = [];
@@ -127,7 +141,7 @@ export async function makeTunnelRig(family: 4 | 6 = 6): Promise<TunnelRig> {
     });
     const tunnel = new Tunnel(
       {
-        clock: new SystemClock(),
+        clock,
         log: quiet,
         machine: { ...sideOf(machine), within: (start) => within(machine, start) },
         fabric: {
@@ -155,9 +169,9 @@ export async function makeTunnelRig(family: 4 | 6 = 6): Promise<TunnelRig> {
     const ipv6 = replicaAddress(fleetPrefix, deployment, number);
     const replica = { replica: number, node, ipv6, ipv4: `10.208.${2 * number}.10` };
     const [machine, fabric, own] = [
-      await add(`h${number}`),
-      await add(`f${number}`),
-      await add(`r${number}`),
+      await add(`h${number}`, withoutDad),
+      await add(`f${number}`, fabricSettings),
+      await add(`r${number}`, withoutDad),
     ];
     await wireMachine(ground, machine, number);
     await wireFabric(machine, fabric, place);
@@ -167,9 +181,9 @@ export async function makeTunnelRig(family: 4 | 6 = 6): Promise<TunnelRig> {
     const peer = { node, name: `node-${number}`, address, block: place.block };
     return { number, place, peer, replica, tunnel, machine, fabric, inside: own };
   };
-  const nodes = [await makeNode(1), await makeNode(2), await makeNode(3)] as const;
+  const nodes = await Promise.all([makeNode(1), makeNode(2), makeNode(3)]);
   return {
-    nodes: [...nodes],
+    nodes,
     ground,
     connect: async () => {
       await Promise.all(
@@ -188,17 +202,18 @@ export async function makeTunnelRig(family: 4 | 6 = 6): Promise<TunnelRig> {
       openTunnel(machine, fabric, changesMax, encryption),
     dispose: async () => {
       for (const tunnel of opened) tunnel.close();
-      for (const namespace of namespaces) {
-        const pids = (await run("ip", "netns", "pids", namespace)).split("\n").filter((pid) => pid !== "");
-        for (const pid of pids) process.kill(Number(pid), "SIGKILL");
-        await run("ip", "netns", "del", namespace);
-      }
+      kernel.close();
+      const pids = await feed(
+        ["ip", "-batch", "-"],
+        namespaces.map((name) => `netns pids ${name}`).join("\n"),
+      );
+      for (const pid of pids.match(/\d+/g) ?? []) kill(Number(pid));
+      await ipBatch(...namespaces.map((name) => `netns del ${name}`));
     },
   };
 }
 
 async function wireMachine(ground: string, machine: string, number: number): Promise<void> {
-  await inside(machine, "sysctl", "-qw", "net.ipv6.conf.default.accept_dad=0");
   await ip(
     machine,
     "link set lo up",
@@ -212,18 +227,6 @@ async function wireMachine(ground: string, machine: string, number: number): Pro
 
 /** As the fabric has it: forwarding, and a link to the machine by which all leaves that is not the fleet's. */
 async function wireFabric(machine: string, fabric: string, place: OverlayPlace): Promise<void> {
-  await inside(
-    fabric,
-    "sysctl",
-    "-qw",
-    "net.ipv4.ip_forward=1",
-    "net.ipv6.conf.all.forwarding=1",
-    "net.ipv6.conf.default.accept_dad=0",
-    "net.ipv4.conf.all.rp_filter=0",
-    "net.ipv4.conf.default.rp_filter=0",
-    "net.ipv4.conf.all.send_redirects=0",
-    "net.ipv4.conf.default.send_redirects=0",
-  );
   await ip(
     fabric,
     "link set lo up",
@@ -247,7 +250,6 @@ async function wireFabric(machine: string, fabric: string, place: OverlayPlace):
 }
 
 async function wireReplica(fabric: string, own: string, replica: OverlayReplica): Promise<void> {
-  await inside(own, "sysctl", "-qw", "net.ipv6.conf.default.accept_dad=0");
   await ip(own, "link set lo up", `link add eth0 mtu 1430 type veth peer name r0 netns ${fabric}`);
   await ip(
     fabric,

@@ -30,7 +30,7 @@ describe.if(canRun("the tunnel behind a firewall", networkPrograms))("the tunnel
     for (const to of [second, third])
       await waitFor("the way is measured", async () => {
         const way = await wayOf(first, to);
-        return way?.roundTripMs !== undefined && way.roundTripMs < 1_000 ? way : undefined;
+        return way?.roundTripMs !== undefined && way.roundTripMs < 1_000;
       });
 
     await nft(

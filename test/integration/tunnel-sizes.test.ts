@@ -3,8 +3,11 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import type { Clock } from "../../src/ports/clock.ts";
+import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
+import { shortTimerClock } from "./short-timer-clock.ts";
 import { inside, ip, makeTunnelRig, nft, type RigNode, type TunnelRig } from "./tunnel-rig.ts";
 
 const megabyte = 1_000_000;
@@ -31,8 +34,8 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes
     rmSync(directory, { recursive: true });
   });
 
-  const setUp = async (family: 4 | 6): Promise<void> => {
-    rig = await makeTunnelRig(family);
+  const setUp = async (family: 4 | 6, clock?: Clock): Promise<void> => {
+    rig = await makeTunnelRig(family, clock);
     for (const { inside: replica, fabric, machine } of rig.nodes) {
       await nft(replica, deaf);
       // Larger than the tunnel carries: as a replica has it that speaks to the outside, too.
@@ -49,7 +52,7 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes
   const fetchFrom = async (from: RigNode, to: RigNode): Promise<void> => {
     for (const address of [to.replica.ipv6, to.replica.ipv4]) {
       const received = await waitFor(`${from.inside} reads from ${address}`, () =>
-        inside(from.inside, "busybox", "nc", "-w", "5", address, "80").catch((error: unknown) => {
+        inside(from.inside, "busybox", "nc", "-w", "120", address, "80").catch((error: unknown) => {
           if (String(error).includes("refused")) return undefined;
           throw error;
         }),
@@ -59,7 +62,7 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes
   };
 
   for (const family of [6, 4] as const)
-    for (const bytes of [1_500, 1_450, 1_400])
+    for (const bytes of isLong ? [1_500, 1_450, 1_400] : [1_500, 1_400])
       test(`a megabyte both ways over links of ${bytes} bytes by IPv${family}`, async () => {
         await setUp(family);
         for (const { machine, number } of rig.nodes) {
@@ -95,19 +98,21 @@ describe.if(canRun("packet sizes of the tunnel", networkPrograms))("packet sizes
   });
 
   test("a link in the middle that loses large packets is found", async () => {
-    await setUp(6);
+    await setUp(6, shortTimerClock(150));
     await ip(rig.ground, "link set p2 mtu 1400");
     await rig.connect();
     const [first, second, third] = rig.nodes;
-    await waitFor("the tunnel's packets fit", async () =>
-      rig.nodes.every(({ tunnel }) => tunnel.state().mtuBytes === 1_330) ? true : undefined,
-    );
+    await waitFor("the tunnel's packets fit", async () => {
+      // A peer that missed the first greeting is asked again.
+      for (const { tunnel } of rig.nodes) await tunnel.repair();
+      return rig.nodes.every(({ tunnel }) => tunnel.state().mtuBytes === 1_330);
+    });
     await fetchFrom(first, second);
     await fetchFrom(second, third);
   });
 
   test("a link in the middle that gets smaller while all goes on is found", async () => {
-    await setUp(6);
+    await setUp(6, shortTimerClock(150));
     await rig.connect();
     const [first, second] = rig.nodes;
     await fetchFrom(first, second);

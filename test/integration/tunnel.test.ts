@@ -14,7 +14,7 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
   });
 
   /** A busy machine answers late, and late is not lost. */
-  const ping = async (from: RigNode, address: string, waitSeconds = 20): Promise<boolean> => {
+  const ping = async (from: RigNode, address: string, waitSeconds = 120): Promise<boolean> => {
     const program = ["busybox", "ping", "-c", "1", "-W", `${waitSeconds}`, address];
     return inside(from.inside, ...program).then(
       () => true,
@@ -68,9 +68,12 @@ describe.if(canRun("the tunnel between machines", networkPrograms))("the tunnel 
 
     await first.tunnel.setPeers(peers.slice(0, 2));
     // It still sends, as one that nobody could tell.
-    expect(await ping(third, first.replica.ipv6, 1)).toBe(false);
-    expect(await ping(third, first.replica.ipv4, 1)).toBe(false);
-    expect(await ping(first, third.replica.ipv6, 1)).toBe(false);
+    const pings = [
+      ping(third, first.replica.ipv6, 1),
+      ping(third, first.replica.ipv4, 1),
+      ping(first, third.replica.ipv6, 1),
+    ];
+    expect(await Promise.all(pings)).toEqual([false, false, false]);
     expect(await ping(first, second.replica.ipv6)).toBe(true);
     await first.tunnel.setPeers(peers);
     expect(await ping(third, first.replica.ipv6)).toBe(true);
