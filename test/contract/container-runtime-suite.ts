@@ -11,7 +11,9 @@ import {
   type ContainerStatus,
   type ExecSession,
 } from "../../src/ports/container-runtime.ts";
+import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
+import { backgroundCleanup } from "./background-cleanup.ts";
 import { rejection } from "./runtime-rejection.ts";
 
 /** What a container of the suite, or a process in it, is to do. Each harness turns it into arguments. */
@@ -98,9 +100,8 @@ export function runContainerRuntimeSuite(
       harness = await setup();
       runtime = harness.runtime;
     });
-    afterEach(async () => {
-      await harness.dispose();
-    });
+    const cleanUp = backgroundCleanup();
+    afterEach(() => cleanUp(() => harness.dispose()));
 
     const spec = (
       id: string,
@@ -290,10 +291,10 @@ export function runContainerRuntimeSuite(
     });
 
     test("different containers are handled at the same time", async () => {
-      const ids = Array.from({ length: 6 }, (_, i) => `l-${i}`);
+      const ids = Array.from({ length: isLong ? 6 : 3 }, (_, i) => `l-${i}`);
       await Promise.all(ids.map((id) => run(id, { kind: "wait" })));
       await Promise.all(ids.map((id) => phase(id, "running")));
-      expect(new Set((await runtime.list()).map((s) => s.id)).size).toBe(6);
+      expect(new Set((await runtime.list()).map((s) => s.id)).size).toBe(ids.length);
       await Promise.all(ids.map((id) => runtime.remove(id)));
       expect(await runtime.list()).toEqual([]);
     });

@@ -7,6 +7,7 @@ import {
   type ExecSession,
 } from "../../src/ports/container-runtime.ts";
 import { waitFor } from "../wait-for.ts";
+import { backgroundCleanup } from "./background-cleanup.ts";
 import { rejection } from "./runtime-rejection.ts";
 import type { RuntimeHarness, SuiteProgram } from "./container-runtime-suite.ts";
 
@@ -25,9 +26,8 @@ export function runContainerStreamsSuite(
       harness = await setup();
       runtime = harness.runtime;
     });
-    afterEach(async () => {
-      await harness.dispose();
-    });
+    const cleanUp = backgroundCleanup();
+    afterEach(() => cleanUp(() => harness.dispose()));
 
     const run = async (id: string, program: SuiteProgram, changes: Partial<ContainerSpec> = {}) => {
       await runtime.create({

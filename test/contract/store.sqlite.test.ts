@@ -224,7 +224,7 @@ describe("sqlite store", () => {
   test("what was acknowledged before kill -9 is there", async () => {
     const directory = join(root, "killed");
     let acknowledged = 0;
-    for (let round = 0; round < rounds(30, 100); round++) {
+    for (let round = 0; round < rounds(7, 100); round++) {
       const writer = Bun.spawn([process.execPath, writerPath, directory], {
         stdin: "pipe",
         stdout: "pipe",

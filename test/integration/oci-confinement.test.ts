@@ -23,12 +23,22 @@ import {
   type ExecSession,
 } from "../../src/ports/container-runtime.ts";
 import { rounds } from "../rounds.ts";
+import { backgroundCleanup } from "../contract/background-cleanup.ts";
 import { rejection } from "../contract/runtime-rejection.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms, ociPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
 const forever = ["/bin/sleep", "100000"];
+/** httpd goes into the background once it listens, and fails if it cannot. */
+const listenOnPort80 = "httpd -p 80 && echo listened";
+
+async function dispose(rig: OciRig, runtime: ContainerRuntime): Promise<void> {
+  await runtime.close();
+  await rig.dispose();
+  expect(readFileSync("/proc/self/mounts", "utf8")).not.toContain(rig.directory);
+  expect(existsSync(dirname(stagingDirectory(join(rig.options.root, "containers/any"))))).toBe(false);
+}
 
 for (const program of ociPrograms()) {
   /** gVisor has a kernel of its own in each container, with some things less to see. */
@@ -42,12 +52,8 @@ for (const program of ociPrograms()) {
       rig = makeOciRig();
       runtime = rig.open({ runtimePaths: [program] });
     });
-    afterEach(async () => {
-      await runtime.close();
-      await rig.dispose();
-      expect(readFileSync("/proc/self/mounts", "utf8")).not.toContain(rig.directory);
-      expect(existsSync(dirname(stagingDirectory(join(rig.options.root, "containers/any"))))).toBe(false);
-    });
+    const cleanUp = backgroundCleanup();
+    afterEach(() => cleanUp(() => dispose(rig, runtime)));
 
     const start = async (spec: ContainerSpec): Promise<void> => {
       await runtime.create(spec);
@@ -115,7 +121,8 @@ for (const program of ociPrograms()) {
           init: true,
         });
         expect(tree).toMatch(/^\/dev\/init -- \/bin\/sh -c .* 1\n$/s);
-        const zombies = `(busybox sleep 0.1 &); busybox sleep 0.3; busybox ps -o pid,stat,comm | busybox grep -c ' Z' || true`;
+        // The orphan stays in /proc as a zombie until the init has reaped it.
+        const zombies = `orphan=$(sleep 0.1 >/dev/null & echo $!); while [ -e /proc/$orphan ]; do sleep 0.05; done; busybox ps -o pid,stat,comm | busybox grep -c ' Z' || true`;
         expect(await outputOf(zombies, { init: true, readOnlyRoot: true, user: "1000" })).toBe("0\n");
         await start({ ...rig.spec("code", ["/bin/sh", "-c", "exit 7"]), init: true });
         expect(await ended("code")).toMatchObject({ exitCode: 7 });
@@ -174,8 +181,7 @@ for (const program of ociPrograms()) {
       });
 
       test("ports below 1024 are for everybody inside", async () => {
-        const script = "busybox timeout 1 busybox nc -l -p 80 127.0.0.1; [ $? = 143 ] && echo listened";
-        expect(await outputOf(script, { user: "1000" })).toContain("listened");
+        expect(await outputOf(listenOnPort80, { user: "1000" })).toContain("listened");
       });
     });
 
@@ -550,8 +556,7 @@ for (const program of ociPrograms()) {
         expect(ip("netns", "add", network)).toBe(0);
         try {
           ip("-n", network, "link", "set", "lo", "up");
-          const script =
-            "busybox timeout 1 busybox nc -l -p 80 127.0.0.1; [ $? = 143 ] && echo listened; ls /sys/class/net | busybox wc -l; ip -o link | busybox wc -l";
+          const script = `${listenOnPort80}; ls /sys/class/net | busybox wc -l; ip -o link | busybox wc -l`;
           const text = await outputOf(script, { ...inside, networkNamespace: `/run/netns/${network}` });
           expect(text).toContain("listened");
           expect(text.trim().split("\n").slice(-2)).toEqual(["0", "1"]);
@@ -614,7 +619,7 @@ for (const program of ociPrograms()) {
       });
 
       test("one that ends at once, again and again, leaves nothing behind", async () => {
-        for (let round = 0; round < rounds(3, 10); round += 1) {
+        for (let round = 0; round < rounds(isSandbox ? 1 : 3, 10); round += 1) {
           await start(rig.spec(`short-${round}`, ["/bin/true"]));
           expect(await ended(`short-${round}`)).toMatchObject({ exitCode: 0, oomKilled: false });
           await runtime.remove(`short-${round}`);

@@ -5,9 +5,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { DirectoryFiles } from "../../src/adapters/images/oci/archives/archive-files.ts";
 import { type Image, ImageError } from "../../src/ports/image-store.ts";
+import { isLong, rounds } from "../rounds.ts";
+import { waitFor } from "../wait-for.ts";
 import { goArchitecture, openOciStore, type OciStoreHarness } from "./oci-store-harness.ts";
 import {
   buildBusyboxImage,
+  buildSmallImage,
   missingImageTools,
   pushLayout,
   run,
@@ -30,7 +33,7 @@ describe.skipIf(isSkipped)("archives", () => {
     directory = await mkdtemp(join(tmpdir(), "muster-archives-"));
     layout = join(directory, "oci");
     harness = await openOciStore();
-    await buildBusyboxImage(directory, layout, "1");
+    await buildSmallImage(directory, layout, "1");
     const tree = join(directory, "tree");
     await mkdir(tree);
     await writeFile(join(tree, "hello"), crypto.getRandomValues(Buffer.alloc(100_000)));
@@ -184,7 +187,7 @@ describe.skipIf(isSkipped)("archives", () => {
     const whole = join(directory, "whole.tar");
     await run("tar", "-C", layout, "-cf", whole, "blobs", "index.json", "oci-layout");
     const cut = join(directory, "cut.tar");
-    await writeFile(cut, (await Bun.file(whole).bytes()).subarray(0, 100_000));
+    await writeFile(cut, (await Bun.file(whole).bytes()).subarray(0, 50_000));
     expect((await refusal(load(cut, name))).message).toMatch(
       / at "blobs.*": it ends in the middle of this file$/,
     );
@@ -219,9 +222,12 @@ describe.skipIf(isSkipped)("archives", () => {
       const files = new DirectoryFiles(hostile);
       const read = async () => Buffer.from(await files.read("name", 0, 10)).toString();
       const seen = new Set<string>();
-      const until = performance.now() + 2000;
-      // The other process may take longer than that to begin.
-      while (performance.now() < until || seen.size < 2) seen.add(await read().catch(() => "refused"));
+      await waitFor(
+        "the other process swaps the file",
+        async () => (await read().catch(() => "")) === "plain",
+      );
+      for (let count = 0; count < rounds(2_000, 50_000) || seen.size < 2; count += 1)
+        seen.add(await read().catch(() => "refused"));
       expect([...seen].toSorted()).toEqual(["plain", "refused"]);
     } finally {
       swapping.kill("SIGKILL");
@@ -292,12 +298,12 @@ describe.skipIf(isSkipped)("pushes", () => {
   const uploads = () => seen.filter(({ method }) => method === "PUT" || method === "PATCH");
 
   /** No packing makes them fewer. */
-  const longBytes = 3_000_000;
+  const longBytes = isLong ? 3_000_000 : 1_000_000;
 
   /** An image of two layers, on the node and nowhere else. */
   async function makeImage(name: string): Promise<Image> {
     const layout = join(directory, "oci");
-    await buildBusyboxImage(directory, layout, "1");
+    await buildSmallImage(directory, layout, "1");
     const tree = join(directory, "tree");
     await mkdir(tree);
     await writeFile(join(tree, "long"), crypto.getRandomValues(Buffer.alloc(longBytes)));
@@ -415,7 +421,7 @@ describe.skipIf(isSkipped)("pushes", () => {
   test("an index of several platforms, and a name that has not moved is not pulled again", async () => {
     const host = `127.0.0.1:${proxy?.port}`;
     const layout = join(directory, "oci");
-    await buildBusyboxImage(directory, layout, "1");
+    await buildSmallImage(directory, layout, "1");
     await pushLayout(layout, "1", `${registry.host}/multi/app:own`);
     await run("umoci", "config", "--image", `${layout}:1`, "--architecture", "s390x");
     await pushLayout(layout, "1", `${registry.host}/multi/app:other`);

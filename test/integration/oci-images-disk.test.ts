@@ -5,8 +5,9 @@ import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { OciImageStoreOptions } from "../../src/adapters/images/oci/oci-image-store.ts";
+import { createRng } from "../../src/core/rng.ts";
 import { ImageError } from "../../src/ports/image-store.ts";
-import { waitFor } from "../wait-for.ts";
+import { rounds, runSeed } from "../rounds.ts";
 import { openOciStore, type OciStoreHarness } from "./oci-store-harness.ts";
 import { run } from "./registry.ts";
 import { type ImageServer, type ServedImage, serveImage, startImageServer } from "./served-image.ts";
@@ -167,21 +168,27 @@ describe.skipIf(isSkipped)("an agent that is killed in the middle of a pull", ()
   test("leaves whole images only, and the next one goes on", async () => {
     const layers = Array.from({ length: 6 }, (_, at) => [{ path: `file-${at}`, data: noise(400_000) }]);
     const image = serveImage(layers);
-    const server = startImageServer(image);
+    let onRequest = (): void => {};
+    const server = startImageServer(image, () => void onRequest());
     const directory = await mkdtemp(join(tmpdir(), "muster-killed-"));
     const root = join(directory, "images");
     const harness = await openOciStore({ root });
     try {
       await mkdir(root);
       let pulled = 0;
-      for (let round = 0; round < 12; round += 1) {
+      const rng = createRng(runSeed);
+      const count = rounds(4, 12);
+      for (let round = 0; round < count; round += 1) {
         const reference = `${server.host}/app:${round}`;
         const script = join(import.meta.dir, "pull-child.ts");
         const child = Bun.spawn([process.execPath, script, root, reference], { stdout: "pipe" });
-        const asked = server.asked.length + 1 + (round % 9);
-        await waitFor("the pull is under way or over", async () =>
-          server.asked.length >= asked || child.exitCode !== null ? true : undefined,
-        );
+        // Nine rounds stop at each request of a pull, and after the last one.
+        const asked = server.asked.length + 1 + ((round * 7) % 9);
+        const reached = Promise.withResolvers<void>();
+        onRequest = () => void (server.asked.length >= asked && reached.resolve());
+        await Promise.race([reached.promise, child.exited]);
+        // The fault strikes at a random moment after that request, except in the first round.
+        if (round > 0) await Bun.sleep(rng.int(20));
         child.kill("SIGKILL");
         await child.exited;
         const store = harness.reopen();
@@ -195,7 +202,7 @@ describe.skipIf(isSkipped)("an agent that is killed in the middle of a pull", ()
         // Every other time from nothing.
         if (round % 2 === 1) await store.prune({ all: true });
       }
-      expect(pulled).toBeLessThan(12);
+      expect(pulled).toBeLessThan(count);
       const store = harness.reopen();
       const whole = await store.ensure(`${server.host}/app:last`, { signal });
       expect(whole.layers).toHaveLength(6);

@@ -2,7 +2,7 @@
 import { test } from "bun:test";
 import { runImageStoreSuite } from "../contract/image-store-suite.ts";
 import { openOciStore } from "./oci-store-harness.ts";
-import { missingImageTools, pushBusyboxImage, startRegistry } from "./registry.ts";
+import { buildSmallImage, missingImageTools, pushImage, startRegistry } from "./registry.ts";
 
 const missing = missingImageTools();
 
@@ -15,7 +15,7 @@ if (missing.length > 0 && process.env["CI"] !== "true") {
     const harness = await openOciStore({ attemptsMax: 2 });
     return {
       store: harness.store,
-      publish: (name, config) => pushBusyboxImage(registry, name, "1", config),
+      publish: (name, config) => pushImage(buildSmallImage, registry, name, "1", config),
       missingReference: () => `${registry.host}/suite/missing:1`,
       cutSource: () => registry.stop(),
       reopen: async () => harness.reopen(),

@@ -118,24 +118,20 @@ describe.if(runsHere)("output of oci containers", () => {
     const fileBytes = 1024 * 1024;
     await start("exec yes and more and more and more", { fileBytes, files: 3 });
     let most = 0;
-    let rounds = 0;
-    const end = performance.now() + 30_000;
     let inode = 0;
     let rotations = 0;
-    while ((rotations <= 10 || rounds <= 50) && performance.now() < end) {
+    // This loop samples the files as often as it can, to see their peak. It does not wait for a state.
+    for (let samples = 0; rotations <= 10 || samples <= 50; samples += 1) {
       most = Math.max(most, bytesOnDisk());
       const now =
         statSync(join(rig.options.root, "containers/chatty/log"), { throwIfNoEntry: false })?.ino ?? 0;
       if (now !== inode) rotations += 1;
       inode = now;
-      rounds += 1;
-      await runtime.list();
+      expect(await runtime.list()).toMatchObject([{ phase: "running" }]);
       await Bun.sleep(5);
     }
     // For a moment a file that is full stands beside as many as are kept.
     expect(most).toBeLessThanOrEqual(4.1 * fileBytes);
-    expect(rotations).toBeGreaterThan(10);
-    expect(rounds).toBeGreaterThan(50);
     await runtime.remove("chatty");
   });
 
@@ -197,6 +193,7 @@ describe.if(runsHere)("output of oci containers", () => {
     await waitFor("one kept", async () => (files().includes("log.kept") ? true : undefined));
     await runtime.close();
     const before = bytesOnDisk();
+    // The fault: the container writes for this long without an agent.
     await Bun.sleep(500);
     expect(bytesOnDisk()).toBeLessThanOrEqual(before + 2.1 * fileBytes);
     runtime = rig.open();

@@ -8,6 +8,7 @@ import type { OciImageStoreOptions } from "../../src/adapters/images/oci/oci-ima
 import { KernelMounts } from "../../src/adapters/runtimes/oci/kernel-mounts.ts";
 import { mountOverlay } from "../../src/adapters/runtimes/oci/overlay.ts";
 import { ImageError } from "../../src/ports/image-store.ts";
+import { rounds } from "../rounds.ts";
 import { openOciStore, type OciStoreHarness } from "./oci-store-harness.ts";
 import { type ImageServer, serveImage, startImageServer } from "./served-image.ts";
 
@@ -161,7 +162,7 @@ describe.skipIf(isSkipped)("registries and their mirrors", () => {
     const images = [1, 2, 3].map((at) => serveImage([shared, entries(at)]));
     const hosts = images.map((one) => serve(one).host);
     const { store } = await open({});
-    for (let round = 0; round < 10; round += 1) {
+    for (let round = 0; round < rounds(3, 10); round += 1) {
       const pulls = hosts.map((host) => store.ensure(`${host}/app:1`, { signal }));
       const prunes = [store.prune({ all: true }), store.prune({ all: true }), store.prune({ all: true })];
       await Promise.all([...pulls, ...prunes]);

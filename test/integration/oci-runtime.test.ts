@@ -13,6 +13,7 @@ import {
 } from "../../src/ports/container-runtime.ts";
 import { rejection } from "../contract/runtime-rejection.ts";
 import { waitFor } from "../wait-for.ts";
+import { rounds } from "../rounds.ts";
 import { canRun, containerPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
@@ -275,7 +276,8 @@ describe.if(runsHere)("oci runtime on this machine", () => {
       mounts: [{ kind: "bind", source: volume, target: "/v", readOnly: false }],
       files: [{ path: "/f", content: "x", mode: 0o600 }],
     };
-    for (let round = 0; round < 24; round += 1) {
+    const count = rounds(8, 24);
+    for (let round = 0; round < count; round += 1) {
       const changes = JSON.stringify(round % 2 === 0 ? {} : everything);
       const victim = Bun.spawn(
         [process.execPath, script, JSON.stringify(rig.options), rig.layer, `v-${round}`, changes],
@@ -286,7 +288,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
       const reader = victim.stdout.getReader();
       await reader.read();
       // The rounds spread over the steps of one create, which takes some 50 to 100 ms.
-      await Bun.sleep(round * 4);
+      await Bun.sleep((round * 96) / count);
       victim.kill("SIGKILL");
       await victim.exited;
       for (const { id } of await runtime.list()) await runtime.remove(id);

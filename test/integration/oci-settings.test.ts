@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdirSync, readFileSync, readlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
+import { backgroundCleanup } from "../contract/background-cleanup.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms, ociPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
@@ -18,9 +19,10 @@ for (const program of ociPrograms()) {
       rig = makeOciRig();
       runtime = rig.open({ runtimePaths: [program] });
     });
-    afterEach(async () => {
-      await runtime.close();
-      await rig.dispose();
+    const cleanUp = backgroundCleanup();
+    afterEach(() => {
+      const [usedRig, usedRuntime] = [rig, runtime];
+      cleanUp(() => usedRuntime.close().then(() => usedRig.dispose()));
     });
 
     let scripts = 0;

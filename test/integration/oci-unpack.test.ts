@@ -1,5 +1,5 @@
 /** REAL: what is unpacked, mounted by overlayfs, is what `umoci unpack` makes of the same image. */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "bun:test";
 import {
   chmodSync,
   chownSync,
@@ -19,6 +19,7 @@ import { waitFor } from "../wait-for.ts";
 import { openOciStore, type OciStoreHarness, unpackCommand } from "./oci-store-harness.ts";
 import {
   buildBusyboxImage,
+  buildSmallImage,
   missingImageTools,
   pushLayout,
   run,
@@ -38,14 +39,16 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
   let registry: TestRegistry;
   let harness: OciStoreHarness;
 
+  beforeAll(async () => {
+    registry = await startRegistry();
+  });
+  afterAll(() => registry.stop());
   beforeEach(async () => {
     directory = await mkdtemp(join(tmpdir(), "muster-unpack-"));
     layout = join(directory, "oci");
-    registry = await startRegistry();
     harness = await openOciStore();
   });
   afterEach(async () => {
-    await registry.stop();
     await harness.dispose();
     await rm(directory, { recursive: true, force: true });
   });
@@ -88,7 +91,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
   });
 
   test("every kind of entry with all its metadata", async () => {
-    await buildBusyboxImage(directory, layout, "1");
+    await buildSmallImage(directory, layout, "1");
     const tree = join(directory, "tree");
     makeRichTree(tree);
     await run("umoci", "insert", "--image", image(), tree, "/rich");
@@ -96,7 +99,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
   });
 
   test("devices become empty files while the node says so, except those that everybody may open", async () => {
-    await buildBusyboxImage(directory, layout, "1");
+    await buildSmallImage(directory, layout, "1");
     const owned = { mode: 0o640, uid: 12, gid: 34, mtime: 1_000 };
     await addLayers([
       [
@@ -125,7 +128,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
   });
 
   test.each(["gnu", "pax", "ustar"])("archives of GNU tar: %s", async (format) => {
-    await buildBusyboxImage(directory, layout, "1");
+    await buildSmallImage(directory, layout, "1");
     const tree = join(directory, "tree");
     makeRichTree(tree, format === "ustar" ? 80 : 220);
     const archive = join(directory, "layer.tar");
@@ -136,7 +139,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
   });
 
   test("whiteouts and opaque directories hide what is below", async () => {
-    await buildBusyboxImage(directory, layout, "1");
+    await buildSmallImage(directory, layout, "1");
     const tree = join(directory, "tree");
     makeRichTree(tree);
     await run("umoci", "insert", "--image", image(), tree, "/rich");
@@ -150,7 +153,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
   });
 
   test("whiteouts are not seen themselves, whether or not there is something to hide", async () => {
-    await buildBusyboxImage(directory, layout, "1");
+    await buildSmallImage(directory, layout, "1");
     const folder = (path: string): ArchiveEntry => ({ path, type: "5", mode: 0o755 });
     await addLayers([
       [folder("first"), { path: "first/a" }, folder("last"), { path: "last/a" }],
@@ -165,7 +168,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
   });
 
   test("what a directory held is taken away, also after a file took the directory's place", async () => {
-    await buildBusyboxImage(directory, layout, "1");
+    await buildSmallImage(directory, layout, "1");
     const folder = (path: string): ArchiveEntry => ({ path, type: "5", mode: 0o755 });
     await addLayers([
       [folder("www"), { path: "www/index" }, folder("lib"), folder("lib/deep"), { path: "lib/deep/x" }],
@@ -178,7 +181,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
   });
 
   test("of two entries of one name the later one counts, whatever they are", async () => {
-    await buildBusyboxImage(directory, layout, "1");
+    await buildSmallImage(directory, layout, "1");
     const folder = (path: string): ArchiveEntry => ({ path, type: "5", mode: 0o755 });
     await addLayers([
       [folder("again"), { path: "again/below", data: "hidden by the file that was there for a moment" }],
@@ -195,7 +198,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
   });
 
   test("a layer that hides all below it, and takes a name away of which it has another", async () => {
-    await buildBusyboxImage(directory, layout, "1");
+    await buildSmallImage(directory, layout, "1");
     await addLayers([
       [{ path: "secret", data: "to be hidden" }],
       [
@@ -219,7 +222,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
   }
 
   test("a layer that names what only layers below hold", async () => {
-    await buildBusyboxImage(directory, layout, "1");
+    await buildSmallImage(directory, layout, "1");
     const tree = join(directory, "tree");
     makeRichTree(tree);
     await run("umoci", "insert", "--image", image(), tree, "/rich");
@@ -252,7 +255,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
     ["zstd layers", ["--dest-compress-format", "zstd"], "tar+zstd"],
     ["docker's schema 2", ["--format", "v2s2"], "vnd.docker.image.rootfs.diff.tar.gzip"],
   ])("%s", async (_name, flags, layerType) => {
-    await buildBusyboxImage(directory, layout, "1");
+    await buildSmallImage(directory, layout, "1");
     const tree = join(directory, "tree");
     makeRichTree(tree);
     await run("umoci", "insert", "--image", image(), tree, "/rich");
@@ -263,7 +266,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
   });
 
   test("layers shared by images are unpacked once", async () => {
-    await buildBusyboxImage(directory, layout, "1");
+    await buildSmallImage(directory, layout, "1");
     const first = await pull();
     const tree = join(directory, "tree");
     makeRichTree(tree);

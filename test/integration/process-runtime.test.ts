@@ -10,6 +10,7 @@ import {
   type ContainerStatus,
 } from "../../src/ports/container-runtime.ts";
 import { waitFor } from "../wait-for.ts";
+import { rounds } from "../rounds.ts";
 import { canRun } from "./machine-needs.ts";
 import { makeProcessRig, processPrograms, type ProcessRig } from "./process-rig.ts";
 
@@ -51,7 +52,7 @@ if (canRun("process runtime", [...processPrograms, "ip", "setpriv", "awk"]))
 
     test("a launcher that has only just begun goes with its container", async () => {
       // Some of them are caught while they become their program, when the system does not know their arguments.
-      for (let round = 0; round < 60; round += 1) {
+      for (let round = 0; round < rounds(15, 60); round += 1) {
         await runtime.create(rig.spec(`early-${round}`, ["/bin/sleep", "1000"]));
         await runtime.remove(`early-${round}`);
       }

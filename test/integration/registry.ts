@@ -91,11 +91,22 @@ export async function pushBusyboxImage(
   tag: string,
   settings: ImageSettings & { readonly files?: string } = {},
 ): Promise<string> {
+  return pushImage(buildBusyboxImage, registry, name, tag, settings);
+}
+
+/** Builds an image with `build`, adds the settings and pushes it. Returns its reference. */
+export async function pushImage(
+  build: typeof buildBusyboxImage,
+  registry: TestRegistry,
+  name: string,
+  tag: string,
+  settings: ImageSettings & { readonly files?: string },
+): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), "muster-image-"));
   try {
     const layout = join(directory, "oci");
     const image = `${layout}:${tag}`;
-    await buildBusyboxImage(directory, layout, tag);
+    await build(directory, layout, tag);
     if (settings.files !== undefined) await run("umoci", "insert", "--image", image, settings.files, "/");
     await run("umoci", "config", "--image", image, ...configFlags(settings));
     const reference = `${registry.host}/${name}:${tag}`;
@@ -135,6 +146,20 @@ export async function buildBusyboxImage(directory: string, layout: string, tag: 
     if (applet !== "busybox") await symlink("busybox", join(rootfs, "bin", applet));
   await writeFile(join(rootfs, "etc/passwd"), "root:x:0:0:root:/:/bin/sh\napp:x:1000:1000:app:/:/bin/sh\n");
   await writeFile(join(rootfs, "etc/group"), "root:x:0:\napp:x:1000:\n");
+  await buildImageOf(rootfs, layout, tag);
+}
+
+/** Builds a layout with one image of one small layer, for tests that never run the image. Packing busybox takes longer. */
+export async function buildSmallImage(directory: string, layout: string, tag: string): Promise<void> {
+  const rootfs = join(directory, "rootfs");
+  for (const name of ["bin", "etc"]) await mkdir(join(rootfs, name), { recursive: true });
+  await writeFile(join(rootfs, "bin/program"), Buffer.alloc(20_000, "program"), { mode: 0o755 });
+  await symlink("program", join(rootfs, "bin/sh"));
+  await writeFile(join(rootfs, "etc/passwd"), "root:x:0:0:root:/:/bin/sh\napp:x:1000:1000:app:/:/bin/sh\n");
+  await buildImageOf(rootfs, layout, tag);
+}
+
+async function buildImageOf(rootfs: string, layout: string, tag: string): Promise<void> {
   await run("umoci", "init", "--layout", layout);
   await run("umoci", "new", "--image", `${layout}:${tag}`);
   await run("umoci", "insert", "--image", `${layout}:${tag}`, rootfs, "/");
