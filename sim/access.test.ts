@@ -4,7 +4,6 @@ import { membershipDefaults } from "../src/core/membership/options.ts";
 import { rightWords, type AccessChange, type WantedGrant } from "../src/model/rights/access.ts";
 import { defined } from "../src/model/assert.ts";
 import { roles, type Caller } from "../src/model/rights/caller.ts";
-import { protocolVersions } from "../src/model/protocol.ts";
 import { caughtUpWithinMs } from "../src/node/fleet/fleet-record.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { seeds } from "../test/rounds.ts";
@@ -117,30 +116,6 @@ test("a revocation outlasts all that the other side of a cut does, whatever the 
   expect(inForce()).toEqual(["cy viewer of shop"]);
   await add(there, ann);
   expect(inForce()).toEqual(["ann editor of blog, shop; cy viewer of shop"]);
-});
-
-test("machines of version 2 hold back grants and no revocation, and take nothing away as guardians", async () => {
-  await fleet(2);
-  await add(world.node(1), ann);
-  await add(world.node(1), { name: "bob", role: "viewer" });
-  const old = Array.from({ length: 6 }, () => world.addNode());
-  for (const node of old) {
-    node.protocolVersions = [protocolVersions[0], 2];
-    await world.startAgent(node);
-  }
-  await world.run(5_000);
-  expect(await tryToAdd(world.node(1), ann)).toMatchObject({
-    error: { code: "unsupported", message: expect.stringContaining("n3, n4, n5, n6, n7, n8 run an earlier") },
-  });
-  expect(await remove(world.node(2), "bob")).toMatchObject({ changed: true, unreachable: [] });
-  const late = world.addNode();
-  await world.startAgent(late);
-  await world.run(2_000);
-  expect(inForce([world.node(1), world.node(2), late])).toEqual(["ann editor of blog, shop"]);
-  const { traffic } = world.node(2);
-  const before = traffic.posts;
-  await world.run(10_000);
-  expect(traffic.posts - before).toBeLessThan(10);
 });
 
 test("a backup brings back no access that was taken back, before it or after it", async () => {

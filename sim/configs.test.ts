@@ -175,25 +175,3 @@ test("a steward that was not told finds a version within ten minutes", async () 
   expect(seen()).toEqual(["PW=two"]);
   await world.close();
 });
-
-test("none is set or named while a machine has the release before", async () => {
-  const world = new World({ seed: 1, nodes: 2, link: lanLink, runtimeFailures: 0, log: logDefaults });
-  world.node(2).protocolVersions = [2, 2];
-  await world.boot();
-  const { configs, deployments } = defined(world.node(1).agent, "an agent");
-  const template = singleContainer({ image: "web", ...containers["user"] });
-  const answers = Promise.all([
-    configs.set(
-      { kind: "secret", namespace, name: "pw" },
-      { content: "x", again: false },
-      { requestId: "a" },
-    ),
-    deployments.declare(
-      { namespace, name: "user", replicas: 1, template },
-      { requestId: "b", createOnly: true },
-    ),
-  ]);
-  const refusal = { ok: false, error: { code: "unsupported" } };
-  expect(await world.settle(answers, 5_000)).toMatchObject([refusal, refusal]);
-  await world.close();
-});

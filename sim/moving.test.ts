@@ -1,7 +1,6 @@
 import { expect, test } from "bun:test";
 import { assert, defined } from "../src/model/assert.ts";
 import { isOver, type MoveRequest, type MoveView } from "../src/model/move.ts";
-import { protocolVersions } from "../src/model/protocol.ts";
 import { deploymentName, type DeploymentSpec, type Mount } from "../src/model/spec.ts";
 import { episodesOf } from "../src/model/story/episodes.ts";
 import { singleContainer } from "../src/model/template.ts";
@@ -293,34 +292,6 @@ test("a cohort that never hears of a move finds the data by the source's refusal
   await fleet.ask((agent, requestId) => agent.deployments.forgetData(db, to.name, { requestId }));
   await fleet.untilRunning();
   expect(fleet.on("db")).toEqual([from]);
-});
-
-test("a source tells no cohort of a move while a machine of version 2 is there, and the slot waits for its upgrade", async () => {
-  await using fleet = await Fleet.running([db]);
-  const { world } = fleet;
-  const { from } = fleet.ends;
-  const view = await fleet.ask((agent) => agent.deployments.inspect(db));
-  const to = defined(
-    world.nodes.find((node) => node !== from && view.ok && node.id !== view.value.steward),
-    "a target",
-  );
-  fleet.watchSteps();
-  await fleet.begun({ to: to.name });
-  await fleet.untilStep("stop");
-  fleet.lostMethod = "cohort.change";
-  const old = world.addNode();
-  old.protocolVersions = [protocolVersions[0], 2];
-  await world.startAgent(old);
-  await world.run(20_000);
-  expect(fleet.on("db")).toEqual([]);
-  expect(await fleet.ask((agent) => agent.deployments.inspect(db))).toMatchObject({
-    value: { homes: [{ node: from.id }] },
-  });
-  world.killAgent(old);
-  old.protocolVersions = protocolVersions;
-  await world.startAgent(old);
-  await fleet.expectWhole();
-  expect(fleet.on("db")).toEqual([to]);
 });
 
 const steps = [

@@ -1,7 +1,6 @@
 /** The network between machines, as the nodes of a fleet build it together. */
 import { expect, test } from "bun:test";
 import { overlaps, parseIpv4Range } from "../src/model/network/ipv4-range.ts";
-import { protocolVersions } from "../src/model/protocol.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { createRng } from "../src/core/rng.ts";
 import { defined } from "../src/model/assert.ts";
@@ -74,21 +73,12 @@ test("a block moves out of a network that another machine gets, and is told wher
   }
 });
 
-test("blocks are of the range that is set, as soon as all machines know of ranges", async () => {
+test("blocks are of the range that is set, also after a restart", async () => {
   const replicaRange = rangeAt("172.20.0.0/21");
   const world = await fleetOf(3, (fleet) => {
     for (const node of fleet.nodes) node.replicaRange = replicaRange;
-    fleet.node(3).protocolVersions = [1, 2];
   });
   try {
-    await world.run(12_000);
-    expect(blocksOf(world)).toEqual(world.nodes.map(() => expect.stringMatching(/^10\./)));
-    expect(await problemsOf(world, world.node(1))).toEqual([
-      expect.stringContaining("once these are upgraded"),
-    ]);
-    world.killAgent(world.node(3));
-    world.node(3).protocolVersions = protocolVersions;
-    await world.startAgent(world.node(3));
     await world.run(15_000);
     const blocks = blocksOf(world);
     expect(new Set(blocks.filter((block) => block.startsWith("172.20."))).size).toBe(3);

@@ -5,10 +5,8 @@ import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { lanLink, World } from "./world/world.ts";
 
-test("the past of a fleet with a set clock, an earlier release and a deleted deployment", async () => {
+test("the past of a fleet with a set clock and a deleted deployment", async () => {
   const world = new World({ seed: 1, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
-  const old = world.node(3);
-  old.protocolVersions = [1, 2];
   await world.boot();
   const agent = defined(world.node(1).agent, "an agent");
   const past = async (query: PastUsageQuery, within?: readonly string[]) =>
@@ -25,7 +23,7 @@ test("the past of a fleet with a set clock, an earlier release and a deleted dep
     await world.run(30_000);
 
     const view = defined(await past({}), "an answer");
-    expect(view).toMatchObject({ nodes: [{}, {}], unreachable: [], lacking: [old.name] });
+    expect(view).toMatchObject({ nodes: [{}, {}, {}], unreachable: [], lacking: [] });
     expect([...world.node(1).traffic.methods]).toContain("node.past-usage");
     for (const { untilMs, machine } of view.nodes) {
       expect(Math.abs(untilMs - defined(view.nodes[0], "a node").untilMs)).toBeLessThan(10_000);
@@ -34,7 +32,7 @@ test("the past of a fleet with a set clock, an earlier release and a deleted dep
     const memory = pastSeries(view, web)?.memoryBytes;
     expect(memory).toContain(0);
     expect(memory?.at(-1)).toBeNull();
-    expect(await containers({}, ["shop"])).toHaveLength(2);
+    expect(await containers({}, ["shop"])).toHaveLength(3);
     expect(await containers({}, ["bank"])).toEqual([]);
     expect(await containers({ containers: false })).toEqual([]);
     expect(await containers({ steps: 1 })).toEqual([]);

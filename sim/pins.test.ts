@@ -1,7 +1,6 @@
 /** A tag moves, and a version stays the image that it was, whatever becomes of its replicas and its cohort. */
 import { afterEach, expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
-import { protocolVersions } from "../src/model/protocol.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../src/model/spec.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { pushBuild } from "./workloads/moving-tags.ts";
@@ -16,7 +15,7 @@ afterEach(async () => {
   expect(world.failures).toEqual([]);
 });
 
-async function fleet(nodes: number, before: (node: SimulatedNode) => void = () => {}): Promise<void> {
+async function fleet(nodes: number): Promise<void> {
   world = new World({
     seed: 1,
     nodes,
@@ -26,7 +25,6 @@ async function fleet(nodes: number, before: (node: SimulatedNode) => void = () =
     recoverAfterMs: 3_000,
   });
   for (const tag of ["web", "job"]) pushBuild(world, tag, 1);
-  for (const node of world.nodes) before(node);
   await world.boot();
 }
 
@@ -126,26 +124,6 @@ test("an image that the registry has dropped runs where it is, and the other mac
   expect(causes.map(({ cause }) => cause).join("\n")).toContain(
     "the registry no longer has the web of this version",
   );
-});
-
-test("what ran before the last machine was upgraded is pinned afterwards, and not replaced for it", async () => {
-  await fleet(3, (node) => void (node.protocolVersions = [1, 2]));
-  await declare(1);
-  expect(await builds()).toBe("1");
-  const before = await view();
-  expect(JSON.stringify(before)).not.toContain('"pin');
-  pushBuild(world, "web", 2);
-  for (const node of world.nodes) {
-    for (const [name, image] of node.images) node.images.set(name, { ...image, origin: "unknown" });
-    world.killAgent(node);
-    node.protocolVersions = protocolVersions;
-    world.startAgent(node);
-    await world.run(5_000);
-  }
-  await scale(3);
-  expect(await builds()).toBe("111");
-  expect((await view()).replicas[0]?.promise).toBe(before.replicas[0]?.promise);
-  expect((await view()).pins).toMatchObject([{ origin: "registry" }]);
 });
 
 test("machines that have different archives under one name run what they have", async () => {

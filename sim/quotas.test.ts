@@ -4,7 +4,6 @@ import * as v from "valibot";
 import { defined } from "../src/model/assert.ts";
 import type { Outcome } from "../src/model/outcome.ts";
 import type { Problem } from "../src/model/problem.ts";
-import { protocolVersions } from "../src/model/protocol.ts";
 import type { Quota } from "../src/model/quota/quota.ts";
 import type { DeploymentSpec } from "../src/model/spec.ts";
 import { directoryChannel } from "../src/node/fleet/directory.ts";
@@ -163,15 +162,4 @@ test("a cohort without a steward counts by its charter, and without most guardia
   await world.run(caughtUpWithinMs);
   expect(await fleet.ask(fleet.scale(a, "web", 8))).toBe("over-quota");
   expect(await fleet.ask(fleet.scale(a, "web", 7))).toBe("ok");
-});
-
-test("no quota is set while a machine is behind", async () => {
-  await using fleet = new Fleet(2);
-  const old = fleet.world.node(2);
-  old.protocolVersions = [protocolVersions[0], 2];
-  await fleet.world.boot();
-  expect(await fleet.set(1, { replicas: 1 })).toMatchObject({
-    error: { code: "unsupported", message: expect.stringContaining(old.name) },
-  });
-  expect(await fleet.ask(fleet.at(1).quotas.namespaces())).toEqual([]);
 });

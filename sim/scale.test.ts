@@ -6,7 +6,6 @@ import { parseVersionTag, versionTag } from "../src/model/spec-version.ts";
 import { reservedCpuOf } from "../src/model/scale.ts";
 import { containerResourcesDefault, singleContainer } from "../src/model/template.ts";
 import { jobDefaults, restartOfJob } from "../src/model/jobs/job.ts";
-import { methods } from "../src/wire/calls.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { lanLink, World, type Doubles } from "./world/world.ts";
 
@@ -17,8 +16,7 @@ const template = singleContainer({
 const scale = { min: 2, max: 5, cpuPercent: 60 };
 const web: DeploymentSpec = { namespace: "shop", name: "web", replicas: 2, scale, template };
 
-async function fleet({ hasOld = false, nodes = 3 } = {}) {
-  const asked = new Set<string>();
+async function fleet({ nodes = 3 } = {}) {
   /** Of all replicas together, in percent of what one reserves. */
   const load = { percent: 0 };
   const counted = new Map<string, { atMs: number; cpuMicros: number }>();
@@ -33,16 +31,8 @@ async function fleet({ hasOld = false, nodes = 3 } = {}) {
         return now;
       }),
   });
-  const transport: Doubles["transport"] = (real) => ({
-    ...real,
-    call: (to, method, ...rest) => {
-      asked.add(`${to.id} ${method}`);
-      return real.call(to, method, ...rest);
-    },
-  });
   const options = { seed: 1, nodes, link: lanLink, runtimeFailures: 0, log: logDefaults };
-  const world: World = new World({ ...options, recoverAfterMs: 20_000, doubles: { runtime, transport } });
-  if (hasOld) world.node(3).protocolVersions = [1, 2];
+  const world: World = new World({ ...options, recoverAfterMs: 20_000, doubles: { runtime } });
   await world.boot();
   let requests = 0;
   const api = () => defined(world.live[0]?.agent, "an agent").deployments;
@@ -53,7 +43,7 @@ async function fleet({ hasOld = false, nodes = 3 } = {}) {
     if (!found.ok) throw new Error(found.error.message);
     return found.value;
   };
-  return { world, load, api, ask, write, view, asked };
+  return { world, load, api, ask, write, view };
 }
 
 test("the number follows the load, whatever is declared again and whichever steward dies", async () => {
@@ -168,44 +158,6 @@ test.each([
     expect(await ask(api().scale(web, 2, write()))).toMatchObject({ ok: true });
     expect((await view()).heldUpdate).toMatchObject({ desired: "job" in spec ? 1 : 2, peak: 5 });
     expect(await ask(api().declare({ ...plain, name: "more" }, write()))).toMatchObject({ ok: false });
-  } finally {
-    await world.close();
-  }
-});
-
-test("beside a machine of the last release scale and jobs are refused, and nothing of them is asked", async () => {
-  const { world, api, ask, write, view, asked } = await fleet({ hasOld: true });
-  const unsupported = { error: { code: "unsupported" } };
-  try {
-    for (const spec of [web, nightly])
-      expect(await ask(api().declare(spec, write()))).toMatchObject(unsupported);
-    expect(await ask(api().list(undefined))).toEqual([]);
-    await ask(api().declare(plain, write()));
-    await world.run(2_000);
-    const { freshness } = await view();
-    for (const spec of [web, nightly])
-      expect(await ask(api().declare(spec, write()))).toMatchObject(unsupported);
-    expect(await ask(api().steerRun(web, { kind: "begin-run" }, write()))).toMatchObject(unsupported);
-    expect(await ask(api().runs(web))).toMatchObject({ error: { code: "invalid-request" } });
-    await world.run(15_000);
-    expect(await view()).toMatchObject({ freshness: { index: freshness.index }, spec: plain });
-    const news = [methods.clock, methods.runs, methods.pastUsage].map(({ name }) => name);
-    const askedOf = (index: number) => news.filter((name) => asked.has(`${world.node(index).id} ${name}`));
-    expect([1, 2, 3].flatMap(askedOf)).toEqual([]);
-
-    // What a backup has is older than this machine, as if it had joined late: the others alone run it.
-    const saved = [
-      { ...web, name: "grows" },
-      { ...nightly, name: "nightly" },
-    ];
-    for (const spec of saved)
-      expect(await ask(api().restore({ epoch: 1, spec }))).toMatchObject({ ok: true });
-    await world.run(65_000);
-    const runs = await ask(
-      defined(world.node(2).agent, "an agent").deployments.runs({ ...web, name: "nightly" }),
-    );
-    expect(runs).toMatchObject({ value: { runs: [{ result: "working" }] } });
-    expect([askedOf(3), new Set([1, 2].flatMap(askedOf)).has(methods.pastUsage.name)]).toEqual([[], true]);
   } finally {
     await world.close();
   }

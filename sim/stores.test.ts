@@ -3,9 +3,8 @@ import { afterEach, expect, spyOn, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import type { Outcome } from "../src/model/outcome.ts";
 import type { Problem } from "../src/model/problem.ts";
-import { cohortKeyOf, isStore, storesMax, type ValueConditions } from "../src/model/store.ts";
-import { charterRecordOf, indexRefOf, recordsOf } from "../src/node/fleet/charter-records.ts";
-import { withoutLongNames } from "../src/node/fleet/old-forms/messages.ts";
+import { isStore, storesMax, type ValueConditions } from "../src/model/store.ts";
+import { indexRefOf, recordsOf } from "../src/node/fleet/charter-records.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { StoreRoute } from "../src/node/stores/store-route.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
@@ -160,45 +159,17 @@ test("values outlive all their first voters, which die or leave one after the ot
   ]);
 });
 
-test("no store is founded while a machine of the release before is there", async () => {
-  world = new World({ seed: 1, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
-  world.node(3).protocolVersions = [2, 2];
-  await world.boot();
-  await world.run(2_000);
-  expect(await put(world.node(1), "k", "x")).toMatchObject({ error: { code: "unsupported" } });
-  expect(world.nodes.filter(memberOn)).toEqual([]);
+test("a store with a name of 63 characters is listed, and stays out of the index of deployments", async () => {
+  await boot(3);
+  const { stores } = agentOf(world.node(1));
+  const long = { namespace: "shop", name: "s".repeat(63) };
+  const value = { key: "k", bytes: Buffer.from("x"), secret: false };
+  await put(world.node(1), "k", "one");
+  expect(codeOf(await settled(stores.put(long, value, {}, { requestId: "long" })))).toBe("ok");
+  expect(await settled(stores.list("shop"))).toHaveLength(2);
+  const { charter } = defined(memberOn(steward()), "a member");
+  expect(recordsOf(charter).map(({ key }) => key)).not.toContain(indexRefOf("shop").key);
 });
-
-test.each([1, 3])(
-  "a machine of the release before joins %d: stores go on, and it has no part in them",
-  async (nodes) => {
-    await boot(nodes);
-    const { stores } = agentOf(world.node(1));
-    const long = { namespace: "shop", name: "s".repeat(63) };
-    const value = { key: "k", bytes: Buffer.from("x"), secret: false };
-    await put(world.node(1), "k", "one");
-    await settled(stores.put(long, value, {}, { requestId: "long" }));
-    const old = world.addNode();
-    old.protocolVersions = [2, 2];
-    await world.startAgent(old);
-    await world.run(20_000);
-    expect(codeOf(await put(world.node(1), "k", "two"))).toBe("ok");
-    expect(await settled(stores.list("shop"))).toHaveLength(2);
-    expect(memberOn(old)).toBeUndefined();
-    const other = { namespace: "shop", name: "new" };
-    expect(codeOf(await settled(stores.put(other, value, {}, { requestId: "new" })))).toBe("unsupported");
-    // Version 2 lists all that stands in a namespace's index, and reads no name of more than 63 characters.
-    const charter = defined(memberOn(steward()), "a member").charter;
-    expect(recordsOf(charter).map(({ key }) => key)).not.toContain(indexRefOf("shop").key);
-    const copies = [store, long].map((one) => ({
-      record: charterRecordOf({ ...charter, ...cohortKeyOf(one) }),
-      gone: [],
-    }));
-    expect(withoutLongNames({ kind: "store", sequence: 1, copies })).toMatchObject({
-      copies: copies.slice(0, 1),
-    });
-  },
-);
 
 test("a store of which no copy is left is not recovered empty, unless a person says so", async () => {
   await boot(4);

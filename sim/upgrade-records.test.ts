@@ -1,12 +1,14 @@
+/** The directory rows of a disk that 0.1.0 or 0.2.0 wrote. */
 import { expect, test } from "bun:test";
-import * as v from "valibot";
+import { recordSchema } from "../src/core/directory/kinds/record-schema.ts";
+import { joinRows } from "../src/core/directory/rows.ts";
 import { defined } from "../src/model/assert.ts";
-import { protocolVersions } from "../src/model/protocol.ts";
 import { singleContainer } from "../src/model/template.ts";
+import { oldFormOf } from "../src/node/fleet/legacy-directory/records.ts";
 import { logDefaults } from "../src/node/log-options.ts";
-import { decodeAs } from "../src/wire/codec.ts";
-import { knownNamespacesSchema } from "../src/wire/directory.ts";
-import { lanLink, World, type SimulatedNode } from "./world/world.ts";
+import type { StoreWrite } from "../src/ports/store.ts";
+import { decodeAs, encode } from "../src/wire/codec.ts";
+import { lanLink, World } from "./world/world.ts";
 
 const mounts = [
   { kind: "volume", volume: "data", target: "/data", readOnly: false, shared: true },
@@ -19,60 +21,53 @@ const spec = {
   template: singleContainer({ image: "web", mounts }),
 };
 
-const oldForms = ["charter in charter", "index in entries", "known as pairs"];
-const newForms = [
-  ...["charter", "data-places", "index"].map((kind) => `${kind} in entries`),
-  "known as entries",
-  ...["namespaces", "volume-home"].map((kind) => `${kind} in entries`),
-];
-
-/** The kinds of record on a node's disk with the field that has their content, and the form of the namespaces that it remembers. */
-async function formsOn(world: World, node: SimulatedNode): Promise<readonly string[]> {
-  const store = defined(node.store, "a store");
-  const rows = defined(await world.settle(store.scan("directory"), 1_000), "rows");
-  const known = defined(await world.settle(store.get("node", "known-namespaces"), 1_000), "namespaces");
-  const forms = rows.map(({ key, value }) => {
-    const record = decodeAs(v.looseObject({ kind: v.string() }), value);
-    expect(key).toStartWith(`${record.kind}:`);
-    return `${record.kind} in ${"charter" in record ? "charter" : "entries"}`;
-  });
-  const isPairs = decodeAs(knownNamespacesSchema, known).every((one) => Array.isArray(one));
-  return [...new Set([...forms, `known as ${isPairs ? "pairs" : "entries"}`])].toSorted();
-}
-
-test("records are stored in the old form until the last machine is upgraded, be it dead, and a late machine is served", async () => {
-  const world = new World({ seed: 1, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
-  const [first, second, last] = [world.node(1), world.node(2), world.node(3)];
-  const restartAs = async (versions: readonly [number, number]): Promise<void> => {
-    last.protocolVersions = versions;
-    await world.startAgent(last);
-    await world.run(20_000);
+test.each([
+  ["one row for each entry", false],
+  ["one row for a whole index, as in format 1", true],
+])("legacy rows with %s are rewritten at the next start", async (_what, isWhole) => {
+  const world = new World({ seed: 1, nodes: 1, link: lanLink, runtimeFailures: 0, log: logDefaults });
+  const node = world.node(1);
+  const store = () => defined(node.store, "a store");
+  const agent = () => defined(node.agent, "an agent");
+  const rows = async () => {
+    const stored = defined(await world.settle(store().scan("directory"), 1_000), "rows");
+    return stored.map(({ key, value }) => ({ key, record: decodeAs(recordSchema, value) }));
   };
-  const namespacesAt = async ({ agent }: SimulatedNode) =>
-    world.settle(defined(agent, "an agent").namespaces.list(), 5_000);
+  const put = (key: string, record: object): StoreWrite => ({
+    kind: "put",
+    table: "directory",
+    key,
+    value: encode(record),
+  });
   try {
-    last.protocolVersions = [protocolVersions[0], 2];
     await world.boot();
-    const { deployments, namespaces } = defined(first.agent, "an agent");
-    expect(
-      await world.settle(deployments.declare(spec, { requestId: "r", createOnly: false }), 10_000),
-    ).toMatchObject({ ok: true });
+    await world.settle(agent().deployments.declare(spec, { requestId: "r", createOnly: false }), 10_000);
     await world.run(10_000);
-    world.killAgent(last);
-    await world.run(20_000);
-    for (const node of [first, second]) expect(await formsOn(world, node)).toEqual(oldForms);
+    const current = await rows();
+    const kinds = new Set(current.map(({ record }) => record.kind));
+    expect(kinds).toEqual(new Set(["charter", "data-places", "index", "namespaces", "volume-home"]));
 
-    await restartAs(protocolVersions);
-    for (const node of world.nodes) expect(await formsOn(world, node)).toEqual(newForms);
-    expect(await namespacesAt(last)).toEqual([{ name: "shop", isOpen: false, deployments: 1 }]);
-
-    world.killAgent(last);
-    await restartAs([protocolVersions[0], 2]);
-    await world.settle(namespaces.set("shop", true), 5_000);
-    await world.run(1_000);
-    expect(await formsOn(world, second)).not.toContain("namespaces in entries");
-    for (const node of world.nodes)
-      expect(await namespacesAt(node)).toEqual([{ name: "shop", isOpen: true, deployments: 1 }]);
+    const legacy = joinRows(current.map(({ record }) => record)).flatMap((record): readonly StoreWrite[] => {
+      const old = defined(oldFormOf(record), "a legacy form");
+      if (old.kind === "charter" || isWhole) return [put(`${old.kind}:${old.key}`, old)];
+      return old.entries.map((entry) => put(`index:${old.key}:${entry.name}`, { ...old, entries: [entry] }));
+    });
+    const writes: readonly StoreWrite[] = [
+      ...current.map(({ key }): StoreWrite => ({ kind: "delete", table: "directory", key })),
+      ...legacy,
+      { kind: "put", table: "node", key: "known-namespaces", value: encode([["shop", 2]]) },
+    ];
+    await world.settle(store().commit(writes), 1_000);
+    world.killAgent(node);
+    await world.startAgent(node);
+    await world.run(100);
+    expect((await rows()).map(({ key }) => key)).toEqual(current.map(({ key }) => key));
+    await world.run(10_000);
+    // The legacy pair says that the namespace was opened after the directory's entry.
+    const namespaces = await world.settle(agent().namespaces.list(), 5_000);
+    expect(namespaces).toEqual([{ name: "shop", isOpen: true, deployments: 1 }]);
+    const isOther = ({ key }: { readonly key: string }): boolean => !key.startsWith("namespaces:");
+    expect((await rows()).filter(isOther)).toEqual(current.filter(isOther));
     expect(world.failures).toEqual([]);
   } finally {
     await world.close();

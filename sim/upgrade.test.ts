@@ -1,4 +1,5 @@
 import { afterEach, expect, test } from "bun:test";
+import { nextVersions, simulateNewHostnameField } from "../src/core/cohort/testing/next-version.ts";
 import { assert, defined } from "../src/model/assert.ts";
 import { protocolVersions } from "../src/model/protocol.ts";
 import { logDefaults } from "../src/node/log-options.ts";
@@ -7,10 +8,8 @@ import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 
 const key = { namespace: "default", name: "web" };
 const spec = { ...key, replicas: 3, template: templateOf("web", 0) };
-/** Needs version 3. */
-const ports = [{ container: 80, published: 8_080, protocol: "tcp", direct: true }] as const;
-const containers = spec.template.containers.map((container) => ({ ...container, ports }));
-const newSpec = { ...key, name: "new", replicas: 1, template: { ...spec.template, containers } };
+/** Needs the next version while `simulateNewHostnameField` is in effect. */
+const newSpec = { ...spec, template: { ...spec.template, hostname: "web" } };
 
 let world: World;
 let requests = 0;
@@ -24,23 +23,71 @@ const options = () => ({ requestId: `r${++requests}`, createOnly: false });
 const declare = (declared: typeof spec, node = world.node(1)) =>
   world.settle(agentOf(node).deployments.declare(declared, options()), 10_000);
 
-async function fleet(nodes: number, versionOfSecond = protocolVersions[1]): Promise<void> {
-  world = new World({ seed: 1, nodes, link: lanLink, runtimeFailures: 0, log: logDefaults });
-  world.node(2).protocolVersions = [1, versionOfSecond];
+/** Boots a fleet in which only the second machine lacks the next version, if `hasOld` is set. */
+async function fleet(nodes: number, { hasOld = false } = {}): Promise<void> {
+  const options = { link: lanLink, runtimeFailures: 0, log: logDefaults, recoverAfterMs: 3_000 };
+  world = new World({ seed: 1, nodes, ...options });
+  for (const node of world.nodes) node.protocolVersions = nextVersions;
+  if (hasOld) world.node(2).protocolVersions = protocolVersions;
   await world.boot();
 }
 
 async function restartAs(node: SimulatedNode, versions: typeof protocolVersions): Promise<void> {
-  world.killAgent(node);
+  if (node.agent !== undefined) world.killAgent(node);
   node.protocolVersions = versions;
   await world.startAgent(node);
 }
 
 async function inspect() {
-  const view = await world.settle(agentOf(world.node(1)).deployments.inspect(key), 5_000);
+  const view = await world.settle(
+    agentOf(defined(world.live[0], "a live node")).deployments.inspect(key),
+    5_000,
+  );
   assert(view?.ok === true, JSON.stringify(view));
   return view.value;
 }
+
+async function voters(): Promise<readonly string[]> {
+  const answer = await world.settle(
+    agentOf(defined(world.live[0], "a live node")).deployments.cohort(key),
+    5_000,
+  );
+  assert(answer?.ok === true, JSON.stringify(answer));
+  return answer.value.members
+    .filter(({ roles }) => roles.includes("voter") || roles.includes("steward"))
+    .map(({ name }) => name);
+}
+
+test("a new field is refused while a machine lacks its version, also a dead machine", async () => {
+  using _field = simulateNewHostnameField();
+  await fleet(3, { hasOld: true });
+  const message = "n2 runs an earlier release that does not know this";
+  expect(await declare(newSpec)).toMatchObject({ error: { code: "unsupported", message } });
+  expect(await declare(spec)).toMatchObject({ ok: true });
+  world.powerOff(world.node(2));
+  await world.run(15_000);
+  expect(await declare(newSpec)).toMatchObject({ error: { code: "unsupported", message } });
+  await restartAs(world.node(2), nextVersions);
+  await world.run(3_000);
+  expect(await declare(newSpec)).toMatchObject({ ok: true });
+});
+
+test("a machine that joins late without the version gets no replica and no vote, also after quorum loss", async () => {
+  using _field = simulateNewHostnameField();
+  await fleet(4);
+  await declare({ ...newSpec, replicas: 4 });
+  await world.run(10_000);
+  const late = world.addNode();
+  await world.startAgent(late);
+  await world.run(5_000);
+  const lost = (await voters()).slice(-2);
+  for (const node of world.nodes) if (lost.includes(node.name)) world.powerOff(node);
+  await world.run(30_000);
+  const view = await inspect();
+  expect(view).toMatchObject({ epoch: 2, running: 4 });
+  expect(view.replicas.map(({ node }) => node)).not.toContain(late.id);
+  expect(await voters()).not.toContain(late.name);
+});
 
 test("a spec with the first release's label of a restart is what its manifest declares", async () => {
   await fleet(3);
@@ -53,9 +100,10 @@ test("a spec with the first release's label of a restart is what its manifest de
 });
 
 test("a machine that was upgraded, and stays off after a power cut, holds nothing back", async () => {
-  await fleet(3, 2);
+  using _field = simulateNewHostnameField();
+  await fleet(3, { hasOld: true });
   expect(await declare(newSpec)).toMatchObject({ error: { code: "unsupported" } });
-  await restartAs(world.node(2), protocolVersions);
+  await restartAs(world.node(2), nextVersions);
   await world.run(3_000);
   for (const node of world.nodes) world.powerOff(node);
   const back = [world.node(1), world.node(3)];
@@ -65,6 +113,7 @@ test("a machine that was upgraded, and stays off after a power cut, holds nothin
 });
 
 test("an outdated machine counts as dead and holds nothing back, and takes part again once it is upgraded", async () => {
+  using _field = simulateNewHostnameField();
   await fleet(4);
   const old = world.node(2);
   await declare({ ...spec, replicas: 4 });
@@ -76,15 +125,15 @@ test("an outdated machine counts as dead and holds nothing back, and takes part 
       .find(({ id }) => id === old.id);
   expect(await holders()).toContain(old.id);
 
-  await restartAs(old, [1, 1]);
+  await restartAs(old, [1, 2]);
   await world.run(15_000);
-  expect(seen()).toMatchObject({ status: "dead", protocol: 1 });
+  expect(seen()).toMatchObject({ status: "dead", protocol: 2 });
   expect(await holders()).toHaveLength(4);
   expect(await holders()).not.toContain(old.id);
-  expect(await declare(newSpec)).toMatchObject({ ok: true });
+  expect(await declare({ ...newSpec, name: "new" })).toMatchObject({ ok: true });
   expect(await declare({ ...spec, replicas: 1 }, old)).toMatchObject({ ok: false });
 
-  await restartAs(old, protocolVersions);
+  await restartAs(old, nextVersions);
   await world.run(5_000);
   expect(seen()).toMatchObject({ status: "alive" });
   expect(await declare({ ...spec, replicas: 8 }, old)).toMatchObject({ ok: true });

@@ -1,11 +1,11 @@
 import { afterEach, expect, test } from "bun:test";
-import { assert, defined } from "../src/model/assert.ts";
+import { defined } from "../src/model/assert.ts";
 import type { DeploymentSpec } from "../src/model/spec.ts";
 import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { readersMax } from "../src/node/watch/watching.ts";
 import { seeds } from "../test/rounds.ts";
-import { Follower, labelOf, ledStates } from "./checkers/watch.ts";
+import { Follower, ledStates } from "./checkers/watch.ts";
 import { storm } from "./workloads/storm.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 
@@ -23,10 +23,9 @@ const agentOf = ({ agent }: SimulatedNode) => defined(agent, "an agent");
 const options = () => ({ requestId: `r${++requests}`, createOnly: false });
 const web = { namespace: "shop", name: "web" };
 
-async function fleet(nodes: number, old: readonly number[] = []): Promise<void> {
+async function fleet(nodes: number): Promise<void> {
   world = new World({ seed: 1, nodes, link: lanLink, runtimeFailures: 0, log: logDefaults });
   isOpen = true;
-  for (const index of old) world.node(index).protocolVersions = [1, 2];
   await world.boot();
 }
 
@@ -43,12 +42,6 @@ async function declare(spec: Partial<DeploymentSpec>, at = 1): Promise<void> {
 
 async function eventually(condition: () => boolean, limitMs = 5_000): Promise<void> {
   expect(await world.until(condition, limitMs), condition.toString()).toBe(true);
-}
-
-function stewardOf(name: string): SimulatedNode {
-  const leads = ({ agent }: SimulatedNode) =>
-    agent?.cohorts().some(({ isSteward, charter }) => isSteward && charter.name === name);
-  return defined(world.live.find(leads), "a steward");
 }
 
 // In the first of these fleets deployments are founded anew.
@@ -97,24 +90,6 @@ test("a deployment that nobody leads is unsure, for a new reader too, until a st
   await world.startAgent(world.node(1));
   await eventually(() => reader.unsure?.length === 0, 10_000);
   expect(reader.lines.filter((line) => "gone" in line)).toEqual([]);
-});
-
-test("a steward of version 2 is asked for states and events, to the end of its deployment", async () => {
-  await fleet(3, [1, 2]);
-  const reader = new Follower(world).moveTo(world.node(3));
-  await declare({});
-  await eventually(() => reader.states.get("shop/web")?.is.running === 1);
-  assert(stewardOf("web") !== world.node(3), "an old machine leads");
-  await done(agentOf(world.node(3)).deployments.scale(web, 2, options()));
-  await eventually(() => reader.states.get("shop/web")?.is.running === 2);
-  await world.run(3_000);
-  expect(reader.events.get("shop/web")?.map(labelOf)).toEqual(
-    ledStates(world).get("shop/web")?.history.map(labelOf),
-  );
-  await done(agentOf(world.node(3)).deployments.delete(web, options()));
-  await eventually(() => reader.states.size === 0);
-  expect(reader.events.get("shop/web")?.map(({ kind }) => kind)).toContain("deleted");
-  expect(reader.lines.filter((line) => "synced" in line)).toEqual([{ synced: true, unsure: [] }]);
 });
 
 test("a reader from now on misses nothing that happens while it changes the node", async () => {

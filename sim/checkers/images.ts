@@ -1,16 +1,14 @@
 /** V1: what runs of one version runs one image for each tag, that of the version's pin. */
 import { pinFor, taggedOf } from "../../src/model/images/pin.ts";
-import { knownSince } from "../../src/model/protocol.ts";
 import type { World } from "../world/world.ts";
 import type { WriteLedger } from "./writes.ts";
 
-/** Undefined when it is so, and beside machines of a release that knows no pins. */
+/** Undefined when it is so. */
 export function imageDifference(
   world: World,
   ledger: WriteLedger,
   names: readonly string[],
 ): string | undefined {
-  if (world.nodes.some(({ toldVersion }) => toldVersion < knownSince.pins)) return undefined;
   const running = world.live
     .flatMap(({ machine }) => machine.all())
     .filter(({ status }) => status.phase === "running");

@@ -2,7 +2,6 @@
 import type { LinkConditions } from "../../src/adapters/transports/memory-network.ts";
 import { defaultCohortOptions } from "../../src/core/cohort/options.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
-import { protocolVersions } from "../../src/model/protocol.ts";
 import { activity, changes, difference, isUneven } from "../checkers/convergence.ts";
 import { ExclusiveChecker } from "../checkers/exclusive.ts";
 import { imageDifference } from "../checkers/images.ts";
@@ -153,10 +152,7 @@ class Storm {
   async play({ seed, isWatched = false }: StormOptions): Promise<StormResult> {
     const world = this.#world;
     const problems: string[] = [];
-    // In every other fleet the agents know what the last release knew, until each is started anew.
-    if (seed % 2 === 0) for (const node of world.nodes) node.protocolVersions = [1, 2];
     await world.boot();
-    for (const node of world.nodes) node.protocolVersions = protocolVersions;
     world.sickness = this.#profile.runtimeFailures;
     for (const node of world.nodes) node.syncMs = this.#profile.syncMs;
     const partings = this.#profile.isParted === true ? await this.#prepareToPart(seed) : undefined;
@@ -215,11 +211,8 @@ class Storm {
 
   async #prepareToPart(seed: number): Promise<Partings> {
     this.#ledger.canTie = true;
-    // An earlier release ends what its machine comes back with.
-    if (this.#world.nodes.every(({ toldVersion }) => toldVersion === protocolVersions[1])) {
-      this.#inPlace = new InPlaceChecker(this.#world);
-      await this.#inPlace.declare();
-    }
+    this.#inPlace = new InPlaceChecker(this.#world);
+    await this.#inPlace.declare();
     return new Partings(this.#world, seed);
   }
 

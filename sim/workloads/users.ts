@@ -2,7 +2,6 @@
 import type { Rng } from "../../src/core/rng.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
 import { ProblemError, type Problem } from "../../src/model/problem.ts";
-import { knownSince } from "../../src/model/protocol.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import type { WriteAnswer } from "../../src/node/node-api.ts";
 import type { WriteLedger } from "../checkers/writes.ts";
@@ -153,8 +152,7 @@ export class Users {
     const { name, what, replicas, version, requestId, createOnly, isBad } = wish;
     const key = { namespace: "default", name };
     if (what === "delete") return agent.deployments.delete(key, { requestId });
-    const knowsPins = this.#world.nodes.every(({ toldVersion }) => toldVersion >= knownSince.pins);
-    const pins = knowsPins ? this.#tags?.pins() : {};
+    const pins = this.#tags?.pins();
     if (what === "restart") return agent.deployments.restart(key, { requestId, ...pins });
     if (what.startsWith("scale")) return agent.deployments.scale(key, replicas, { requestId });
     const reach =

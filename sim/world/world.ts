@@ -141,8 +141,6 @@ export interface SimulatedNode {
   networks: readonly Ipv4Range[];
   /** Where its next agent takes its block. */
   replicaRange?: Ipv4Range;
-  /** The newest that its last agent told of; 0 before the first. */
-  toldVersion: number;
   /** What it has sent since it was made. */
   readonly traffic: Traffic;
 }
@@ -229,7 +227,6 @@ export class World {
     const life = new Life();
     node.life = life;
     node.isPowered = true;
-    node.toldVersion = node.protocolVersions[1];
     const clock = new MortalClock(node.clock, life, () => node.skewMs, this.options.timersLateMs ?? 0);
     const store = new MemoryStore(
       { disk: node.disk },
@@ -527,7 +524,6 @@ export class World {
       syncMs: [0.3, 1.3],
       protocolVersions,
       networks: [],
-      toldVersion: 0,
       traffic: { datagrams: 0, posts: 0, calls: 0, methods: new Set() },
       isPowered: false,
     };

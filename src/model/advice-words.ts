@@ -1,7 +1,7 @@
 /**
  * Advice in the words of the command line: the one file below the edge that names commands.
  *
- * It is not at the edge, because words leave a node on other ways too: programs and agents of version 2 know nothing but the
+ * It is not at the edge, because words leave a node on other ways too: some programs read nothing but the
  * text, in answers of peers as in a cohort's history. So whoever advises makes both at once, by `advise`, and they cannot differ.
  */
 import { helpsField, type Advice, type Advised } from "./advice.ts";

@@ -73,7 +73,7 @@ export type Lineage = Pick<Charter, "epoch" | "founder" | "group">;
 export interface Rank {
   readonly group: GroupId;
   readonly epoch: number;
-  /** Undefined where a steward of an earlier release has told a holder: then `first` is not known either. */
+  /** Undefined in a promise that 0.1.0 stored: then `first` is not known either. */
   readonly founder?: NodeId;
   /** As in `Ancestry`. */
   readonly first?: Lineage | undefined;

@@ -54,7 +54,7 @@ export interface HistoryEvent {
   readonly kind: Told<HistoryKind>;
   /** Who did it: a node, or "user". */
   readonly actor: NodeId | "user";
-  /** The caller behind "user". Absent for root, and where a machine of version 2 was in the fleet at the time. */
+  /** The caller behind "user". Absent for root, and in events from a fleet that had a machine of 0.1.0. */
   readonly by?: string;
   readonly node?: NodeId;
   readonly replica?: number;
@@ -63,7 +63,7 @@ export interface HistoryEvent {
   readonly cause: string;
   /** Of `broken` by a machine's death: when the steward last heard that machine, by the clock of `atMs`. */
   readonly heardMs?: number;
-  /** The commands that `cause` names, as data. Absent where a machine of version 2 was in the fleet at the time. */
+  /** The commands that `cause` names, as data. Absent in events from a fleet that had a machine of 0.1.0. */
   readonly helps?: readonly Advice[];
 }
 

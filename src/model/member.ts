@@ -20,7 +20,7 @@ export type MemberCondition = (typeof memberConditions)[number];
 export const availabilities = ["open", "cordoned", "draining"] as const;
 export type Availability = (typeof availabilities)[number];
 
-/** So many blocks of addresses has the usual range (`node/network/blocks.ts`); version 2 of the protocol refuses greater numbers. */
+/** The number of address blocks in the usual range (`node/network/blocks.ts`). Gossip has a greater block number in `farBlock`. */
 export const usualBlocks = 2_048;
 /** How many of its networks a node tells. */
 export const toldNetworksMax = 8;

@@ -3,7 +3,7 @@
  * alone.
  */
 import type { DeploymentName } from "./ids.ts";
-import { calledSo, isSameName } from "./member.ts";
+import { isSameName } from "./member.ts";
 import type { NodeMarks } from "./node-marks.ts";
 
 /**
@@ -176,13 +176,4 @@ export function placeWords({ on, prefer, tolerate, perNode, everywhere, priority
     ...(priority === undefined ? [] : [`priority ${priority}`]),
   ];
   return words.join("; ") || "anywhere";
-}
-
-/** Whether it asks for one of these nodes by a name that is written in another case. */
-export function namesInOtherCase(
-  place: Place | undefined,
-  nodes: readonly { readonly name: string }[],
-): boolean {
-  const asked = (place?.on ?? []).flatMap((constraint) => /^node=(.+)$/.exec(constraint)?.[1] ?? []);
-  return asked.some((wanted) => calledSo(nodes, wanted).some(({ name }) => name !== wanted));
 }

@@ -15,7 +15,7 @@ export interface PlacementRequest extends PortNeeds {
   readonly volumes?: readonly SharedVolume[];
   /** Of the machine, which has to have them. Undefined: none. */
   readonly paths?: readonly string[];
-  /** Words of `MachineAccess`. Undefined: none, or an earlier release asks; then the award is what a policy refuses. */
+  /** Words of `MachineAccess`. Undefined: none. */
   readonly access?: readonly string[];
   /** Of the deployment; undefined: an earlier release asks. */
   readonly name?: DeploymentName;

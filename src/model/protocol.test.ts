@@ -1,28 +1,57 @@
 import { expect, test } from "bun:test";
-import { isBehind, protocolOf, protocolOfSpec } from "./protocol.ts";
-import type { ContainerTemplate } from "./spec.ts";
-import { singleContainer } from "./template.ts";
+import { isBehind, oldestProtocol, protocolOfReplica, protocolOfSpec, protocolVersions } from "./protocol.ts";
+import {
+  containerSince,
+  deploymentSince,
+  fileSince,
+  mountSince,
+  portSince,
+  probesSince,
+  replicaSince,
+  resourcesSince,
+  type DeploymentSpec,
+} from "./spec.ts";
+import { containerResourcesDefault, singleContainer } from "./template.ts";
 
-const spec = { namespace: "shop", name: "web", replicas: 1, template: singleContainer({ image: "web" }) };
+const nextVersion = protocolVersions[1] + 1;
+const plain = { namespace: "shop", name: "web", replicas: 1, template: singleContainer({ image: "web" }) };
+const container = singleContainer({
+  image: "web",
+  init: true,
+  ports: [{ container: 80, published: 80, protocol: "tcp" }],
+  mounts: [{ kind: "volume", volume: "data", target: "/data", readOnly: false, subpath: "logs" }],
+  files: [{ path: "/etc/web", content: "", mode: 0o644 }],
+  resources: { ...containerResourcesDefault, reservedCpuMillis: 100 },
+  probes: { asksImage: true },
+});
+const full: DeploymentSpec = { ...plain, private: true, template: { ...container, hostname: "web" } };
 
-test("a template needs a newer version only for what that one brought", () => {
-  const mount = { kind: "volume", volume: "data", target: "/data", readOnly: false } as const;
-  const port = { container: 80, published: 80, protocol: "tcp" } as const;
-  const versionOf = (fields: Partial<ContainerTemplate>): number =>
-    protocolOf(singleContainer({ image: "web", ...fields }));
-  expect([{}, { init: true } as const, { mounts: [mount], ports: [port] }].map(versionOf)).toEqual([2, 2, 2]);
-  expect(versionOf({ mounts: [{ ...mount, subpath: "logs" }] })).toBe(3);
-  expect(versionOf({ ports: [{ ...port, direct: true }] })).toBe(3);
+test("a spec without new fields needs the oldest version", () => {
+  expect([plain, full].map(protocolOfSpec)).toEqual([oldestProtocol, oldestProtocol]);
 });
 
-test("a deployment needs a newer version for what it says beside its template, too", () => {
-  const mount = { kind: "volume", volume: "data", target: "/data", readOnly: false, shared: true } as const;
-  const update = { order: "start-first" } as const;
-  const template = singleContainer({ image: "web", mounts: [mount] });
-  expect(protocolOfSpec({ ...spec, private: true, update })).toBe(2);
-  expect(protocolOfSpec({ ...spec, template, update })).toBe(3);
+test.each<[field: string, table: Record<string, number>]>([
+  ["private", deploymentSince],
+  ["hostname", replicaSince],
+  ["init", containerSince],
+  ["published", portSince],
+  ["subpath", mountSince.volume],
+  ["content", fileSince],
+  ["reservedCpuMillis", resourcesSince],
+  ["asksImage", probesSince],
+])("a new field %s raises the version of only the specs that use it", (field, table) => {
+  const before = { ...table };
+  table[field] = nextVersion;
+  try {
+    expect([plain, full].map(protocolOfSpec)).toEqual([oldestProtocol, nextVersion]);
+    // The node of a replica never reads `private`.
+    expect(protocolOfReplica(full)).toBe(field === "private" ? oldestProtocol : nextVersion);
+  } finally {
+    Object.assign(table, before);
+  }
 });
 
 test("an outdated machine holds nothing back", () => {
-  expect([1, 2, 3].map((protocol) => isBehind(protocol, 3))).toEqual([false, true, false]);
+  const versions = [oldestProtocol - 1, oldestProtocol, nextVersion];
+  expect(versions.map((protocol) => isBehind(protocol, nextVersion))).toEqual([false, true, false]);
 });

@@ -34,11 +34,6 @@ export function isStore({ name }: { readonly name: string }): boolean {
   return name.startsWith(storePrefix);
 }
 
-/** Of a cohort: with the prefix its name is longer than version 2 of the protocol reads. */
-export function hasLongName({ name }: { readonly name: string }): boolean {
-  return name.length > 63;
-}
-
 export function storeKeyOf({ namespace, name }: StoreKey): StoreKey {
   return { namespace, name: name.slice(storePrefix.length) };
 }

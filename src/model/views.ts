@@ -29,7 +29,7 @@ export interface NodeView {
   readonly condition?: MemberCondition;
   readonly addresses: readonly string[];
   readonly version: string;
-  /** The newest version of the protocol that it knows; absent where an agent of version 2 answers. */
+  /** The newest version of the protocol that the node knows. */
   readonly protocol?: number;
   readonly architecture: string;
   readonly capacity: Resources;
@@ -120,23 +120,23 @@ export interface DeploymentView {
   readonly running: number;
   readonly desired: number;
   readonly steward?: NodeId;
-  /** Who keeps its log. Absent, as `tolerates` is, where a steward of an earlier release answers. */
+  /** Who keeps its log. */
   readonly voters?: readonly NodeId[];
   /** How many more voters may die before changes wait. */
   readonly tolerates?: number;
   readonly epoch: number;
   readonly replicas: readonly ReplicaView[];
-  /** Which node has the data of each slot, also of slots that run nothing. Absent without data, and where an earlier release answers. */
+  /** Which node has the data of each slot, also of slots that run nothing. Absent without data. */
   readonly homes?: readonly { readonly replica: number; readonly node: NodeId; readonly nodeName: string }[];
   /** Why replicas are not placed, one line a reason; empty when all are. */
   readonly unplaced: readonly string[];
-  /** The same as data. Absent while nodes are asked anew, and while any of them has an earlier release. */
+  /** The same as data. Absent while nodes are asked anew. */
   readonly obstacles?: readonly Obstacle[];
   /** The obstacles for display, one entry a reason; absent when they are. */
   readonly why?: readonly Why[];
   /** The commands that `unplaced` names, as data. */
   readonly helps?: readonly Advice[];
-  /** Absent where no member of its cohort answers, or one of an earlier release. */
+  /** Absent where no member of its cohort answers. */
   readonly rollout?: RolloutView;
   /** Of `after` in its spec, what has not been seen yet; absent once it has begun. */
   readonly awaits?: Prerequisites;
@@ -201,7 +201,7 @@ export interface FormerVersionView {
   readonly contents?: string;
   /** How it reaches the machine; absent when it does not. */
   readonly machineAccess?: readonly Told<MachineAccess>[];
-  /** What one replica of it counts towards a quota; absent where a steward of an earlier release answers. */
+  /** What one replica of it counts towards a quota. */
   readonly limits?: ReplicaLimits;
   readonly pins?: readonly Pin[];
   readonly outcome: Told<VersionOutcome>;

@@ -226,7 +226,7 @@ export class Rooms {
   #createDirectory(seed: number): Directory {
     const deposed: DirectoryPorts["deposed"] = ({ group }, winner) => this.recovery.deposed(group, winner);
     const ports = { ...this.ports, turn: this.turn, peers: this.peers, deposed };
-    return new Directory({ ...ports, membership: this.membership }, { self: this.#options.id, seed });
+    return new Directory(ports, { self: this.#options.id, seed });
   }
 
   #createGroups(given: Pick<GroupsPorts, "policy" | "fleet">): Groups {

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import * as v from "valibot";
 import { adviceCommands } from "../model/advice-words.ts";
 import { helpsSchema } from "./advice.ts";
-import { callAnswerSchema, problemSchema } from "./nouns.ts";
+import { problemSchema } from "./nouns.ts";
 
 test("every kind of advice gets through to a peer", () => {
   const whom = { deployment: "shop/web", nodeName: "n2", namespace: "shop", name: "web", image: "web:1" };
@@ -26,15 +26,4 @@ test("advice of a newer release is left out, and its words stay", () => {
     helps: [{ kind: "list-nodes" }],
   });
   expect(v.parse(problemSchema, problem)).toEqual(problem);
-});
-
-test("a node of version 2 that is cordoned is read as closed", () => {
-  const refusal = {
-    node: "a".repeat(32),
-    reason: "policy",
-    detail: "takes nothing new until muster node uncordon",
-  };
-  expect(v.parse(callAnswerSchema, { kind: "refusal", refusal })).toMatchObject({
-    refusal: { isClosed: true },
-  });
 });

@@ -8,11 +8,13 @@ export const namespaceEntrySchema = v.object({
   reopenings: countSchema,
 });
 
-/** What a node knows of the fleet's namespaces, as it tells and stores it. The pair is the old form of an entry. */
+/** A node's list of the fleet's namespaces, as it is sent and stored. The pair is the legacy form of an entry, which 0.2.0 may still write. */
 export const knownNamespacesSchema = v.pipe(
   v.array(v.union([namespaceEntrySchema, v.tuple([nameSchema, countSchema])])),
   v.maxLength(10_000),
 );
+
+export type KnownNamespaces = v.InferOutput<typeof knownNamespacesSchema>;
 
 /** How nodes compare and tell a record that all of them hold. The other takes the entries, and answers with its own unless their hash is `hash` then. */
 export function copyMethodOf<Entry>(kind: string, entries: v.GenericSchema<unknown, readonly Entry[]>) {

@@ -1,10 +1,9 @@
 /** Schemas of the shared nouns, for everything that comes from a peer or from disk. Bounded, like all that enters. */
 import { programsSchema } from "./programs.ts";
 import * as v from "valibot";
-import { saysClosed } from "../model/earlier-words.ts";
 import { addressFamilies } from "../model/network/endpoints.ts";
 import { pinOrigins } from "../model/images/pin.ts";
-import { refusalReasons, type Refusal } from "../model/placement.ts";
+import { refusalReasons } from "../model/placement.ts";
 import { problemCodes } from "../model/problem.ts";
 import { containerPhases, instancePhases } from "../model/promise.ts";
 import type { DeploymentSpec } from "../model/spec.ts";
@@ -188,10 +187,7 @@ export const refusalSchema = v.object({
   isMakingRoom: v.exactOptional(v.literal(true)),
 });
 
-const callRefusalSchema = v.pipe(
-  v.object({ ...refusalSchema.entries, isClosed: v.exactOptional(v.literal(true)) }),
-  v.transform((refusal): Refusal => (saysClosed(refusal.detail) ? { ...refusal, isClosed: true } : refusal)),
-);
+const callRefusalSchema = v.object({ ...refusalSchema.entries, isClosed: v.exactOptional(v.literal(true)) });
 
 export const callAnswerSchema = v.variant("kind", [
   v.object({ kind: v.literal("offer"), offer: offerSchema }),

@@ -39,6 +39,9 @@ export function pastUsageOf(is: ViewRules): Checked<PastUsageView> {
   return is.object({
     nodes: v.array(is.object({ node: text, nodeName: text, untilMs, stepMs: is.count, ...pastFieldsOf(is) })),
     unreachable: v.array(text),
-    lacking: v.pipe(v.array(text), v.description("Nodes whose release keeps no past.")),
+    lacking: v.pipe(
+      v.array(text),
+      v.description("Nodes of 0.1.0, which keep no past. Only an agent of 0.2.0 names any."),
+    ),
   });
 }

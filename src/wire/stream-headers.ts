@@ -46,7 +46,6 @@ export const eventsHeaderSchema = v.object({
   group: groupIdSchema,
   follow: v.boolean(),
   sinceIndex: countSchema,
-  /** Version 2 sends all. */
   tail: v.exactOptional(countSchema),
 });
 
@@ -56,7 +55,7 @@ export const execInputSchema = v.variant("kind", [
   v.object({ kind: v.literal("end") }),
   v.object({ kind: v.literal("resize"), columns: countSchema, rows: countSchema }),
   v.object({ kind: v.literal("kill") }),
-  // Sent to one-offs, whose holders know version 3.
+  // Sent to one-offs.
   v.object({ kind: v.literal("signal"), signal: countSchema }),
 ]);
 export const execOutputSchema = v.variant("kind", [

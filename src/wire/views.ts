@@ -218,10 +218,7 @@ export function deploymentFieldsOf(is: ViewRules) {
     ),
     unplaced: described(texts, "Why replicas are not placed, one line a reason."),
     obstacles: optional(
-      described(
-        v.array(obstacleOf(is)),
-        "`unplaced` as data; absent while nodes are asked anew, and while any has an earlier release.",
-      ),
+      described(v.array(obstacleOf(is)), "`unplaced` as data; absent while nodes are asked anew."),
     ),
     why: optional(described(v.array(whyOf(is)), "The obstacles for display, one entry a reason.")),
     helps: optional(is.helps),

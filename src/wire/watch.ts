@@ -1,4 +1,4 @@
-/** What nodes say to a node on which somebody watches. All of it is of version 3. */
+/** What nodes say to a node on which somebody watches. */
 import { programsSchema } from "./programs.ts";
 import * as v from "valibot";
 import type { Bulletin, Excerpt, LineId } from "../model/bulletin.ts";

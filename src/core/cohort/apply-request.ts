@@ -42,7 +42,7 @@ export function applyRequest(draft: Draft, change: UserChange & RequestStamp): v
   draft.unplaced = unplaced;
 }
 
-/** A member of version 2 has only the words, and an entry that it may read gives all members the same state. */
+/** Removes the advice of an entry without `keepsAdvice`. Stored logs have such entries, and every release must replay them to the same state. */
 function dropAdvice({ history, requests }: Draft, requestId: string, answer: RequestAnswer): void {
   for (const [at, { helps: _helps, ...line }] of history.entries()) history[at] = line;
   if (answer.ok) return;

@@ -13,12 +13,12 @@ import type { Prerequisites } from "../../model/order.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { Refusal } from "../../model/placement.ts";
 import type { InstanceReport } from "../../model/promise.ts";
-import { knownSince, oldestProtocol, protocolOfSpec } from "../../model/protocol.ts";
+import { oldestProtocol, protocolOfSpec } from "../../model/protocol.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import type { SpecVersion } from "../../model/spec-version.ts";
 import type { Branch, HeldInstance } from "../../model/ancestry.ts";
 import type { OtherDeclaration } from "./lineages/apply-lineages.ts";
-import { hasOrder, type AwaitedVersions, type DeclaredOrder } from "../../model/version-order.ts";
+import type { AwaitedVersions, DeclaredOrder } from "../../model/version-order.ts";
 import type { DataMove } from "./places/moved-homes.ts";
 import type { StoreChange } from "./store/state.ts";
 import type { ConfigCopy } from "../../model/config.ts";
@@ -33,7 +33,7 @@ export interface CommandStamp {
   readonly proposal: number;
 }
 
-/** What a user may ask of a deployment that exists. `isConfined` is logged only where all know it. */
+/** What a user may ask of a deployment that exists. */
 export type UserChange = AskedChange & Confinement;
 
 type AskedChange =
@@ -48,26 +48,24 @@ type AskedChange =
       readonly createOnly: boolean;
       /** Refuse with `changed` when the deployment is declared otherwise by then. */
       readonly basis?: SpecVersion;
-      /** What tags mean now; another image for the same template is another version. Logged only where all know it. */
+      /** What tags mean now; another image for the same template is another version. */
       readonly pins?: readonly Pin[];
       readonly keepsRunning?: true;
-      /** The steward's to add, where all know it: what was declared before can come back. */
+      /** The steward's to add: what was declared before can come back. */
       readonly keepsVersion?: true;
-      /** The steward's to add, where all know it: that a version was taken back is not told any more. */
+      /** The steward's to add: that a version was taken back is not told any more. */
       readonly endsFailure?: true;
     })
-  /** `keepsRunning` is the steward's to add, where all know it: of fewer replicas those that do not run go first. */
+  /** `keepsRunning` is the steward's to add: of fewer replicas those that do not run go first. */
   | { readonly kind: "scale"; readonly replicas: number; readonly keepsRunning?: true }
-  /** New replicas of what is declared already, as an update would bring them. Logged only where all know it. */
+  /** New replicas of what is declared already, as an update would bring them. */
   | { readonly kind: "restart"; readonly pins?: readonly Pin[] }
   /**
    * The data on this node is given up: its slots may start elsewhere, with what is there.
-   * Logged only where all know it.
    */
   | { readonly kind: "forget-data"; readonly node: NodeId }
-  /** Logged only where all know it. */
   | DataMove
-  /** Back to a former version, the last one that ran unless `to` names another. These three are logged only where all know them. */
+  /** Back to a former version, the last one that ran unless `to` names another. */
   | { readonly kind: "undo"; readonly to?: number }
   /** The newest versions of configs: the deployment takes those that are news to it. Logged only for a spec that names some. */
   | { readonly kind: "configs"; readonly copies: readonly ConfigCopy[] }
@@ -76,7 +74,7 @@ type AskedChange =
   | { readonly kind: "resume" }
   /**
    * A node has something of another lineage that yields to this one: what was declared there, or what still runs.
-   * These two no user asks for, and they are logged only where all know them.
+   * No user asks for this entry or the next.
    */
   | {
       readonly kind: "met";
@@ -91,15 +89,7 @@ type AskedChange =
 
 /** The version of the protocol that all have to know before this may be logged. */
 export function protocolOfChange(change: UserChange): number {
-  return Math.max(
-    change.kind === "declare" ? protocolOfSpec(change.spec) : oldestProtocol,
-    change.isConfined === true ? knownSince.confinement : oldestProtocol,
-    change.kind === "declare" && hasOrder(change) ? knownSince.versionOrder : oldestProtocol,
-    change.kind === "configs" ? knownSince.configs : oldestProtocol,
-    change.kind === "move" ? knownSince.moving : oldestProtocol,
-    change.kind === "begin-run" || change.kind === "end-run" ? knownSince.jobs : oldestProtocol,
-    "pins" in change ? knownSince.pins : oldestProtocol,
-  );
+  return change.kind === "declare" ? protocolOfSpec(change.spec) : oldestProtocol;
 }
 
 export type StewardChange =
@@ -141,10 +131,10 @@ export type StewardChange =
       readonly kind: "break";
       readonly promises: readonly PromiseId[];
       readonly reason: string;
-      /** When their dead node was last heard. Logged only where all know it. */
+      /** When their dead node was last heard. */
       readonly heardMs?: number;
     }
-  /** Their node is back with these broken promises, and nobody has taken their slots. Logged only where all know it. */
+  /** Their node is back with these broken promises, and nobody has taken their slots. */
   | { readonly kind: "gone-on"; readonly node: NodeId; readonly reports: readonly InstanceReport[] }
   /** These promises are no longer wanted: their slots stay occupied until nothing of them is left. */
   | {
@@ -152,7 +142,7 @@ export type StewardChange =
       readonly promises: readonly PromiseId[];
       readonly reason: string;
     }
-  /** Their replicas are to go, and serve until others do in their place. Logged only where all know it. */
+  /** Their replicas are to go, and serve until others do in their place. */
   | { readonly kind: "replace"; readonly replicas: readonly number[]; readonly reason: string }
   /** The others serve: the old ones go. */
   | { readonly kind: "replaced"; readonly replicas: readonly number[]; readonly reason: string }
@@ -162,7 +152,7 @@ export type StewardChange =
   | { readonly kind: "failed"; readonly templateHash: string; readonly cause: string }
   /** It has run for a while in all replicas. */
   | { readonly kind: "settled"; readonly templateHash: string }
-  /** Slots of a deployment that runs everywhere: one for each node that fits. Logged only where all know it. */
+  /** Slots of a deployment that runs everywhere: one for each node that fits. */
   | { readonly kind: "fitted"; readonly slots: readonly number[] }
   /** A step by load, or news of being at `max`. Void unless `specVersion` and `from` still hold. Logged only for a spec with `scale`. */
   | {
@@ -184,14 +174,14 @@ export type StewardChange =
       readonly kind: "unplaceable";
       readonly key: string;
       readonly reasons: readonly string[];
-      /** The same as data. Logged only where all know it. */
+      /** The same as data. */
       readonly obstacles?: readonly Obstacle[];
       /** The commands that the reasons name. Logged only beside `obstacles`. */
       readonly helps?: readonly Advice[];
     }
   | { readonly kind: "placeable" }
   | LocksChange
-  /** Another voter is about to lead, and why. Logged only where all know it. */
+  /** Another voter is about to lead, and why. */
   | { readonly kind: "hand-over"; readonly to: NodeId; readonly reason: string }
   /** Others have been seen there, as `after` wants it: that is not asked again. Void for what it wants no more. */
   | { readonly kind: "reached"; readonly seen: Prerequisites; readonly versions?: AwaitedVersions }
@@ -211,9 +201,9 @@ export type StewardChange =
 /** On what a user has asked for. */
 export interface RequestStamp {
   readonly requestId: string;
-  /** The caller's name, for the history. Logged only where all know it. */
+  /** The caller's name, for the history. */
   readonly by?: string;
-  /** The steward's to add, where all know it: answer and history keep their advice as data, beside its words. */
+  /** The steward's to add: answer and history keep their advice as data, beside its words. */
   readonly keepsAdvice?: true;
 }
 

@@ -6,9 +6,8 @@
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import { pinsField } from "../../model/images/pin.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
-import { knownSince } from "../../model/protocol.ts";
 import type { Instant } from "../machine.ts";
-import { namesBehind, nodeName } from "./fleet.ts";
+import { nodeName } from "./fleet.ts";
 import { termsOfTry } from "./jobs/tries.ts";
 import type { CohortState, PromiseRecord } from "./state.ts";
 import { earlier, type StewardStep } from "./steward-step.ts";
@@ -162,7 +161,7 @@ export class Errands {
         dueAt = now + options.inquiryResendMs;
         this.#inquiries.set(to, { ...inquiry, dueAt });
         const { cohort } = step;
-        const isAnew = lacksNetworks(step, to) || isUnpinned(step, to) ? ({ isAnew: true } as const) : {};
+        const isAnew = lacksNetworks(step, to) || lacksPins(state, to) ? ({ isAnew: true } as const) : {};
         const copies = reloadedCopies(state.spec.template);
         const reloads = copies.length === 0 ? {} : { copies };
         step.emit({ kind: "inquire", to, inquiry: inquiry.id, cohort, ...isAnew, ...reloads });
@@ -210,11 +209,6 @@ function lacksNetworks({ state }: StewardStep, node: NodeId): boolean {
   return [...state.promises.values()].some(
     (promise) => promise.node === node && promise.stage === "promised" && promise.network === undefined,
   );
-}
-
-/** Its reports may have come into the log while some machine did not know pins. */
-function isUnpinned({ state, fleet }: StewardStep, node: NodeId): boolean {
-  return namesBehind(fleet, knownSince.pins).length === 0 && lacksPins(state, node);
 }
 
 /** The whole of what a node admits, from the record in the log. */

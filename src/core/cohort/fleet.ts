@@ -1,6 +1,5 @@
 /** What a cohort knows of the fleet: its members as membership last told them, by their ids. */
 import { shortId, type NodeId } from "../../model/ids.ts";
-import { knownSince } from "../../model/protocol.ts";
 import type { Candidate, Members, NamedNode } from "./messages.ts";
 
 export interface KnownFleet {
@@ -52,8 +51,7 @@ export function lossOf(
 ): { readonly reason: string; readonly heardMs?: number } {
   const { hasLeft, heardMs } = fleet.dead.get(node) ?? {};
   const reason = `node ${nodeName(fleet, node)} ${hasLeft === true ? "has left the fleet" : "is dead"}`;
-  const isTold = heardMs !== undefined && namesBehind(fleet, knownSince.lastHeard).length === 0;
-  return isTold ? { reason, heardMs } : { reason };
+  return heardMs === undefined ? { reason } : { reason, heardMs };
 }
 
 /**

@@ -8,6 +8,7 @@ import { CohortMachine } from "./machine.ts";
 import { defaultCohortOptions as options } from "./options.ts";
 
 import { Bench, running, specOf } from "./testing/bench.ts";
+import { nextVersion, simulateNewHostnameField } from "./testing/next-version.ts";
 
 describe("becoming steward", () => {
   test("H4: it acts only when its own entry is committed", () => {
@@ -340,40 +341,27 @@ describe("requests", () => {
     ]);
   });
 
-  test("an answer keeps its advice as data only when every machine knows that", () => {
+  test("a refusal keeps its advice as data", () => {
     const bench = running();
-    const alive = [{ id: "a", name: "node-a", free: { cpuMillis: 0, memoryBytes: 0 } }];
-    const helps = (protocol: number) => {
-      bench.feed({ kind: "members", alive, suspect: [], dead: [{ id: "z", name: "old", protocol }] });
-      bench.feed({ kind: "request", requestId: `r${protocol}`, change: { kind: "undo", to: 9 } });
-      const outcome = bench.took("reply")[0]?.outcome;
-      return outcome?.ok === false ? outcome.error.helps : "not refused";
-    };
-    expect([helps(2), helps(3)]).toEqual([undefined, [{ kind: "list-versions", deployment: "shop/web" }]]);
+    bench.feed({ kind: "request", requestId: "r", change: { kind: "undo", to: 9 } });
+    const helps = [{ kind: "list-versions", deployment: "shop/web" }];
+    expect(bench.took("reply")).toMatchObject([{ outcome: { error: { helps } } }]);
   });
 
-  test("the history names the caller, once no machine would drop the name", () => {
-    const line = (protocol: number) => {
-      const bench = running();
-      const alive = [{ id: "a", name: "node-a", free: { cpuMillis: 0, memoryBytes: 0 } }];
-      bench.feed({ kind: "members", alive, suspect: [], dead: [{ id: "z", name: "old", protocol }] });
-      bench.feed({ kind: "request", requestId: "r", change: { kind: "scale", replicas: 0 }, by: "ann" });
-      const history = bench.took("event").map(({ event }) => event);
-      expect(history.filter(({ actor, by }) => actor !== "user" && by !== undefined)).toEqual([]);
-      const { actor, by } = defined(
-        history.find(({ kind }) => kind === "scaled"),
-        "the line",
-      );
-      return [actor, by];
-    };
-    expect([line(2), line(3)]).toEqual([
-      ["user", undefined],
-      ["user", "ann"],
-    ]);
+  test("the history names the caller of a request", () => {
+    const bench = running();
+    bench.feed({ kind: "request", requestId: "r", change: { kind: "scale", replicas: 0 }, by: "ann" });
+    const history = bench.took("event").map(({ event }) => event);
+    expect(history.filter(({ actor, by }) => actor !== "user" && by !== undefined)).toEqual([]);
+    expect(history.find(({ kind }) => kind === "scaled")).toMatchObject({ actor: "user", by: "ann" });
   });
 
   test("what a machine of the fleet does not know is not logged, and that machine is named", () => {
+    using _field = simulateNewHostnameField();
     const bench = running();
+    const { spec: before } = defined(bench.machine.state, "a state");
+    const spec = { ...before, template: { ...before.template, hostname: "web" } };
+    const change = { kind: "declare", spec, templateHash: "new", createOnly: false } as const;
     const known = { id: "a", name: "node-a", free: { cpuMillis: 0, memoryBytes: 0 } };
     const told = (protocol: number, hasLeft = false) => {
       bench.feed({
@@ -382,10 +370,10 @@ describe("requests", () => {
         suspect: [],
         dead: [{ id: "z", name: "old", protocol, hasLeft }],
       });
-      bench.feed({ kind: "request", requestId: `r${protocol}${hasLeft}`, change: { kind: "restart" } });
+      bench.feed({ kind: "request", requestId: `r${protocol}${hasLeft}`, change });
       return bench.took("reply")[0]?.outcome;
     };
-    expect(told(1)).toEqual({
+    expect(told(nextVersion - 1)).toEqual({
       ok: false,
       error: {
         code: "unsupported",
@@ -393,8 +381,8 @@ describe("requests", () => {
         next: "upgrade it, then run the command again",
       },
     });
-    expect(told(1, true)?.ok).toBe(true);
-    expect(told(2)?.ok).toBe(true);
+    expect(told(nextVersion - 1, true)?.ok).toBe(true);
+    expect(told(nextVersion)?.ok).toBe(true);
   });
 
   test("H3: a repeated request is answered again and applied once", () => {

@@ -10,7 +10,7 @@ import { byField } from "../../model/event.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import type { ProblemCode } from "../../model/problem.ts";
-import { behindProblem, knownSince } from "../../model/protocol.ts";
+import { behindProblem } from "../../model/protocol.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { Instant, Machine } from "../machine.ts";
 import { applyCommand } from "./apply.ts";
@@ -22,7 +22,6 @@ import type { PlacementPolicy } from "./places/placement-policy.ts";
 import { groupsBefore } from "../../model/ancestry.ts";
 import { Proposals } from "./proposals.ts";
 import { pauseNote } from "./versions/apply-rollout.ts";
-import { knowsPins, reportAsLogged } from "./report-desk.ts";
 import type { CohortState, RequestAnswer } from "./state.ts";
 import { Steward } from "./steward.ts";
 import { earlier, type StewardStep } from "./steward-step.ts";
@@ -233,13 +232,11 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         next: "try again in a moment",
       });
     this.#waiting.add(requestId);
-    const keepsAdvice = namesBehind(this.#fleet ?? nobody, knownSince.advice).length === 0;
-    const keepsName = namesBehind(this.#fleet ?? nobody, knownSince.callerNames).length === 0;
     const command = {
       ...this.#asLogged(change),
       requestId,
-      ...(keepsName ? byField(by) : {}),
-      ...(keepsAdvice ? { keepsAdvice } : {}),
+      ...byField(by),
+      keepsAdvice: true,
       atMs: this.#wallMs(now),
       actor: change.kind === "met" ? change.node : change.kind === "hold" ? this.#self : "user",
       proposal: this.#proposals.number(),
@@ -250,27 +247,15 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
 
   /** It keeps what runs when it is made smaller, and the version before. The entry says so, because stored ones without these words did not. */
   #asLogged(change: UserChange): UserChange {
-    if (change.kind === "met") return this.#meetingAsLogged(change);
     if (change.kind !== "scale" && change.kind !== "declare") return change;
     const replicas = change.kind === "scale" ? change.replicas : change.spec.replicas;
     const isSmaller = replicas < (this.#state?.spec.replicas ?? 0);
-    const endsFailure =
-      this.#state?.rollout?.failure !== undefined &&
-      namesBehind(this.#fleet ?? nobody, knownSince.endsFailure).length === 0;
+    const endsFailure = this.#state?.rollout?.failure !== undefined;
     const kept: typeof change =
       change.kind === "declare"
         ? { ...change, keepsVersion: true, ...(endsFailure ? { endsFailure } : {}) }
         : change;
     return isSmaller ? { ...kept, keepsRunning: true } : kept;
-  }
-
-  /** Without what some member would drop. */
-  #meetingAsLogged(change: Extract<UserChange, { kind: "met" }>): UserChange {
-    const known = { state: defined(this.#state, "a steward's state"), fleet: this.#fleet ?? nobody };
-    const held = change.held.map((one) => ({ ...one, report: reportAsLogged(known, one.report) }));
-    if (change.declared === undefined || knowsPins(known)) return { ...change, held };
-    const { pins: _pins, ...declared } = change.declared;
-    return { ...change, held, declared };
   }
 
   #takeDropped(proposal: number, now: Instant): void {

@@ -6,30 +6,14 @@
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import { areSameCounts } from "../../model/limit-hits.ts";
 import type { InstanceReport } from "../../model/promise.ts";
-import { knownSince } from "../../model/protocol.ts";
-import { namesBehind } from "./fleet.ts";
 import { isSpent } from "./once.ts";
-import { protocolOfState, type CohortState, type PromiseRecord } from "./state.ts";
+import type { CohortState, PromiseRecord } from "./state.ts";
 import type { StewardStep } from "./steward-step.ts";
 
 type Batches = readonly {
   readonly node: NodeId;
   readonly reports: readonly InstanceReport[];
 }[];
-
-/** Without what some member would drop. Every report passes here on its way into a state, also one that is taken over. */
-export function reportAsLogged(
-  known: Pick<StewardStep, "fleet" | "state">,
-  report: InstanceReport,
-): InstanceReport {
-  const [hasPins, hasHits] = [knowsPins(known), isAllKnown(known, knownSince.limitHits)];
-  const containers = report.containers.map(({ pin, limitHits, ...container }) => ({
-    ...container,
-    ...(hasHits && limitHits !== undefined ? { limitHits } : {}),
-    ...(hasPins && pin !== undefined ? { pin } : {}),
-  }));
-  return { ...report, containers };
-}
 
 export class ReportDesk {
   readonly #waiting = new Map<NodeId, Map<PromiseId, InstanceReport>>();
@@ -47,7 +31,7 @@ export class ReportDesk {
       else if (
         promise !== undefined &&
         this.#isNewest(report) &&
-        (this.#isUnderWay(node, promise.id) || isForTheLog(step, promise, report)) &&
+        (this.#isUnderWay(node, promise.id) || isForTheLog(promise, report)) &&
         !isLastWordOfSpent(step, promise, report)
       )
         this.#merge(node, report);
@@ -93,8 +77,7 @@ export class ReportDesk {
       seq > (step.state.promises.get(promise)?.seq ?? seq);
     const batches = [...this.#waiting]
       .map(([node, reports]) => ({ node, reports: [...reports.values()].filter(isNew) }))
-      .filter(({ reports }) => reports.length > 0)
-      .map(({ node, reports }) => ({ node, reports: reports.map((one) => reportAsLogged(step, one)) }));
+      .filter(({ reports }) => reports.length > 0);
     this.#waiting.clear();
     if (batches.length === 0) return;
     for (const { reports } of batches) for (const { promise } of reports) this.#inFlight.add(promise);
@@ -161,7 +144,7 @@ function ownOf(state: CohortState, node: NodeId, id: PromiseId): PromiseRecord |
  * Progress within a phase is not: the log is history, not telemetry.
  * But which of the containers of a running replica are not ready is, and the first word on why.
  */
-function isForTheLog(step: StewardStep, promise: PromiseRecord, report: InstanceReport): boolean {
+function isForTheLog(promise: PromiseRecord, report: InstanceReport): boolean {
   if (report.seq <= promise.seq) return false;
   if (report.phase === "stopped" || promise.stage === "awarded") return true;
   if (promise.stage !== "promised") return false;
@@ -171,28 +154,15 @@ function isForTheLog(step: StewardStep, promise: PromiseRecord, report: Instance
     (report.phase !== "running" || wellnessOf(report) === wellnessOf(promise));
   const isExplained = !report.ready && report.message !== undefined && promise.message === undefined;
   const isMoved = networkWords(report) !== networkWords(promise);
-  const isPinned = pinCount(report) > pinCount(promise) && knowsPins(step);
-  const isLimited =
-    report.containers.some(
-      ({ limitHits }, at) => !areSameCounts(limitHits, promise.containers[at]?.limitHits),
-    ) && isAllKnown(step, knownSince.limitHits);
+  const isPinned = pinCount(report) > pinCount(promise);
+  const isLimited = report.containers.some(
+    ({ limitHits }, at) => !areSameCounts(limitHits, promise.containers[at]?.limitHits),
+  );
   return !isSame || isExplained || isLimited || isMoved || isPinned || report.restarts !== promise.restarts;
 }
 
 function networkWords({ network }: Pick<InstanceReport, "network">): string {
   return network === undefined ? "" : [network.ipv4, ...(network.families ?? [])].join(" ");
-}
-
-/**
- * Whoever may read the log knows all fields of a report. Where the state has what an earlier release does not know, its
- * machines have no part in the cohort: one that joins late takes nothing away.
- */
-function isAllKnown({ fleet, state }: Pick<StewardStep, "fleet" | "state">, version: number): boolean {
-  return protocolOfState(state) >= version || namesBehind(fleet, version).length === 0;
-}
-
-export function knowsPins({ fleet, state }: Pick<StewardStep, "fleet" | "state">): boolean {
-  return state.pins.size > 0 || namesBehind(fleet, knownSince.pins).length === 0;
 }
 
 function pinCount({ containers }: Pick<InstanceReport, "containers">): number {

@@ -14,7 +14,7 @@ import type { Prerequisites } from "../../model/order.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { ContainerReport, InstancePhase } from "../../model/promise.ts";
-import { knownSince, oldestProtocol, protocolOfSpec } from "../../model/protocol.ts";
+import { protocolOfSpec } from "../../model/protocol.ts";
 import type { DeploymentSpec, PortSpec, ReplicaTemplate } from "../../model/spec.ts";
 import type { Relations } from "../../model/ancestry.ts";
 import type { Rollout } from "./versions/versions.ts";
@@ -45,7 +45,6 @@ export interface PromiseRecord {
   readonly message?: string;
   readonly imageDigest?: string;
   readonly chosenPorts?: readonly PortSpec[];
-  /** Only where all that may read the log know it. */
   readonly network?: ReplicaNetwork;
   /** It had done its work when its data moved to another node: its reports say nothing of where the data is. */
   readonly isLeftBehind?: true;
@@ -138,7 +137,7 @@ export interface CohortState {
   readonly unplaced: {
     readonly key: string;
     readonly reasons: readonly string[];
-    /** The same as data, as it was found since the last request; a member of an earlier release does without. */
+    /** The same as data, as it was found since the last request. */
     readonly obstacles?: readonly Obstacle[];
     /** The commands that the reasons name, as data. */
     readonly helps?: readonly Advice[];
@@ -150,20 +149,8 @@ export interface CohortState {
 }
 
 /** The version of the protocol that a member has to know to read this state as the others do. */
-export function protocolOfState(state: CohortState): number {
-  const { spec, promises, pins } = state;
-  const hasHits = [...promises.values()].some(({ containers }) =>
-    containers.some(({ limitHits }) => limitHits),
-  );
-  return Math.max(
-    protocolOfSpec(spec),
-    hasHits ? knownSince.limitHits : oldestProtocol,
-    promises.values().some(({ isLeftBehind }) => isLeftBehind) ? knownSince.moving : oldestProtocol,
-    pins.size > 0 ? knownSince.pins : oldestProtocol,
-    state.heldUpdate !== undefined || Object.keys(state.awaitedVersions).length > 0
-      ? knownSince.versionOrder
-      : oldestProtocol,
-  );
+export function protocolOfState({ spec }: CohortState): number {
+  return protocolOfSpec(spec);
 }
 
 /** Answers kept for requests that are repeated. */

@@ -8,7 +8,6 @@ import type { Calendar } from "../../model/jobs/job.ts";
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import { absentSeq, type InstanceReport } from "../../model/promise.ts";
 import type { Refusal } from "../../model/placement.ts";
-import { knownSince } from "../../model/protocol.ts";
 import { keepsData } from "../../model/template.ts";
 import { parallelOf } from "../../model/update.ts";
 import { isEverywhere, placeText } from "../../model/place.ts";
@@ -19,7 +18,7 @@ import { charterWithDeclaration, versionWithDeclaration } from "./charter.ts";
 import type { CohortCommand } from "./commands.ts";
 import { Errands, holdersToReload } from "./errands.ts";
 import { slotsEverywhere } from "./places/everywhere.ts";
-import { namesBehind, lossOf, nodeName, type KnownFleet } from "./fleet.ts";
+import { lossOf, nodeName, type KnownFleet } from "./fleet.ts";
 import { JobDesk } from "./jobs/job-desk.ts";
 import { Leases } from "./leases.ts";
 import { nextFilling } from "./places/filling.ts";
@@ -218,12 +217,6 @@ export class Steward {
   fleetChanged(before: KnownFleet | undefined, step: StewardStep): void {
     this.#calls.fleetChanged(before, step);
     for (const node of this.#returns.look(step.state, before, step.fleet)) this.#errands.inquire(node);
-    const arePinsNews =
-      before !== undefined &&
-      namesBehind(before, knownSince.pins).length > 0 &&
-      namesBehind(step.fleet, knownSince.pins).length === 0;
-    // What holders have said already without being logged is to be said again.
-    if (arePinsNews) this.#inquireAll(step);
   }
 
   configChanged(config: GroupConfig): void {

@@ -5,6 +5,7 @@ import { foundingState } from "./founding.ts";
 import type { CohortState } from "./state.ts";
 import { planVoters, toleranceNotes, votersTarget } from "./voters.ts";
 import { singleContainer } from "../../model/template.ts";
+import { nextVersion, simulateNewHostnameField } from "./testing/next-version.ts";
 
 interface Situation {
   readonly alive: string;
@@ -102,9 +103,16 @@ function plan(situation: Situation): string | undefined {
 }
 
 test("a machine that does not know what the state holds does not become a member", () => {
-  const situation = { alive: "abc", voters: "a" };
+  using _field = simulateNewHostnameField();
+  const plain = stateIn({ alive: "abc", voters: "a" });
+  const spec = { ...plain.spec, template: { ...plain.spec.template, hostname: "web" } };
   const free = { cpuMillis: 0, memoryBytes: 0 };
-  const alive = [..."abc"].map((id) => ({ id, name: id, free, protocol: id === "b" ? 2 : 3 }));
+  const alive = [..."abc"].map((id) => ({
+    id,
+    name: id,
+    free,
+    protocol: id === "b" ? nextVersion - 1 : nextVersion,
+  }));
   const learnersOf = (state: CohortState): readonly NodeId[] | undefined =>
     planVoters({
       ...{
@@ -117,8 +125,8 @@ test("a machine that does not know what the state holds does not become a member
       },
       fleet: fleetOf({ alive, suspect: [], dead: [] }),
     })?.addLearners;
-  expect(learnersOf(stateIn(situation))).toEqual(["b", "c"]);
-  expect(learnersOf({ ...stateIn(situation), pins: new Map([["t", []]]) })).toEqual(["c"]);
+  expect(learnersOf(plain)).toEqual(["b", "c"]);
+  expect(learnersOf({ ...plain, spec })).toEqual(["c"]);
 });
 
 test("the wanted number is 1, 3 or 5", () => {

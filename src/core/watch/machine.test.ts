@@ -32,10 +32,10 @@ function bulletin({ lineage = a, status, ...given }: Given = {}): Bulletin {
 }
 
 function charter(lineage: string, firstEpoch: number, isDeleted: boolean, isMajority = true): Finding {
-  return { charter: { lineage, firstEpoch, epoch: firstEpoch, isDeleted }, isMajority, polled: undefined };
+  return { charter: { lineage, firstEpoch, epoch: firstEpoch, isDeleted }, isMajority };
 }
 
-const unknown: Finding = { charter: undefined, isMajority: true, polled: undefined };
+const unknown: Finding = { charter: undefined, isMajority: true };
 
 /** A machine with one reader, a directory that answers at once, and members that have the histories. */
 class Bench {
@@ -43,7 +43,7 @@ class Bench {
   #now = 0;
   #lines: WatchLine[] = [];
   isSlow = false;
-  finding: Finding = { charter: undefined, isMajority: false, polled: undefined };
+  finding: Finding = { charter: undefined, isMajority: false };
   readonly histories = new Map<string, KeptHistory>();
   readonly reads: HistoryRead[] = [];
   readonly asked: string[] = [];

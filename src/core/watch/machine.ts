@@ -31,7 +31,6 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   readonly #sources = new Map<NodeId, { readonly stage: SourceStage; readonly since: Instant }>();
   #picture: Picture;
   #effects: WatchEffect[] = [];
-  #isPolling = false;
   #hasCensus = false;
   #haveNamesChanged = false;
   #asks = 0;
@@ -73,9 +72,6 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
         for (const name of this.#subjects.keys())
           this.#change(name, now, (subject) => subject.withdrawn(input.node, undefined, now));
         return;
-      case "polling":
-        this.#isPolling = input.isNeeded;
-        return;
       case "census":
         this.#hasCensus = true;
         for (const name of input.names)
@@ -87,7 +83,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
       case "found":
         this.#asks -= 1;
         if (!this.#subjects.has(input.name)) return;
-        return this.#change(input.name, now, (subject) => subject.found(input.finding, this.#isPolling, now));
+        return this.#change(input.name, now, (subject) => subject.found(input.finding, now));
       case "nodes":
         this.#picture = { ...this.#picture, nodes: input.listing };
         return;
@@ -185,8 +181,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
 
   /** Whether this node knows all that it can know soon. */
   #hasGathered(reader: Reader, areSourcesHeard: boolean, now: Instant): boolean {
-    const patienceMs = this.#isPolling ? watchTimes.pollingPatienceMs : watchTimes.patienceMs;
-    const isLate = now >= reader.openedAt + patienceMs;
+    const isLate = now >= reader.openedAt + watchTimes.patienceMs;
     const lacksList = reader.wants("namespace") && this.#picture.namespaces === undefined;
     if (lacksList && !isLate) return false;
     if (!reader.wantsDeployments) return true;

@@ -12,8 +12,6 @@ export const watchTimes = {
   sweepMs: 10,
   /** `synced` waits so long for a node that says nothing, and for the directory. */
   patienceMs: 1_000,
-  /** The same while stewards of version 2 are asked one by one. */
-  pollingPatienceMs: 5_000,
   /** A deployment without a steward is not `unsure` at once: most elections are over sooner. */
   graceMs: 3_000,
   /** Between two questions to the directory about one name: the pause doubles from the first to the last. */
@@ -21,8 +19,8 @@ export const watchTimes = {
   lastAskPauseMs: 16_000,
   /** The same for a name that the guardians do not know, until they list it. */
   unknownAskPauseMs: 120_000,
-  /** Between two questions to a steward of version 2. */
-  pollMs: 2_000,
+  /** The directory is not queried for this long after a deployment has lost its steward. */
+  electionMs: 2_000,
   /** A deleted deployment is remembered for longer than its members stay to tell its history. */
   forgetMs: 120_000,
 } as const;
@@ -48,8 +46,6 @@ export interface Finding {
   readonly charter: (Origin & { readonly isDeleted: boolean }) | undefined;
   /** At least half of the guardians have answered. */
   readonly isMajority: boolean;
-  /** Of a member that streams nothing, and was asked. */
-  readonly polled: Sighting | undefined;
 }
 
 /** All there is of a kind. `isWhole`: what it lacks is gone. */
@@ -86,8 +82,6 @@ export type WatchInput =
     }
   /** Nothing that it has said holds any more. */
   | { readonly kind: "source-lost"; readonly node: NodeId }
-  /** Whether a live node streams nothing. */
-  | { readonly kind: "polling"; readonly isNeeded: boolean }
   /** The deployments that the directory lists. */
   | { readonly kind: "census"; readonly names: readonly DeploymentName[] }
   /** One for each `ask`. */

@@ -17,7 +17,6 @@ export interface Standpoint {
 
 export class Subject {
   #streamed: readonly Sighting[] = [];
-  #polled: Sighting | undefined;
   #shown: (Standpoint & { readonly bulletin: Bulletin }) | undefined;
   #tombstone: Tombstone | undefined;
   /** The living lineage by the word of most guardians. */
@@ -52,8 +51,7 @@ export class Subject {
 
   /** The oldest first. */
   get sightings(): readonly Sighting[] {
-    const all = this.#polled === undefined ? this.#streamed : [...this.#streamed, this.#polled];
-    return all.toSorted((a, b) => this.#compare(a.bulletin, b.bulletin));
+    return this.#streamed.toSorted((a, b) => this.#compare(a.bulletin, b.bulletin));
   }
 
   /** As far as anybody but a reader says. */
@@ -64,7 +62,7 @@ export class Subject {
 
   /** No stream of a steward settles what it is. */
   get isOpen(): boolean {
-    if (this.#isDisputed || this.#polled !== undefined) return true;
+    if (this.#isDisputed) return true;
     return this.#tombstone === undefined ? this.#lead === undefined : this.#isListed;
   }
 
@@ -89,7 +87,7 @@ export class Subject {
 
   /** Nobody has spoken of it for long, and it does not exist. */
   isOver(now: Instant): boolean {
-    const isSilent = this.#streamed.length === 0 && this.#polled === undefined;
+    const isSilent = this.#streamed.length === 0;
     if (!isSilent || this.#shown !== undefined || this.#isListed || this.#askedAt !== undefined) return false;
     return this.#tombstone === undefined || now >= this.#silentSince + watchTimes.forgetMs;
   }
@@ -138,15 +136,12 @@ export class Subject {
     return true;
   }
 
-  found({ charter, isMajority, polled }: Finding, isPolling: boolean, now: Instant): void {
+  found({ charter, isMajority }: Finding, now: Instant): void {
     const askedAt = this.#askedAt ?? -Infinity;
     this.#askedAt = undefined;
     this.#wasAsked = true;
-    const longestMs = isPolling ? watchTimes.pollMs : watchTimes.lastAskPauseMs;
-    this.#askAt = now + (polled === undefined ? Math.min(this.#askPauseMs, longestMs) : watchTimes.pollMs);
+    this.#askAt = now + this.#askPauseMs;
     this.#askPauseMs = Math.min(2 * this.#askPauseMs, watchTimes.lastAskPauseMs);
-    if (this.#polled !== undefined) this.#silentSince = now;
-    this.#polled = polled;
     if (charter !== undefined || isMajority) this.#isListed = charter?.isDeleted === false;
     const isLiving = charter?.isDeleted === false;
     this.#named = isLiving && isMajority ? { lineage: charter.lineage, askedAt } : undefined;
@@ -191,7 +186,7 @@ export class Subject {
       this.#unledSince = now;
       this.askSoon();
       // An election needs no question.
-      this.#askAt = now + watchTimes.pollMs;
+      this.#askAt = now + watchTimes.electionMs;
     }
     const isDeleted = this.shown?.is.status === "deleted";
     if ((isDeleted && !wasDeleted) || (this.#isDisputed && !wasDisputed)) this.askSoon();

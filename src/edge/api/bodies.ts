@@ -149,7 +149,7 @@ export const inviteQuery = closedObject({
 });
 export const downSchema = closedObject({
   keep: v.optional(flag, false),
-  /** Not in every body: an agent of the last release refuses it. */
+  /** The client omits this field unless it is true, because an outdated agent refuses it. */
   force: v.exactOptional(flag),
   halt: v.exactOptional(flag),
 });

@@ -12,10 +12,6 @@ export interface MovedTag {
 export type Note =
   /** Nobody in reach knows whether it is there already. */
   | { readonly kind: "not-known"; readonly reason: string }
-  /** `nodes` run an earlier release, so it is declared `without` these parts of its file. */
-  | { readonly kind: "held-back"; readonly nodes: readonly string[]; readonly without: readonly string[] }
-  /** `nodes` run an earlier release, so its update does not wait for the new versions of `names`. */
-  | { readonly kind: "not-held"; readonly nodes: readonly string[]; readonly names: readonly string[] }
   /** No machine has the address of a published port. */
   | { readonly kind: "port-nowhere"; readonly place: PortPlace }
   | { readonly kind: "firewall"; readonly trouble: Trouble }

@@ -30,7 +30,7 @@ export interface Backup {
   readonly deployments: readonly SavedDeployment[];
   /** `NAMESPACE/NAME` of those whose declaration nobody could tell. */
   readonly missing: readonly string[];
-  /** Absent where nobody has ever had access: the release before can restore such a backup. */
+  /** Absent where nobody has ever had access: 0.1.0 can restore such a backup. */
   readonly people?: AccessView;
   /** Absent where no namespace has one, for the same reason. */
   readonly quotas?: readonly NamedQuota[];

@@ -13,8 +13,7 @@ export interface SavedStores {
 /** Throws ProblemError when a steward does not answer, unless that is expected. */
 export async function savedStores(client: StoreClient, isPartial: boolean): Promise<SavedStores> {
   const told = { stores: new Array<SavedStore>(), stale: new Array<string>(), missing: new Array<string>() };
-  // An agent of the release before knows no stores.
-  for (const key of (await client.list().catch(unlessAbsent)) ?? []) {
+  for (const key of await client.list()) {
     const words = `${storeWords}${storeName(key)}`;
     try {
       const saved = await client.saved(key, { stale: isPartial }).catch(unlessAbsent);

@@ -436,7 +436,12 @@ describe("restart and stop", () => {
     const next = "read the manual";
     for (const problem of [
       { code: "invalid-request", message: "replica is missing", next },
-      { code: "not-found", message: "there is no POST /v1/deployments/default/web/restart", next },
+      {
+        code: "not-found",
+        message: "there is no POST /v1/deployments/default/web/restart",
+        next,
+        isUnknownRoute: true,
+      },
     ] as const) {
       agent.deployments.restart = async () => refused(problem);
       const { code, errors } = await muster(["restart", "web"]);

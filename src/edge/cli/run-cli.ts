@@ -1,6 +1,5 @@
 /** One command line from start to end; what it returns is the code the process ends with. */
 import { CommanderError } from "commander";
-import { saysUnknownRoute } from "../../model/earlier-words.ts";
 import { withoutTokens } from "../../model/rights/token.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { withOwnSocket } from "../client/own-socket.ts";
@@ -72,12 +71,11 @@ async function explained(
   program: Program | undefined,
   context: CliContext,
 ): Promise<ReportedProblem> {
-  const isUnknownRoute =
-    problem.isUnknownRoute ?? (problem.code === "not-found" && saysUnknownRoute(problem.message));
   // No login is made for a hint.
   if (program === undefined || context.remote?.isOpen() === false) return problem;
   const client = connect(program.opts(), context);
-  if (problem.code === "invalid-request" || isUnknownRoute) return withOtherBuild(problem, client);
+  if (problem.code === "invalid-request" || problem.isUnknownRoute === true)
+    return withOtherBuild(problem, client);
   if (context.remote !== undefined) return withElsewhere(problem, client);
   return withElsewhere(withOwnSocket(problem, callersSocket(program.opts(), context), context.env), client);
 }

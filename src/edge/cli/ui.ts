@@ -1,6 +1,6 @@
 import { Option } from "@commander-js/extra-typings";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { greet, type Asking } from "../../programs/ui/asking.ts";
+import type { Asking } from "../../programs/ui/asking.ts";
 import { showLines } from "../../programs/ui/terminal/lines.ts";
 import { showScreen } from "../../programs/ui/terminal/show-screen.ts";
 import type { Subject } from "../../programs/ui/terminal/watching.ts";
@@ -36,7 +36,8 @@ export function registerUi(program: Program, context: CliContext): void {
         explained: (problem) =>
           socket === undefined ? problem : { ...withOwnSocket(problem, socket, env), code: problem.code },
       };
-      const self = await greet(asking.client);
+      // An unreachable agent fails the command here, before the terminal is touched or an empty page is served.
+      const self = await asking.client.self();
       if (flags.web !== true) return showInTerminal({ ...asking, self }, flags.lines === true, context);
       const { showPage } = await import("../../programs/ui/server/show-page.ts");
       await showPage({

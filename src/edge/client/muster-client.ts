@@ -97,7 +97,7 @@ export class MusterClient {
     return this.#json("DELETE /v1/nodes", { query: { node, force } });
   }
 
-  /** `once`: for one machine. Agents of the last release do not know the word. */
+  /** `once`: for one machine. */
   invite(ttlMs: number, once = false) {
     return this.#json("POST /v1/invites", { body: { ttlMs, ...(once ? { once } : {}) } });
   }
@@ -207,7 +207,7 @@ export class MusterClient {
 
   /** Resolves when the agent has done it, or is gone before it could say so. `force`: also where deployments stand still without it. */
   async down(keep: boolean, force = false): Promise<void> {
-    // An upgrade ends agents of the last release by this, and they refuse a word that they do not know.
+    // The upgrade of an outdated machine stops its agent by this request, and that agent refuses unknown fields.
     await this.#end(force ? { keep, force } : { keep });
   }
 

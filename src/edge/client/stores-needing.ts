@@ -6,7 +6,7 @@ import type { MusterClient } from "./muster-client.ts";
 /** The names of the stores in which the machine votes, and whose other voters that are up are no majority. */
 export async function storesNeeding(client: MusterClient, machine: string): Promise<readonly string[]> {
   const stores = await client.stores.list().catch((error: unknown) => {
-    // An agent of the release before knows no stores, and one whose disk fails must still be able to go.
+    // A machine with a failing disk must still be able to leave.
     if (error instanceof ProblemError) return [];
     throw error;
   });

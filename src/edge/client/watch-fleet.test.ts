@@ -6,7 +6,7 @@ import { defined } from "../../model/assert.ts";
 import type { Problem } from "../../model/problem.ts";
 import { followEventsOfOne } from "./streams/events-of-one.ts";
 import { MusterClient } from "./muster-client.ts";
-import { lacksWatch, watchFleet } from "./watch-fleet.ts";
+import { watchFleet } from "./watch-fleet.ts";
 import { oneSocket } from "./ways.ts";
 
 const undo: (() => unknown)[] = [];
@@ -47,10 +47,9 @@ const ending =
 const staying = (text: string) => () =>
   new Response(new ReadableStream({ start: (stream) => stream.enqueue(text) }));
 const refusing = (problem: Problem) => () => Response.json({ problem }, { status: 400 });
-const lastRelease = refusing({ code: "not-found", message: "there is no POST /v1/watch" });
 const { signal } = new AbortController();
 
-test("a reader shows the next machine what it has, whether the last one ended, was old or fell silent", async () => {
+test("a reader shows the next machine what it has, whether the last one ended or fell silent", async () => {
   const synced = { synced: true, unsure: ["shop/db"] };
   const state = (name: string, version: string) => ({ deployment: `shop/${name}`, version, is: {} });
   const first = [state("web", "1"), state("old", "1"), { event: "shop/web", version: "1.4" }];
@@ -63,7 +62,6 @@ test("a reader shows the next machine what it has, whether the last one ended, w
   const { client, asked } = fleetThatAnswers(
     ending(...first),
     staying(linesOf(second)),
-    lastRelease,
     staying(linesOf([{ beat: 1 }])),
   );
   const lines: unknown[] = [];
@@ -75,22 +73,19 @@ test("a reader shows the next machine what it has, whether the last one ended, w
     lines.push(line);
   }
   expect(lines).toEqual([...first, ...second]);
-  expect(breaks.join("\n")).toMatch(/ended the stream\n.*fallen silent\n.*earlier release/);
+  expect(breaks.join("\n")).toMatch(/ended the stream\n.*fallen silent/);
   const event = { "shop/web": "1.4" };
   const last = { have: { deployment: { "shop/db": "7", "shop/web": "2" }, event, node: {}, namespace: {} } };
   expect(asked).toEqual([
     request,
     { tail: 0, have: { deployment: { "shop/db": "7", "shop/web": "1", "shop/old": "1" }, event } },
     last,
-    last,
   ]);
 });
 
-test("a refusal that no other machine would mend ends the reading, and so does a first agent without watch", async () => {
+test("a refusal that no other machine would mend ends the reading", async () => {
   const invalid = fleetThatAnswers(refusing({ code: "invalid-request", message: "no such kind" }));
   await expect(watchFleet(invalid.client, {}, { signal }).next()).rejects.toThrow("no such kind");
-  const old = fleetThatAnswers(lastRelease);
-  expect(await watchFleet(old.client, {}, { signal }).next().catch(lacksWatch)).toBe(true);
 });
 
 test("one deployment's events go on at the next machine, also in the middle of an entry", async () => {

@@ -2,7 +2,6 @@
  * The reader of `/v1/watch` for programs. It keeps `have` and shows it to the next agent when the stream breaks or falls silent,
  * so its lines are one stream, whoever answers. A name is gone only by a line that says so: a deployment that is `unsure` stays.
  */
-import { saysUnknownRoute } from "../../model/earlier-words.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { watchSilenceMs, type Have, type WatchLine, type WatchRequest } from "../../model/watch.ts";
 import type { MusterClient } from "./muster-client.ts";
@@ -15,7 +14,7 @@ export interface WatchOptions extends Resuming {
 
 /**
  * Goes on until the signal aborts. `synced` comes again after each break.
- * Throws what no other attempt would mend; `lacksWatch` tells the refusal of a first agent that has the last release.
+ * Throws what no other attempt would mend.
  */
 export async function* watchFleet(
   client: Pick<MusterClient, "watch" | "way" | "passOver">,
@@ -23,7 +22,6 @@ export async function* watchFleet(
   { silenceMs = watchSilenceMs, ...resuming }: WatchOptions,
 ): AsyncGenerator<WatchLine> {
   const had = new Had(given);
-  let isHeard = false;
   let isSynced = false;
   async function* open(signal: AbortSignal): AsyncGenerator<WatchLine> {
     // A history that is unknown after `synced` began later, and all of it is news.
@@ -32,25 +30,15 @@ export async function* watchFleet(
       have: had.shown(isSynced),
       ...(tail === undefined || isSynced ? {} : { tail }),
     };
-    try {
-      yield* client.watch(request, signal);
-    } catch (error) {
-      if (!isHeard || !lacksWatch(error)) throw error;
-      throw unreachable("the next agent has an earlier release, which cannot be watched", "upgrade it");
-    }
+    yield* client.watch(request, signal);
     if (!signal.aborted)
       throw unreachable("the agent has ended the stream", "muster status says whether it is back");
   }
   for await (const line of resumed(client, { open, silenceMs }, resuming)) {
-    isHeard = true;
     isSynced ||= "synced" in line;
     had.note(line);
     yield line;
   }
-}
-
-export function lacksWatch(error: unknown): boolean {
-  return error instanceof ProblemError && saysUnknownRoute(error.problem.message);
 }
 
 function unreachable(message: string, next: string): ProblemError {

@@ -81,7 +81,7 @@ interface Begin {
   readonly source: AsyncIterable<HistoryEvent> | undefined;
 }
 
-/** The end is cut here once more, and what comes is asked for apart: a voter of version 2 sends all that it has. */
+/** Yields the last `tail` events, then follows by a second request. The source has at least one event, also for a `tail` of 0. */
 async function* fromTail(
   ports: HistoryPorts,
   { group, source }: Begin,

@@ -1,7 +1,6 @@
 /** What users may do with single containers, wherever they run: the deployment is looked up, then its holder asked. */
 import { advise } from "../../model/advice-words.ts";
 import type { Confinement } from "../../model/rights/confinement.ts";
-import { behindProblem, knownSince } from "../../model/protocol.ts";
 import { askedRestartCause } from "../../model/promise.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
@@ -13,7 +12,6 @@ import type { NodeUsageView, UsageView } from "../../model/usage/usage.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { ExecRequest, ExecSession, TerminalSize } from "../../ports/container-runtime.ts";
 import { methods } from "../../wire/calls.ts";
-import { membersBehind } from "../fleet/fleet-picture.ts";
 import type { Book } from "../promises/book.ts";
 import { Forwards, type ForwardsPorts } from "./forwards.ts";
 import { Copies, type CopiesPorts } from "./copies.ts";
@@ -216,10 +214,8 @@ export class Containers implements ContainersApi {
     }
   }
 
-  /** A steward of version 2 does not tell which former versions reach the machine. */
   async #barred(view: DeploymentView, { replica }: ChosenContainer): Promise<Problem | undefined> {
-    const behind = membersBehind(this.#ports.membership.members(), knownSince.confinement);
-    const own = behind.length > 0 ? behindProblem(behind) : entryProblem(view, replica);
+    const own = entryProblem(view, replica);
     const from = view.spec.template.oneOff?.from;
     if (own !== undefined || from === undefined) return own;
     const source = await this.#ports.inspect({ namespace: view.namespace, name: from });

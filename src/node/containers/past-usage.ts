@@ -12,11 +12,9 @@ import {
   type PastUsageQuery,
   type PastUsageView,
 } from "../../model/usage/past-usage.ts";
-import { knownSince } from "../../model/protocol.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/calls.ts";
-import { membersBehind } from "../fleet/fleet-picture.ts";
 import { askMembers, askTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { UsageRings, type Reading } from "./usage-rings.ts";
@@ -62,29 +60,29 @@ export class PastUsage {
   async gather(query: PastUsageQuery, within?: readonly string[]): Promise<PastUsageView> {
     const { clock, membership, peers } = this.#ports;
     const members = membership.members().filter(({ id }) => query.scope !== "node" || id === peers.self);
-    const isBehind = (member: MemberRecord): boolean =>
-      member.id !== peers.self && membersBehind([member], knownSince.pastUsage).length > 0;
-    const asked = members.filter((member) => !isBehind(member));
-    const machines = asked.filter(({ status }) => status !== "left" && status !== "dead").length;
+    const machines = members.filter(({ status }) => status !== "left" && status !== "dead").length;
     const question = questionOf(query, within, Math.max(1, machines));
-    const { answers, unreachable } = await askMembers(asked, async ({ id, name }): Promise<NodePastView> => {
-      const askedAtMs = clock.wallMs();
-      const { ageMs, ...past } =
-        id === peers.self
-          ? this.#own(question)
-          : await peers.call(id, methods.pastUsage, question, askTimeoutMs);
-      return {
-        node: id,
-        nodeName: name,
-        untilMs: Math.round(askedAtMs - ageMs),
-        stepMs: pastStepMs,
-        ...past,
-      };
-    });
+    const { answers, unreachable } = await askMembers(
+      members,
+      async ({ id, name }): Promise<NodePastView> => {
+        const askedAtMs = clock.wallMs();
+        const { ageMs, ...past } =
+          id === peers.self
+            ? this.#own(question)
+            : await peers.call(id, methods.pastUsage, question, askTimeoutMs);
+        return {
+          node: id,
+          nodeName: name,
+          untilMs: Math.round(askedAtMs - ageMs),
+          stepMs: pastStepMs,
+          ...past,
+        };
+      },
+    );
     return {
       nodes: answers.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)),
       unreachable,
-      lacking: membersBehind(members.filter(isBehind), knownSince.pastUsage),
+      lacking: [],
     };
   }
 

@@ -3,7 +3,6 @@ import { advise, briefly } from "../../model/advice-words.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import { knownSince } from "../../model/protocol.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { methods } from "../../wire/calls.ts";
@@ -30,10 +29,7 @@ export async function previousLogs(
     ...(replica === undefined ? {} : { replica }),
     ...(container === undefined ? {} : { container }),
   };
-  const knowing = members.filter(
-    ({ id, meta }) => id === peers.self || meta.protocolVersions[1] >= knownSince.lastWords,
-  );
-  const { answers, unreachable } = await askMembers(knowing, ({ id }) =>
+  const { answers, unreachable } = await askMembers(members, ({ id }) =>
     peers.call(id, methods.lastWords, question, askTimeoutMs),
   );
   const [newest] = answers.flatMap(({ words }) => words ?? []).toSorted((a, b) => b.atMs - a.atMs);

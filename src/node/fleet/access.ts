@@ -16,7 +16,6 @@ import type { Caller } from "../../model/rights/caller.ts";
 import { isExpired, tokenBytes, tokenPrefix, withoutTokens } from "../../model/rights/token.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import { knownSince } from "../../model/protocol.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { sha256Hex } from "../../wire/digest.ts";
 import { caughtUpWithinMs, FleetRecord, type FleetRecordPorts } from "./fleet-record.ts";
@@ -56,7 +55,6 @@ export class Access implements AccessApi {
     this.#ports = ports;
     this.#record = new FleetRecord(ports, {
       kind: "access",
-      since: knownSince.access,
       subject: "who has access",
     });
     this.#record.listen(() => {
@@ -122,8 +120,7 @@ export class Access implements AccessApi {
     const namespaces = given.namespaces && [...new Set(given.namespaces)].toSorted();
     const right = { role, ...(namespaces === undefined ? {} : { namespaces }) };
     const wanted = { name, ...right };
-    const fault =
-      nameProblem(name) ?? rightProblem(wanted) ?? this.#record.unsettled() ?? this.#record.behind();
+    const fault = nameProblem(name) ?? rightProblem(wanted) ?? this.#record.unsettled();
     if (fault !== undefined) return refused(fault);
     await this.#record.read();
     const before = this.#grantOf(name);
@@ -155,7 +152,7 @@ export class Access implements AccessApi {
     if (this.#record.get(name) === undefined) {
       // A machine that does not answer may know a grant that nobody here has heard of.
       const silent = await this.#record.enter([]);
-      const mayHave = silent.length > 0 && this.#record.behind() === undefined;
+      const mayHave = silent.length > 0;
       if (this.#record.get(name) === undefined && !(mayHave && this.#record.entries.length < accessNamesMax))
         return refused(this.#unknown(name));
     }

@@ -13,7 +13,7 @@ export function indexRefOf(namespace: string): RecordRef<"index"> {
   return { kind: "index", key: namespaceKeyOf(namespace) };
 }
 
-/** Apart from the deployments: a machine of version 2 keeps this index like any other, and never looks into it. */
+/** Returns the ref of the namespace's index of stores, which is separate from its index of deployments. */
 export function storeIndexRefOf(namespace: string): RecordRef<"index"> {
   return indexRefOf(`${storePrefix}${namespace}`);
 }

@@ -16,17 +16,22 @@ import {
   type DirectoryRecord,
   type RecordRef,
 } from "../../core/directory/record.ts";
+import { rowsOf } from "../../core/directory/rows.ts";
 import { createRng } from "../../core/rng.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
-import type { Store } from "../../ports/store.ts";
+import type { Store, StoreWrite } from "../../ports/store.ts";
+import { decodeAs, encode } from "../../wire/codec.ts";
 import { charterRecordOf, indexRefOf, namespacesRef, recordsOf, storeIndexRefOf } from "./charter-records.ts";
-import { Border, type BorderPorts } from "./old-forms/border.ts";
+import { eitherMessageSchema, withNewRefs } from "./legacy-directory/messages.ts";
+import { eitherRecordSchema } from "./legacy-directory/records.ts";
+import { migrateRows } from "./legacy-directory/rows.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
 import type { Peers } from "../peers/peers.ts";
+import { readableRecords } from "../turn/stored-records.ts";
 import type { Turn, Work } from "../turn/turn.ts";
 import { within } from "../turn/within.ts";
 
@@ -38,7 +43,6 @@ export interface DirectoryPorts {
   readonly store: Store;
   readonly logger: Logger;
   readonly peers: Peers;
-  readonly membership: BorderPorts["membership"];
   /** A charter held here lost against another lineage's. */
   readonly deposed: (loser: Charter, winner: Charter) => void;
 }
@@ -72,7 +76,6 @@ export interface Claimed<Entry> {
 type Reply = Extract<DirectoryEffect, { readonly kind: "reply" }>;
 
 export class Directory {
-  readonly border: Border;
   readonly #ports: DirectoryPorts;
   readonly #machine: DirectoryMachine;
   readonly #lane: MachineLane<DirectoryInput, DirectoryEffect>;
@@ -90,22 +93,21 @@ export class Directory {
       { id: options.self, rng: createRng(options.seed) },
       directoryDefaults,
     );
-    this.border = new Border({ ...ports, held: (ref) => this.#machine.held(ref) }, options.self);
     this.#lane = new MachineLane(ports, {
       machine: this.#machine,
       timeout: { kind: "timeout" },
       work: (effect) => this.#work(effect),
-      stepped: () => this.#renewRows(),
     });
   }
 
   async start(): Promise<void> {
-    this.#lane.feed({ kind: "start", records: await this.border.readRows() });
-  }
-
-  #renewRows(): void {
-    const writes = this.border.renewal(() => this.#machine.records());
-    if (writes.length > 0) this.#ports.turn.carryOut(this.#lane, [{ kind: "write", writes }]);
+    const { turn } = this.#ports;
+    const stored = await readableRecords(this.#ports, "directory", eitherRecordSchema);
+    const { records, rewritten, obsoleteKeys } = migrateRows(stored);
+    const writes = [...obsoleteKeys.map(deletionOf), ...rewritten.flatMap(writesOf)];
+    // The turn retries a failed commit, and keeps it ahead of the machine's own writes: no legacy row outlives its record.
+    if (writes.length > 0) turn.enqueue(() => turn.carryOut(this.#lane, [{ kind: "write", writes }]));
+    this.#lane.feed({ kind: "start", records });
   }
 
   close(): void {
@@ -117,8 +119,9 @@ export class Directory {
   }
 
   receive(from: NodeId, payload: Uint8Array): void {
-    const message = this.border.decode(payload);
-    this.#lane.feedWith(() => ({ kind: "message", from, message: this.border.incoming(message) }));
+    const message = decodeAs(eitherMessageSchema, payload);
+    const held = (ref: RecordRef): DirectoryRecord | undefined => this.#machine.held(ref);
+    this.#lane.feedWith(() => ({ kind: "message", from, message: withNewRefs(message, held) }));
   }
 
   /** Asks the guardians of a record. */
@@ -296,17 +299,11 @@ export class Directory {
   #work(effect: DirectoryEffect): Work {
     switch (effect.kind) {
       case "persist":
-        return { kind: "write", writes: this.border.writesOf(effect.record) };
+        return { kind: "write", writes: writesOf(effect.record) };
       case "unpersist":
-        return { kind: "write", writes: this.border.deletionsOf(effect.record) };
-      case "send": {
-        // Now, while the records that its digests speak of are still the same.
-        const message = this.border.outgoing(effect.to, effect.message);
-        return {
-          kind: "do",
-          run: () => message && this.#ports.peers.post(effect.to, directoryChannel, message),
-        };
-      }
+        return { kind: "write", writes: rowsOf(effect.record).map(({ key }) => deletionOf(key)) };
+      case "send":
+        return { kind: "do", run: () => this.#ports.peers.post(effect.to, directoryChannel, effect.message) };
       default:
         return { kind: "do", run: () => this.#carryOut(effect) };
     }
@@ -340,6 +337,19 @@ export class Directory {
     waiting.get(requestId)?.(answer);
     waiting.delete(requestId);
   }
+}
+
+function writesOf(record: DirectoryRecord): readonly StoreWrite[] {
+  return rowsOf(record).map((row) => ({
+    kind: "put",
+    table: "directory",
+    key: row.key,
+    value: encode(row.record),
+  }));
+}
+
+function deletionOf(key: string): StoreWrite {
+  return { kind: "delete", table: "directory", key };
 }
 
 function idsIn(index: readonly IndexEntry[]): readonly DeploymentId[] {

@@ -2,7 +2,7 @@
  * A record of the directory that every node holds, on disk too, and goes by without asking anybody.
  *
  * A change is told to all nodes at once. For those that miss it, each node compares its copy with a guardian's now and then. Nodes tell and
- * ask each other directly, and only those that know the kind: beside a machine of version 2 the directory itself carries no new kind.
+ * ask each other directly.
  */
 import * as v from "valibot";
 import { nearestIds } from "../../core/directory/guardians.ts";
@@ -10,8 +10,6 @@ import { kinds, type Entries, type RecordKind } from "../../core/directory/kinds
 import { directoryDefaults } from "../../core/directory/protocol.ts";
 import { entriesMax, recordHash, recordOf, type RecordRef } from "../../core/directory/record.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/member.ts";
-import { behindProblem } from "../../model/protocol.ts";
 import type { Problem } from "../../model/problem.ts";
 import { sha256Hex } from "../../wire/digest.ts";
 import { copyMethodOf } from "../../wire/directory.ts";
@@ -19,7 +17,6 @@ import { askMembers, askTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 import type { Directory } from "./directory.ts";
-import { membersBehind } from "./fleet-picture.ts";
 import { KnownEntries } from "./known-entries.ts";
 import { LongLost, type LongLostMembership } from "./long-lost.ts";
 import type { Membership } from "./membership.ts";
@@ -33,8 +30,6 @@ export interface FleetRecordPorts extends RememberedPorts {
 export interface FleetRecordOptions<K extends RecordKind> {
   /** It has this one record. */
   readonly kind: K;
-  /** The version of the protocol that brought the kind. */
-  readonly since: number;
   /** What the record has, in words for the log. */
   readonly subject: string;
 }
@@ -123,12 +118,6 @@ export class FleetRecord<K extends RecordKind> {
     return this.#ports.membership.isSettled ? undefined : searching;
   }
 
-  /** Why nothing new may be entered: a machine, even a dead one, would not go by it. */
-  behind(): Problem | undefined {
-    const names = membersBehind(this.#ports.membership.everybody(), this.#options.since);
-    return names.length === 0 ? undefined : behindProblem(names);
-  }
-
   /** Compares with all guardians. Never rejects: what nobody says stays as it is known here. */
   async read(): Promise<void> {
     const { isSettled } = this.#ports.membership;
@@ -140,8 +129,8 @@ export class FleetRecord<K extends RecordKind> {
   }
 
   /**
-   * Tells all nodes, and hears what they know beside it. Resolves with the names of those that have not confirmed it from their disk;
-   * machines that do not know the kind are left out. Without entries it only hears.
+   * Tells all nodes, and hears what they know beside it. Resolves with the names of those that have not confirmed it from their disk.
+   * Without entries it only hears.
    */
   async enter(entries: readonly Entries[K][]): Promise<readonly string[]> {
     const { directory, logger } = this.#ports;
@@ -153,7 +142,9 @@ export class FleetRecord<K extends RecordKind> {
       directory.putAll(recordOf<RecordKind>(this.#ref, merged)).catch((error: unknown) => {
         logger.debug("entries were not put", { kind, error: String(error) });
       });
-    const told = await askMembers(this.#members(), ({ id }) => this.#ask(id, entries, tellTimeoutMs));
+    const told = await askMembers(this.#ports.membership.everybody(), ({ id }) =>
+      this.#ask(id, entries, tellTimeoutMs),
+    );
     return [...told.unreachable, ...this.#longLost.names()].toSorted();
   }
 
@@ -162,14 +153,11 @@ export class FleetRecord<K extends RecordKind> {
     await this.#disk.save(this.entries);
   }
 
-  #members(): readonly MemberRecord[] {
-    const { membership } = this.#ports;
-    return membership.everybody().filter(({ meta }) => meta.protocolVersions[1] >= this.#options.since);
-  }
-
-  /** Of the live nodes that know the kind, the nearest first. */
+  /** Of the live nodes, the nearest first. */
   #guardians(): readonly NodeId[] {
-    const live = this.#members().filter(({ status }) => status === "alive" || status === "suspect");
+    const live = this.#ports.membership
+      .everybody()
+      .filter(({ status }) => status === "alive" || status === "suspect");
     return nearestIds(this.#ref.key, live.map(({ id }) => id).toSorted(), directoryDefaults.guardians);
   }
 
@@ -215,7 +203,7 @@ export class FleetRecord<K extends RecordKind> {
       ? guardians.find((id) => id !== peers.self)
       : guardians[Number.parseInt(peers.self.slice(0, 8), 16) % guardians.length];
     if (!this.hasCaughtUp || guardian === undefined || !(await this.#compare(guardian))) await this.read();
-    const isCutOff = guardian === undefined && this.#members().some(({ status }) => status === "dead");
+    const isCutOff = guardian === undefined && membership.everybody().some(({ status }) => status === "dead");
     return this.hasCaughtUp && !isCutOff ? lookMs : eagerLookMs;
   }
 

@@ -7,10 +7,9 @@ import {
   type ToldSurroundings,
 } from "../../model/member.ts";
 import type { NodeMarks } from "../../model/node-marks.ts";
-import { knownSince } from "../../model/protocol.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Entropy } from "../../ports/entropy.ts";
-import { gossipedMeta, membersBehind, toldMarks } from "./fleet-picture.ts";
+import { gossipedMeta, toldMarks } from "./fleet-picture.ts";
 import type { Membership } from "./membership.ts";
 import type { AgentOptions } from "../options.ts";
 
@@ -25,7 +24,7 @@ export interface MetaGossipPorts {
   /** How many replicas are promised here. */
   readonly promises: () => number;
   readonly tell: (meta: MemberMeta) => void;
-  readonly membership: Pick<Membership, "everybody" | "isNew">;
+  readonly membership: Pick<Membership, "isNew">;
 }
 
 export class MetaGossip {
@@ -94,11 +93,8 @@ export class MetaGossip {
 
   #tell(): void {
     const { free, marks, promises, membership, tell } = this.#ports;
-    // An older node drops the field on its way, and this one would correct it again and again.
-    const knowsSurroundings = membersBehind(membership.everybody(), knownSince.surroundings).length === 0;
-    const knowsMetrics = membersBehind(membership.everybody(), knownSince.metricsListen).length === 0;
     const { metricsListen } = this.#options;
-    const block = knowsSurroundings || (this.#block ?? 0) < usualBlocks ? this.#block : undefined;
+    const block = this.#block;
     const meta = gossipedMeta(this.#options, free(), {
       ...(this.#condition === undefined ? {} : { condition: this.#condition }),
       ...toldMarks(marks()),
@@ -106,8 +102,8 @@ export class MetaGossip {
       ...(block === undefined ? {} : block < usualBlocks ? { block } : { farBlock: block }),
       ...(block === undefined || this.#wireguard === undefined ? {} : { wireguard: this.#wireguard }),
       ...(this.#keys === undefined ? {} : { keys: this.#keys }),
-      ...(knowsSurroundings ? this.#surroundings : {}),
-      ...(knowsMetrics && metricsListen !== undefined ? { metricsListen } : {}),
+      ...this.#surroundings,
+      ...(metricsListen === undefined ? {} : { metricsListen }),
       life: this.#life,
       ...(membership.isNew ? { isNew: true } : {}),
     });

@@ -10,7 +10,7 @@ import type { Store } from "../../ports/store.ts";
 import { namespaceKeyOf, namespaceNumberOf } from "../../wire/digest.ts";
 import { indexEntryOf, namespacesRef } from "./charter-records.ts";
 import { heardWithinMs, Namespaces } from "./namespaces.ts";
-import { namespaceOf, versionOf } from "./old-forms/namespaces.ts";
+import { namespacesIn } from "./legacy-directory/records.ts";
 
 const self = "a".repeat(32);
 const clock: Clock = { now: () => 0, wallMs: () => 0, at: () => () => {} };
@@ -30,8 +30,7 @@ function diskOf(records: Map<string, Uint8Array>): Pick<Store, "get" | "commit">
 function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())) {
   const web = { name: "web", id: self, epoch: 1, version: 0, lineage: "a", isPresent: true };
   const state = { index, shop: [web], cohorts: new Array<Charter>() };
-  const known = (): readonly NamespaceEntry[] =>
-    Array.from(state.index ?? [], ([name, version]) => namespaceOf(name, version));
+  const known = (): readonly NamespaceEntry[] => namespacesIn([...(state.index ?? [])]);
   const entries = <K extends RecordKind>({ kind, key }: RecordRef<K>) =>
     entriesIn(
       kind,
@@ -46,14 +45,16 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
     membership: { isSettled: true },
     groups: { allMade: async () => state.cohorts.map((charter) => ({ charter })) },
     directory: {
-      border: { namespacesFor: (_node, all) => [...all] },
       get: async (ref) => ({ entries: entries(ref), isWhole: state.index !== undefined, heard: [] }),
       heldEntries: entries,
       listen: (_key, listener) => void listeners.push(listener),
       guardiansOf: () => [self],
       put: async (ref, entry) => {
         for (const one of entriesIn("namespaces", recordOf<RecordKind>(ref, [entry])))
-          state.index?.set(one.name, Math.max(versionOf(one), state.index.get(one.name) ?? 0));
+          state.index?.set(
+            one.name,
+            Math.max(2 * one.reopenings + Number(!one.isOpen), state.index.get(one.name) ?? 0),
+          );
         return entries(ref);
       },
     },

@@ -4,7 +4,7 @@
  * Each is an entry in one record of the directory. Every publication of a charter enters its namespace in a way that says something of
  * new ones only.
  * A node remembers what it has heard, on disk too, and takes nothing back: who knows of no namespace may be cut off from all that do.
- * It is no `FleetRecord`, for machines of version 2 take part: they have other questions, and another form on disk.
+ * The record is no `FleetRecord`, because its call and its stored form are older than that class and have to stay.
  */
 import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
 import { firstEntryOf, turned, type NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
@@ -16,15 +16,15 @@ import type { NamespaceChange, NamespaceView } from "../../model/network/network
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import { methods } from "../../wire/calls.ts";
-import { namespaceNumberOf } from "../../wire/digest.ts";
-import { knownNamespacesSchema } from "../../wire/directory.ts";
+import { namespaceNumberOf, sha256Hex } from "../../wire/digest.ts";
+import { knownNamespacesSchema, type KnownNamespaces } from "../../wire/directory.ts";
 import type { Peers } from "../peers/peers.ts";
 import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 import type { Directory } from "./directory.ts";
 import { indexEntryOf, indexRefOf, namespacesRef } from "./charter-records.ts";
 import { KnownEntries } from "./known-entries.ts";
 import type { Membership } from "./membership.ts";
-import { digestOfNamespaces, namespacesIn, type KnownNamespaces } from "./old-forms/namespaces.ts";
+import { namespacesIn } from "./legacy-directory/records.ts";
 import { isStore } from "../../model/store.ts";
 
 export interface NamespacesApi {
@@ -48,9 +48,7 @@ const attemptsMax = 5;
 
 export interface NamespacesPorts extends RememberedPorts {
   readonly peers: Pick<Peers, "self" | "handle" | "call">;
-  readonly directory: Pick<Directory, "get" | "put" | "heldEntries" | "listen" | "guardiansOf"> & {
-    readonly border: Pick<Directory["border"], "namespacesFor">;
-  };
+  readonly directory: Pick<Directory, "get" | "put" | "heldEntries" | "listen" | "guardiansOf">;
   /** Cohorts that this node is in. */
   readonly groups: { allMade(): Promise<readonly { readonly charter: Charter }[]> };
   readonly membership: Pick<Membership, "isSettled">;
@@ -81,7 +79,7 @@ export class Namespaces implements NamespacesApi {
     });
     const { peers, directory } = ports;
     peers.handle(methods.namespaces, (from, { digest }) => {
-      const versions = directory.border.namespacesFor(from, directory.heldEntries(namespacesRef));
+      const versions = [...directory.heldEntries(namespacesRef)];
       return digestOfNamespaces(versions) === digest ? {} : { versions };
     });
   }
@@ -247,12 +245,7 @@ export class Namespaces implements NamespacesApi {
 
   #learn(found: readonly NamespaceEntry[]): void {
     this.#take(found);
-    this.#remember();
-  }
-
-  #remember(): void {
-    const { directory, peers } = this.#ports;
-    this.#record.note(() => this.#known && directory.border.namespacesFor(peers.self, this.#known.all));
+    this.#record.note(() => this.#known && [...this.#known.all]);
   }
 
   #take(found: readonly NamespaceEntry[]): void {
@@ -289,8 +282,6 @@ export class Namespaces implements NamespacesApi {
       await this.#read();
       return firstLookMs;
     }
-    // The last machine may have been upgraded, which changes the form on disk.
-    this.#remember();
     const held = directory.heldEntries(namespacesRef);
     const guardians = directory.guardiansOf(namespacesRef.key);
     if (held.length > 0 && guardians.includes(peers.self)) {
@@ -317,15 +308,18 @@ export class Namespaces implements NamespacesApi {
     known: Known,
   ): Promise<readonly NamespaceEntry[] | "none" | undefined> {
     if (guardian === undefined) return undefined;
-    const { directory, peers } = this.#ports;
-    const question = {
-      digest: digestOfNamespaces(directory.border.namespacesFor(guardian, known.all)),
-    };
+    const { peers } = this.#ports;
+    const question = { digest: digestOfNamespaces(known.all) };
     return peers.call(guardian, methods.namespaces, question, askTimeoutMs).then(
       ({ versions }) => (versions === undefined ? "none" : namespacesIn(versions)),
       () => undefined,
     );
   }
+}
+
+/** Returns a digest that is equal on two nodes with the same entries. */
+function digestOfNamespaces(entries: readonly NamespaceEntry[]): string {
+  return sha256Hex(entries.map(kinds.namespaces.text).toSorted().join("\n")).slice(0, 32);
 }
 
 /** How many deployments there are, by the entry that wins for each name. */

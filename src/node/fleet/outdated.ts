@@ -1,7 +1,7 @@
 /**
  * Machines whose release is too old to share a fleet with this one.
  *
- * Membership goes on probing such a machine: so all members know its name, agree on it with those of the last release, and see when it
+ * Membership goes on probing such a machine: so all members know its name, agree on it with members of 0.2.0, and see when it
  * has been upgraded. To everything above membership it is dead, and nothing that it says reaches there.
  */
 import type { FullState, Message } from "../../core/membership/protocol.ts";
@@ -65,7 +65,7 @@ export class Outdated {
   state(state: FullState): FullState {
     const own = state.members.find(({ record }) => record.id === state.from.id);
     if (own === undefined || !this.#is(own.record)) return state;
-    // The first release logs no refusal. It does log, word for word, a message that it cannot read.
+    // An outdated agent logs no refusal. It does log, word for word, a message that it cannot read.
     this.#ports.transport.post(own.record, directoryChannel, encode(outdatedWords("this machine")));
     return { ...state, members: [own] };
   }

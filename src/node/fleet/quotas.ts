@@ -1,7 +1,6 @@
 /** The quotas of namespaces: one record that every node holds, so that a change in a namespace without a quota asks nobody. */
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import { knownSince } from "../../model/protocol.ts";
 import {
   isBounding,
   isSameQuota,
@@ -29,7 +28,7 @@ export class Quotas {
   constructor(ports: QuotasPorts) {
     this.#ports = ports;
     const subject = "the quotas of namespaces";
-    this.#record = new FleetRecord(ports, { kind: "quotas", since: knownSince.quotas, subject });
+    this.#record = new FleetRecord(ports, { kind: "quotas", subject });
   }
 
   start(): Promise<void> {
@@ -54,10 +53,10 @@ export class Quotas {
     return new Map(bounding.map(({ name, quota }) => [name, quota]));
   }
 
-  /** Replaces the namespace's quota. One that bounds nothing takes it away, also while a machine is behind. */
+  /** Replaces the namespace's quota. One that bounds nothing takes it away. */
   async set(name: string, quota: Quota): Promise<Outcome<Entered, Problem>> {
     const record = this.#record;
-    const obstacle = record.unsettled() ?? (isBounding(quota) ? record.behind() : undefined);
+    const obstacle = record.unsettled();
     if (obstacle !== undefined) return refused(obstacle);
     await record.read();
     const known = record.get(name);

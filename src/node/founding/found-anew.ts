@@ -1,9 +1,7 @@
 /** Gathers what is left of a cohort, makes a state of it, and sponsors the cohort that goes on from there. */
 import { applyCommand } from "../../core/cohort/apply.ts";
 import { charterWithDeclaration } from "../../core/cohort/charter.ts";
-import { fleetOf, type KnownFleet } from "../../core/cohort/fleet.ts";
 import { declaredState, reminderOf } from "../../core/cohort/lineages/declared-state.ts";
-import { reportAsLogged } from "../../core/cohort/report-desk.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { Answer, Left, NodeRemains, Question } from "../../core/founding/recovery/protocol.ts";
 import { lacksDeclared } from "../../model/ancestry.ts";
@@ -69,7 +67,7 @@ export async function foundAnew(ports: FoundAnewPorts, left: Left): Promise<Outc
     newest === undefined
       ? defined(declaredState(charter), "what its guardians know to be declared")
       : withRuns(stateIn(newest.state), charter, newest.node);
-  const state = withHeld(known, remains, fleetOf(ports.fleet()));
+  const state = withHeld(known, remains);
   const { spec, templateHash, epoch, deployment } = state;
   const cause = causeOfFounding(ports, left);
   const outcome = await found(ports, {
@@ -96,10 +94,9 @@ function withRuns(state: CohortState, charter: Charter, node: NodeId): CohortSta
 }
 
 /** What runs on living nodes goes on there. */
-function withHeld(state: CohortState, remains: readonly NodeRemains[], fleet: KnownFleet): CohortState {
+function withHeld(state: CohortState, remains: readonly NodeRemains[]): CohortState {
   let next = state;
-  for (const { node, held: running } of remains) {
-    const held = running.map((one) => ({ ...one, report: reportAsLogged({ state, fleet }, one.report) }));
+  for (const { node, held } of remains) {
     const from = { group: state.group, specVersion: 0, line: [] };
     const stamp = { atMs: state.declaredMs, actor: node, proposal: 0, requestId: `held/${node}` } as const;
     if (held.length > 0)

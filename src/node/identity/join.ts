@@ -54,7 +54,10 @@ const requestSchema = v.object({
   publicKey: base64url,
   /** Made with the key that is to be certified: nobody gets a certificate for a key that is not theirs. */
   proof: base64url,
-  /** Every release sends it but the first one, which is outdated. */
+  /**
+   * Only builds before 0.1.0 omit this field. The requests of 0.1.0 and 0.2.0 are equal, so a machine of 0.1.0 gets a certificate,
+   * and membership then counts that machine as outdated.
+   */
   knowsKeyChanges: v.exactOptional(v.boolean()),
 });
 const answerSchema = v.object({

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import type { MemberMeta, MemberRecord, MemberStatus } from "../../model/member.ts";
 import { machineTargets } from "./targets.ts";
 
-const unstarted: MemberMeta = { freeCpuMillis: 0, freeMemoryBytes: 0, protocolVersions: [2, 3] };
+const unstarted: MemberMeta = { freeCpuMillis: 0, freeMemoryBytes: 0, protocolVersions: [3, 3] };
 
 function member(
   number: number,
@@ -42,8 +42,7 @@ test("the dead are listed, and neither those that left nor those that do not lis
 });
 
 test("a machine that cannot have told its port is listed with the port of the answering one", () => {
-  const earlier = member(2, { protocolVersions: [1, 2] });
-  expect(listed("0.0.0.0:1", earlier, member(3))).toEqual(["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"]);
-  expect(listed("0.0.0.0:1", { ...member(2), meta: unstarted })).toEqual(["10.0.0.1:1", "10.0.0.2:1"]);
-  expect(listed("127.0.0.1:1", earlier)).toEqual(["127.0.0.1:1"]);
+  const starting = { ...member(2), meta: unstarted };
+  expect(listed("0.0.0.0:1", starting, member(3))).toEqual(["10.0.0.1:1", "10.0.0.2:1"]);
+  expect(listed("127.0.0.1:1", starting)).toEqual(["127.0.0.1:1"]);
 });

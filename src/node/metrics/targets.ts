@@ -1,10 +1,8 @@
 /** The machines and replicas of the fleet, as Prometheus discovers them. Pure. */
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
-import { knownSince } from "../../model/protocol.ts";
 import { scrapePlaceOf, type TargetGroup } from "../../model/usage/scrape-target.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { membersBehind } from "../fleet/fleet-picture.ts";
 import { fleetZone } from "../names/readings.ts";
 
 /** The answering node, and where it listens for scrapes. */
@@ -15,13 +13,12 @@ interface Self {
 
 /** The dead ones too: a target that fails is how Prometheus learns of a death. */
 export function machineTargets(members: readonly MemberRecord[], self: Self): readonly TargetGroup[] {
-  const isHeldBack = membersBehind(members, knownSince.metricsListen).length > 0;
   return members.flatMap((member) => {
     if (member.status === "left") return [];
     const { metricsListen, life } = member.meta;
     const isSelf = member.id === self.id;
-    // An agent says nothing in its first second either. Without a guess each start and each upgrade would take targets away.
-    const isUntold = isHeldBack || life === undefined;
+    // An agent gossips no address in its first second. Without a guess each start and each upgrade would take targets away.
+    const isUntold = life === undefined;
     const listen = isSelf ? self.metricsListen : (metricsListen ?? (isUntold ? guess(self) : undefined));
     const target = listen === undefined ? undefined : reachedAt(listen, member, isSelf);
     if (target === undefined) return [];

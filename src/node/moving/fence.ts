@@ -5,11 +5,8 @@ import type { Cargo } from "../../model/move.ts";
 import type { Refusal } from "../../model/placement.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
-import { knownSince } from "../../model/protocol.ts";
 import { allVolumeMountsOf, keepsOwnData } from "../../model/template.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
-import { membersBehind } from "../fleet/fleet-picture.ts";
-import type { Membership } from "../fleet/membership.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
 import type { DeploymentsApi } from "../node-api.ts";
 import type { Book } from "../promises/book.ts";
@@ -20,7 +17,6 @@ export interface FencePorts {
   readonly book: Book;
   readonly ledger: LedgerLane;
   readonly view: FleetView;
-  readonly membership: Pick<Membership, "everybody">;
   readonly volumeHomes: Pick<VolumeHomes, "of">;
   readonly deployments: Pick<DeploymentsApi, "inspect">;
 }
@@ -77,8 +73,6 @@ export class Fence {
     const gone = claimsOf(terms).flatMap((key) => ledger.machine.forwardings.get(key) ?? []);
     if (gone.length === 0) return undefined;
     const node = this.#self;
-    // A machine of version 2 may have joined since. The slot waits until that is upgraded.
-    const isKnown = membersBehind(this.#ports.membership.everybody(), knownSince.moving).length === 0;
     try {
       for (const forwarding of gone) {
         const home = await this.#homeBy(forwarding, terms);
@@ -88,7 +82,7 @@ export class Fence {
           reason: "policy",
           detail: `${movedReason} to ${nodeNameOf(view, home)}`,
           home,
-          ...(isKnown ? { hasMoved: true } : {}),
+          hasMoved: true,
         };
       }
     } catch (error) {

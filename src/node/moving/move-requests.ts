@@ -15,14 +15,12 @@ import {
 } from "../../model/move.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
-import { behindProblem, knownSince } from "../../model/protocol.ts";
 import type { Confinement } from "../../model/rights/confinement.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { TransportError } from "../../ports/transport.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import { methods } from "../../wire/calls.ts";
 import { nodeNameOf } from "../cohorts/views.ts";
-import { membersBehind } from "../fleet/fleet-picture.ts";
 import type { Membership } from "../fleet/membership.ts";
 import { askMembers } from "../peers/ask-members.ts";
 import type { Departures } from "./departures.ts";
@@ -99,8 +97,7 @@ export class MoveRequests implements MovesApi {
   async list(from?: NodeId): Promise<MovesView> {
     const { peers, membership } = this.#ports;
     const members = membership.everybody().filter(({ id }) => id === (from ?? id));
-    const knowing = members.filter((one) => membersBehind([one], knownSince.moving).length === 0);
-    const { answers, unreachable } = await askMembers(knowing, ({ id }) =>
+    const { answers, unreachable } = await askMembers(members, ({ id }) =>
       peers.call(id, methods.moves, {}, askTimeoutMs),
     );
     return { moves: answers.flatMap(({ moves }) => moves), unreachable };
@@ -110,8 +107,6 @@ export class MoveRequests implements MovesApi {
     node: NodeId,
     call: (node: NodeId) => Promise<Outcome<MoveView, Problem>>,
   ): Promise<Outcome<MoveView, Problem>> {
-    const behind = membersBehind(this.#ports.membership.everybody(), knownSince.moving);
-    if (behind.length > 0) return refused(behindProblem(behind));
     try {
       return await call(node);
     } catch (error) {
@@ -126,9 +121,7 @@ export class MoveRequests implements MovesApi {
   }
 
   async #sourceOf({ namespace, name, replica, volume }: MoveRequest): Promise<NodeId> {
-    const { deployments, volumeHomes, membership } = this.#ports;
-    const behind = membersBehind(membership.everybody(), knownSince.moving);
-    if (behind.length > 0) throw new ProblemError(behindProblem(behind));
+    const { deployments, volumeHomes } = this.#ports;
     const none = (what: string): ProblemError =>
       new ProblemError({
         code: "not-found",

@@ -13,7 +13,6 @@ import type { Advised } from "../../model/advice.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Ipv4Range } from "../../model/network/ipv4-range.ts";
 import type { MemberRecord } from "../../model/member.ts";
-import { isOutdated } from "../../model/protocol.ts";
 import type { PortSpec } from "../../model/spec.ts";
 import type { NameServer } from "../../ports/name-server.ts";
 import type {
@@ -242,7 +241,6 @@ export class Network {
         meta.networks,
         meta.wireguard,
         meta.condition,
-        meta.protocolVersions,
       ]);
       // What is free on other nodes changes all the time.
       if (event.kind === "member-updated" && this.#seen.get(id) === facts) return;
@@ -394,12 +392,8 @@ export class Network {
     // Until then it does not know what there is to know.
     const hasMet = membership.isSettled;
     this.#lookAt = hasMet ? membership.judgesAt : clock.now() + meetMs;
-    // Machines of version 2 stop telling their blocks while they know of an outdated one.
-    const keepsBlocks =
-      !hasMet ||
-      members.some(({ status, meta }) => status !== "left" && isOutdated(meta.protocolVersions[1]));
     const update = (): void => {
-      const changed = this.#peers.update(members, this.#own.block, keepsBlocks);
+      const changed = this.#peers.update(members, this.#own.block, !hasMet);
       if (changed.length === 0) return;
       this.#arePeersTold = false;
       this.#services.markNodes(new Set(changed));

@@ -13,10 +13,8 @@ import {
   type Ipv4Range,
 } from "../../model/network/ipv4-range.ts";
 import { toldNetworksMax, type MemberRecord } from "../../model/member.ts";
-import { knownSince } from "../../model/protocol.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { OtherBlocks, Overlay } from "../../ports/overlay.ts";
-import { membersBehind } from "../fleet/fleet-picture.ts";
 import type { MetaGossip } from "../fleet/meta-gossip.ts";
 import type { OtherClaim } from "./block-claim.ts";
 import { blockText, rangeOf, reservedRanges, usualRange, type BlockRoom } from "./blocks.ts";
@@ -65,7 +63,7 @@ export class Surroundings {
     this.#cancel();
   }
 
-  /** Where this node's block may be. Machines' own addresses count too: a machine may not know its network, or be of a release that does not tell. */
+  /** Where this node's block may be. Machines' own addresses count too: a machine may not know its network. */
   room(members: readonly MemberRecord[]): BlockRoom {
     const theirs = members
       .filter(({ status }) => status !== "left")
@@ -75,7 +73,7 @@ export class Surroundings {
           .flatMap((address) => parseIpv4(hostOf(address)) ?? [])
           .map((base) => ({ base, size: 1 })),
       ]);
-    const range = this.#awaited(members).length === 0 ? this.#range : usualRange;
+    const range = this.#range;
     const all = [...this.#own.machine, ...this.#own.services, ...theirs];
     return { range, avoided: all.filter((network) => overlaps(network, range) && this.#counts(network)) };
   }
@@ -116,7 +114,6 @@ export class Surroundings {
       const what = `the addresses of ${whose}, ${formatIpv4Range(range)}, overlap its network ${formatIpv4Range(network)}`;
       return [advise`${what}, so replicas do not reach all of that; ${next}`];
     };
-    const awaited = this.#awaited(members);
     return [
       ...claims.flatMap(({ id, block }) => {
         const name = members.find((member) => member.id === id)?.name ?? id;
@@ -127,17 +124,7 @@ export class Surroundings {
         );
       }),
       ...overlap(this.#services(), "its services", advise`${{ kind: "set-service-range" }} sets others`),
-      ...(awaited.length === 0
-        ? []
-        : [
-            advise`its replicas get addresses of ${formatIpv4Range(this.#range)} once these are upgraded: ${awaited.join(", ")}`,
-          ]),
     ];
-  }
-
-  /** Names of those that would not understand a block of this node's range. */
-  #awaited(members: readonly MemberRecord[]): readonly string[] {
-    return contains(usualRange, this.#range) ? [] : membersBehind(members, knownSince.surroundings);
   }
 
   /** One that is larger than a whole range, as the way to all of 10.0.0.0/8 is, would leave no block: there the more exact route wins. */

@@ -18,14 +18,12 @@ import { byField, type HistoryEvent } from "../../model/event.ts";
 import { refused, ok, type Outcome } from "../../model/outcome.ts";
 import type { TagAnswer } from "../../model/images/pin.ts";
 import { givenUpProblem, type Problem } from "../../model/problem.ts";
-import { behindProblem, knownSince } from "../../model/protocol.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { isSameVersion } from "../../model/spec-version.ts";
 import type { CohortView, DeploymentView } from "../../model/views.ts";
 import { deploymentIdOf, templateHashOf } from "../../wire/digest.ts";
 import { askForChange, attemptId } from "../cohorts/ask-for-change.ts";
 import { askForView } from "../cohorts/ask-for-view.ts";
-import { membersBehind } from "../fleet/fleet-picture.ts";
 import { found, type FoundingPorts } from "../founding/founding.ts";
 import { leavesContent, nobodysVersion, sealedSpec, versionOf } from "../cohorts/sealed-spec.ts";
 import { openHistory } from "../cohorts/history-stream.ts";
@@ -59,8 +57,7 @@ import { asDeclared } from "./as-declared.ts";
 import { askTags, firstPins, nextPins, type Held, type TagsPorts } from "./tags.ts";
 import { cohortView, deploymentView, type FleetView } from "../cohorts/views.ts";
 import { callForVolunteers } from "../founding/volunteers.ts";
-import { hasOrder, orderOf } from "../../model/version-order.ts";
-import { knownBasis } from "./known-basis.ts";
+import { orderOf } from "../../model/version-order.ts";
 import { withSource } from "./one-offs.ts";
 import { withFirstCopies, type FirstCopiesPorts } from "./configs/first-copies.ts";
 
@@ -98,7 +95,7 @@ export class DeploymentRequests implements DeploymentsApi {
 
   async declare(declared: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteAnswer, Problem>> {
     const spec = spreadOver(declared, this.#ports.fleet().alive);
-    const unfit = undeclarable(spec, this.#ports.membership.everybody(), hasOrder(options));
+    const unfit = undeclarable(spec, this.#ports.membership.everybody());
     if (unfit !== undefined) return refused(unfit);
     const sourced = await withSource(this.#ports, this, spec, options);
     const whole = sourced.ok ? await withFirstCopies(this.#ports, this, sourced.value) : sourced;
@@ -138,9 +135,9 @@ export class DeploymentRequests implements DeploymentsApi {
         return {
           answer: await found(this.#ports, {
             ...founding,
-            ...firstPins(this.#ports, spec, options),
+            ...firstPins(spec, options),
             ...orderOf(options),
-            ...this.#named(options),
+            ...byField(options.by),
           }),
         };
       });
@@ -180,7 +177,7 @@ export class DeploymentRequests implements DeploymentsApi {
       ...(await nextPins(this.#ports, spec, held, options)),
       ...orderOf(options),
       createOnly,
-      ...(basis === undefined ? {} : { basis: knownBasis(basis, held?.spec, this.#ports.membership) }),
+      ...(basis === undefined ? {} : { basis }),
     });
   }
 
@@ -261,7 +258,7 @@ export class DeploymentRequests implements DeploymentsApi {
     return this.#foundings.run(deployment, async () => {
       const { charter: known } = await lookUp(this.#ports, deployment);
       if (known !== undefined && known.epoch > epoch) return undefined;
-      return found(this.#ports, restoredFounding(this.#ports, saved));
+      return found(this.#ports, restoredFounding(saved));
     });
   }
 
@@ -313,8 +310,6 @@ export class DeploymentRequests implements DeploymentsApi {
     change: RunChange,
     options: WriteOptions,
   ): Promise<Outcome<WriteAnswer, Problem>> {
-    const behind = membersBehind(this.#ports.membership.everybody(), knownSince.jobs);
-    if (behind.length > 0) return refused(behindProblem(behind));
     const living = await livingCharter(this.#ports, key);
     return living.ok ? this.#change(living.value, options, change) : living;
   }
@@ -421,23 +416,13 @@ export class DeploymentRequests implements DeploymentsApi {
   ): Promise<Outcome<WriteAnswer, Problem>> {
     const { requestId, isGivenUp, isConfined } = options;
     const change = isConfined === true ? { ...asked, isConfined } : asked;
-    // A steward of version 2 would drop the word, and do all that is asked.
-    const behind =
-      isConfined === true ? membersBehind(this.#ports.membership.everybody(), knownSince.confinement) : [];
-    if (behind.length > 0) return refused(behindProblem(behind));
     if (isGivenUp !== undefined && (await isGivenUp())) return refused(givenUpProblem);
-    const request = { group: charter.group, requestId, change, ...this.#named(options) };
+    const request = { group: charter.group, requestId, change, ...byField(options.by) };
     const answer = await askStewardForUser(this.#ports, charter, (node, timeoutMs) =>
       askForChange(this.#ports.peers, node, request, timeoutMs),
     );
     if (answer.ok) return answer.value;
     return refused(noSteward(charter, this.#ports.view, answer.error.tried, answer.error));
-  }
-
-  /** The caller's name, where all machines know of such names. */
-  #named({ by }: WriteOptions): { readonly by?: string } {
-    const behind = membersBehind(this.#ports.membership.everybody(), knownSince.callerNames);
-    return behind.length === 0 ? byField(by) : {};
   }
 
   /** Only what the steward says. */

@@ -104,6 +104,6 @@ export class GivingUp {
 /** One deployment's part of a request that has begun, and goes on whether its caller waits or not. */
 function partOf({ requestId, by }: WriteOptions, { deployment }: Charter): WriteOptions {
   const id = `${requestId}/${shortId(deployment)}`;
-  // An id that fits stays as the last release makes it: a request may be repeated at a machine of either release.
+  // An id that fits stays as 0.2.0 makes it: a request may be repeated at a machine of either release.
   return { requestId: id.length <= requestIdLengthMax ? id : sha256Hex(id), ...byField(by) };
 }

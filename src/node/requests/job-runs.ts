@@ -24,7 +24,7 @@ type Ports = Omit<Parameters<typeof askSteward>[0], "groups"> & {
 
 const deadlineMs = 2_000;
 
-/** `known` says whether it is a job: a steward of version 2 leads none, and does not know the question. */
+/** Returns the runs of a job. `known` is the deployment's view, which says whether it is a job. */
 export async function runsOf(
   ports: Ports,
   charter: Charter,

@@ -6,14 +6,12 @@ import { ProblemError } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { allVolumeMountsOf, type SharedVolume, type VolumeMount } from "../../model/template.ts";
 import type { VolumesView, VolumeView } from "../../model/views.ts";
-import { knownSince } from "../../model/protocol.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { VolumeError, type VolumeStore } from "../../ports/volume-store.ts";
 import { methods } from "../../wire/calls.ts";
 import { deploymentIdOf, volumeIdOf } from "../../wire/digest.ts";
 import type { GivingUp } from "./giving-up.ts";
-import { membersBehind } from "../fleet/fleet-picture.ts";
 import type { Membership } from "../fleet/membership.ts";
 import { askMembers } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -71,12 +69,9 @@ export class NodeVolumes implements VolumesApi {
   async listAll(): Promise<VolumesView> {
     const { peers, membership } = this.#ports;
     const members = membership.everybody();
-    const isKnown = membersBehind(members, knownSince.moving).length === 0;
     const { answers, unreachable } = await askMembers(members, async ({ id, name }) => {
       const [volumes, oldCopies] = await Promise.all(
-        id === peers.self
-          ? [this.list(), this.#oldCopies()]
-          : [volumesOn(peers, id), isKnown ? oldCopiesOn(peers, id) : []],
+        id === peers.self ? [this.list(), this.#oldCopies()] : [volumesOn(peers, id), oldCopiesOn(peers, id)],
       );
       return { node: id, nodeName: name, volumes, ...(oldCopies.length === 0 ? {} : { oldCopies }) };
     });

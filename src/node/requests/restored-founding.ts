@@ -4,17 +4,14 @@ import type { found } from "../founding/founding.ts";
 import type { SavedDeployment } from "../identity/restored.ts";
 import { firstPins } from "./tags.ts";
 
-export function restoredFounding(
-  ports: Parameters<typeof firstPins>[0],
-  saved: SavedDeployment,
-): Parameters<typeof found>[1] {
+export function restoredFounding(saved: SavedDeployment): Parameters<typeof found>[1] {
   const { spec, epoch, isClosed } = saved;
   const deployment = deploymentIdOf(spec.namespace, spec.name);
   return {
     deployment,
     spec,
     templateHash: templateHashOf(spec.template),
-    ...firstPins(ports, spec, saved),
+    ...firstPins(spec, saved),
     ...(saved.lastRun === undefined ? {} : { lastRun: saved.lastRun }),
     requestId: "restore",
     epoch: epoch + 1,

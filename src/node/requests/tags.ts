@@ -1,9 +1,8 @@
 /** What tags mean now, as this node can know it: by their registries, and by what a person has brought here. */
 import type { CohortState } from "../../core/cohort/state.ts";
-import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { ok, type Outcome } from "../../model/outcome.ts";
 import { distinctPins, pinsField, taggedOf, type Pin, type TagAnswer } from "../../model/images/pin.ts";
 import type { Problem } from "../../model/problem.ts";
-import { behindProblem, knownSince } from "../../model/protocol.ts";
 import { hashAlone } from "../../model/spec-version.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -11,15 +10,12 @@ import type { Clock } from "../../ports/clock.ts";
 import { ImageError, type ImageStore } from "../../ports/image-store.ts";
 import { templateHashOf } from "../../wire/digest.ts";
 import type { NodeImages } from "../containers/node-images.ts";
-import { membersBehind } from "../fleet/fleet-picture.ts";
-import type { Membership } from "../fleet/membership.ts";
 import { findNamed } from "../promises/pinned-images.ts";
 
 export interface TagsPorts {
   readonly clock: Clock;
   readonly images: ImageStore;
   readonly nodeImages: Pick<NodeImages, "broughtAtMs">;
-  readonly membership: Pick<Membership, "everybody">;
 }
 
 /** What is declared, as a member or a steward tells it. */
@@ -37,7 +33,6 @@ export async function askTags(
   ports: TagsPorts,
   tags: readonly string[],
 ): Promise<Outcome<readonly TagAnswer[], Problem>> {
-  if (behind(ports).length > 0) return refused(behindProblem(behind(ports)));
   const { clock, images } = ports;
   const abort = new AbortController();
   const late = Promise.withResolvers<Omit<TagAnswer, "image">>();
@@ -60,9 +55,9 @@ export async function askTags(
 }
 
 /** Those that a cohort is founded with. */
-export function firstPins(ports: TagsPorts, { template }: DeploymentSpec, { pins = [] }: WithPins): WithPins {
+export function firstPins({ template }: DeploymentSpec, { pins = [] }: WithPins): WithPins {
   const own = pins.filter(({ image }) => taggedOf(template).some((one) => one.image === image));
-  return behind(ports).length > 0 ? {} : pinsField(distinctPins(own));
+  return pinsField(distinctPins(own));
 }
 
 /** Those of a change; without `declared` it is a restart. What was brought here counts for a version that is made anyway. */
@@ -72,7 +67,7 @@ export async function nextPins(
   held: Held | undefined,
   { pins = [] }: WithPins,
 ): Promise<WithPins> {
-  if (held === undefined || behind(ports).length > 0) return pinsField(pins);
+  if (held === undefined) return pinsField(pins);
   if (declared !== undefined && templateHashOf(declared.template) === hashAlone(held.templateHash))
     return pinsField(pins);
   const sinceMs = held.rollout?.declaredMs ?? ("declaredMs" in held ? held.declaredMs : 0);
@@ -96,8 +91,4 @@ async function broughtPins(
       pins.push(named.pin);
   }
   return pins;
-}
-
-function behind({ membership }: TagsPorts): readonly string[] {
-  return membersBehind(membership.everybody(), knownSince.pins);
 }

@@ -1,13 +1,11 @@
 /** What a member of a store's cohort answers other nodes, and its own. The rules V1.. are in docs/protocols/stores.md. */
 import type * as v from "valibot";
-import { knows } from "../../core/cohort/fleet.ts";
 import { requestsMax, type CohortState } from "../../core/cohort/state.ts";
 import { changeStore } from "../../core/cohort/store/change.ts";
 import { emptyStore, type StoreChange } from "../../core/cohort/store/state.ts";
 import { WriteRate } from "../../core/cohort/store/write-rate.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { Problem } from "../../model/problem.ts";
-import { knownSince } from "../../model/protocol.ts";
 import { storeKeyOf } from "../../model/store.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import { methods } from "../../wire/calls.ts";
@@ -95,7 +93,7 @@ export class StoreMembers {
       if ([...match].some(([node, matched]) => node !== peers.self && matched >= index)) return false;
       const { alive, suspect } = fleet();
       return [...alive.filter(({ isLeaving }) => isLeaving !== true), ...suspect].some(
-        (node) => node.id !== peers.self && knows(node, knownSince.stores),
+        (node) => node.id !== peers.self,
       );
     };
     while (isAwaited()) {

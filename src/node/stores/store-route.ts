@@ -7,11 +7,9 @@ import { compareCharters, type Charter } from "../../model/charter.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { givenUpProblem, type Problem } from "../../model/problem.ts";
-import { behindProblem, knownSince } from "../../model/protocol.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import {
   cohortKeyOf,
-  hasLongName,
   isStore,
   storeKeyOf,
   storesMax,
@@ -27,7 +25,6 @@ import { failedAsking } from "../cohorts/ask-for-change.ts";
 import { askSteward, askStewardForUser, type StewardAnswer } from "../cohorts/steward-route.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
 import type { LookedUp } from "../fleet/directory.ts";
-import { membersBehind } from "../fleet/fleet-picture.ts";
 import { found, type FoundingPorts } from "../founding/founding.ts";
 import type { WriteOptions } from "../node-api.ts";
 import { lackingWitnesses, lookUp } from "../requests/look-up.ts";
@@ -98,11 +95,7 @@ export class StoreRoute {
       compareCharters(own, published) > 0;
     const charter = isNewer ? own : published;
     if (charter !== undefined) return charter.deleted ? refused(noStore(store)) : ok(charter);
-    // A machine of version 2 is not told of a store with a long name, so its word does not count.
-    const witnesses = hasLongName(cohortKeyOf(store))
-      ? heard.filter((node) => this.#knowsStores(node))
-      : heard;
-    const silent = lackingWitnesses(this.#ports.membership, id, witnesses);
+    const silent = lackingWitnesses(this.#ports.membership, id, heard);
     return refused(silent.length === 0 ? noStore(store) : unknownStore(store, silent));
   }
 
@@ -160,9 +153,6 @@ export class StoreRoute {
       const { charter } = await lookUp(this.#ports, deployment);
       const isThere = saved === undefined ? charter?.deleted === false : (charter?.epoch ?? 0) > saved.epoch;
       if (isThere) return ok(false);
-      // A store that exists goes on beside such a machine, which gets neither its log nor a question about it.
-      const behind = membersBehind(this.#ports.membership.everybody(), knownSince.stores);
-      if (saved === undefined && behind.length > 0) return refused(behindProblem(behind));
       if (saved === undefined && (await this.#ports.directory.storesOf(store.namespace)).length >= storesMax)
         return refused(tooManyStores(store));
       const spec = specOf(store);
@@ -236,14 +226,10 @@ export class StoreRoute {
     return newest === undefined ? refused(unanswered(charter, view, "read")) : told(newest);
   }
 
-  #knowsStores(node: NodeId): boolean {
-    return (this.#ports.view.member(node)?.meta.protocolVersions[1] ?? 0) >= knownSince.stores;
-  }
-
   /** Who may have the log, and is not known to be dead. A charter names no learners. */
   #members({ voters }: Charter): readonly NodeId[] {
     const { alive, suspect } = this.#ports.fleet();
-    const up = [...alive, ...suspect].map(({ id }) => id).filter((id) => this.#knowsStores(id));
+    const up = [...alive, ...suspect].map(({ id }) => id);
     const others = voters.length === 1 ? up.slice(0, followersMax) : [];
     return [...new Set([this.#ports.peers.self, ...voters.filter((id) => up.includes(id)), ...others])];
   }

@@ -1,7 +1,6 @@
 /** Drives the watch machine from the first reader on this node to the last. Nothing of it is kept for the next one. */
 import { WatchMachine } from "../../core/watch/machine.ts";
-import { watchTimes, type ReaderId, type Wish } from "../../core/watch/protocol.ts";
-import type { Listing, WatchEffect, WatchInput } from "../../core/watch/protocol.ts";
+import type { Listing, ReaderId, WatchEffect, WatchInput, Wish } from "../../core/watch/protocol.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
 import type { NodeView } from "../../model/views.ts";
@@ -10,7 +9,7 @@ import type { Membership } from "../fleet/membership.ts";
 import { digestOf } from "./cohort-bulletin.ts";
 import { Inquiries, type InquiriesPorts } from "./inquiries.ts";
 import { Round } from "./round.ts";
-import { isUp, Sources, streamsBulletins, type SourcesPorts } from "./sources.ts";
+import { Sources, type SourcesPorts } from "./sources.ts";
 
 const usageMs = 2_000;
 /** For what this node is not told of: deployments that no member speaks for, and namespaces. */
@@ -45,11 +44,7 @@ export class Audience {
     this.#machine = new WatchMachine(ports.clock.now());
     this.#sources = new Sources({ ...ports, feed: (input) => this.#feed(input) });
     this.#inquiries = new Inquiries(ports);
-    const round = (
-      everyMs: () => number,
-      restMs: number,
-      look: () => Promise<WatchInput> | WatchInput,
-    ): Round =>
+    const round = (everyMs: number, restMs: number, look: () => Promise<WatchInput> | WatchInput): Round =>
       new Round(ports, {
         everyMs,
         restMs,
@@ -58,28 +53,11 @@ export class Audience {
           if (!signal.aborted) this.#feed(input);
         },
       });
-    const isPolling = (): boolean => !ports.membership.members().filter(isUp).every(streamsBulletins);
     this.#rounds = {
-      census: round(
-        () => (isPolling() ? watchTimes.pollMs : lookMs),
-        1_000,
-        async () => ({ kind: "census", names: await this.#inquiries.census() }),
-      ),
-      node: round(
-        () => lookMs,
-        50,
-        () => ({ kind: "nodes", listing: this.#nodes() }),
-      ),
-      namespace: round(
-        () => lookMs,
-        500,
-        async () => ({ kind: "namespaces", listing: await this.#namespaces() }),
-      ),
-      usage: round(
-        () => usageMs,
-        0,
-        async () => ({ kind: "usage", usage: await ports.usage() }),
-      ),
+      census: round(lookMs, 1_000, async () => ({ kind: "census", names: await this.#inquiries.census() })),
+      node: round(lookMs, 50, () => ({ kind: "nodes", listing: this.#nodes() })),
+      namespace: round(lookMs, 500, async () => ({ kind: "namespaces", listing: await this.#namespaces() })),
+      usage: round(usageMs, 0, async () => ({ kind: "usage", usage: await ports.usage() })),
     };
   }
 

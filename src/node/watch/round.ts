@@ -6,7 +6,7 @@ import { Bell } from "./bell.ts";
 export interface RoundPlan {
   readonly look: (signal: AbortSignal) => Promise<void> | void;
   /** From the beginning of one look to that of the next. */
-  readonly everyMs: () => number;
+  readonly everyMs: number;
   /** After a look, however many reasons there are. */
   readonly restMs: number;
 }
@@ -41,7 +41,7 @@ export class Round {
     const running = (this.#running = { abort, bell: new Bell(signal), hasReason: false });
     const hasReason = (): boolean => running.hasReason;
     while (!signal.aborted) {
-      const nextAt = clock.now() + this.#plan.everyMs();
+      const nextAt = clock.now() + this.#plan.everyMs;
       running.hasReason = false;
       try {
         await this.#plan.look(signal);

@@ -3,7 +3,6 @@ import * as v from "valibot";
 import type { WatchInput } from "../../core/watch/protocol.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
-import { knownSince } from "../../model/protocol.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { jsonAs } from "../../wire/codec.ts";
@@ -31,10 +30,6 @@ export function isUp({ status }: MemberRecord): boolean {
   return status === "alive" || status === "suspect";
 }
 
-export function streamsBulletins({ meta }: MemberRecord): boolean {
-  return meta.protocolVersions[1] >= knownSince.watch;
-}
-
 export class Sources {
   readonly #ports: SourcesPorts;
   readonly #followed = new Map<NodeId, AbortController>();
@@ -47,8 +42,7 @@ export class Sources {
   look(): void {
     const { membership, peers, feed } = this.#ports;
     const others = membership.members().filter((member) => member.id !== peers.self && isUp(member));
-    const wanted = new Set([peers.self, ...others.filter(streamsBulletins).map(({ id }) => id)]);
-    feed({ kind: "polling", isNeeded: !others.every(streamsBulletins) });
+    const wanted = new Set([peers.self, ...others.map(({ id }) => id)]);
     for (const node of this.#followed.keys()) if (!wanted.has(node)) this.#drop(node);
     for (const node of wanted) {
       if (this.#followed.has(node)) continue;

@@ -44,7 +44,7 @@ export class ValueLines {
 
   constructor(ports: ValueLinesPorts) {
     this.#ports = ports;
-    this.#round = new Round(ports, { everyMs: () => lookMs, restMs, look: async () => this.#look() });
+    this.#round = new Round(ports, { everyMs: lookMs, restMs, look: async () => this.#look() });
   }
 
   /** Ends when `others` does. Its `synced` waits until the values have been told once. */

@@ -28,8 +28,8 @@ export const frameTypes = {
   root: 32,
 } as const;
 
-/** The id of a `refuse` that answers `join`. Version 2 sends 0 for both, and does not look at it. */
-export const joinRefusals = { untold: 0, ofMember: 1, objection: 2 } as const;
+/** The id of a `refuse` that answers `join`. */
+export const joinRefusals = { ofMember: 1, objection: 2 } as const;
 
 export type FrameType = (typeof frameTypes)[keyof typeof frameTypes];
 

@@ -1,6 +1,5 @@
 /** How a machine that is no member yet asks one to let it in. */
 import { createHash, X509Certificate } from "node:crypto";
-import { saysObjection } from "../../../model/earlier-words.ts";
 import type { Address } from "../../../ports/transport.ts";
 import type { Connection } from "./connection.ts";
 import { dial } from "./dial.ts";
@@ -116,9 +115,7 @@ export function askToJoin(address: Address, options: JoinDialOptions): Promise<U
 }
 
 function refusalIn({ id, body }: Message): JoinDialError {
-  const text = decodeText(body);
-  const isObjection = id === joinRefusals.untold ? saysObjection(text) : id === joinRefusals.objection;
-  return new JoinDialError("refused", text, isObjection);
+  return new JoinDialError("refused", decodeText(body), id === joinRefusals.objection);
 }
 
 /**

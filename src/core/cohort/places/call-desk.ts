@@ -19,14 +19,14 @@ import { CallRound } from "./call-round.ts";
 import { HomeDesk } from "./home-desk.ts";
 import { hasRun, slotsByHome, type BoundSlot } from "./homes.ts";
 import { areLogged, joined, noPlace, noReasons, type Reasons } from "./reasons.ts";
-import { hintsImproved, knows, namesBehind, nodeName, type KnownFleet } from "../fleet.ts";
+import { hintsImproved, knows, nodeName, type KnownFleet } from "../fleet.ts";
 import type { Candidate } from "../messages.ts";
 import { heldInZones } from "./misplaced.ts";
 import type { CohortOptions } from "../options.ts";
 import type { PlacementPolicy } from "./placement-policy.ts";
 import { isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import { isNearOthers, misfit } from "../../../model/place.ts";
-import { knownSince, protocolOfReplica } from "../../../model/protocol.ts";
+import { protocolOfReplica } from "../../../model/protocol.ts";
 import { earlier, type StewardStep } from "../steward-step.ts";
 import { callNeedsOf } from "../../../model/template.ts";
 
@@ -186,13 +186,13 @@ export class CallDesk {
     const { key, lines, obstacles, helps } = joined(waiting, this.#refused ?? noReasons);
     const { key: before, obstacles: logged } = step.state.unplaced;
     if (key !== "" && !step.isInFlight("unplaceable")) {
-      const isTold = obstacles !== undefined && namesBehind(step.fleet, knownSince.obstacles).length === 0;
-      if (key !== before || (isTold && !areLogged(obstacles, logged)))
+      const hasObstacles = obstacles !== undefined;
+      if (key !== before || (hasObstacles && !areLogged(obstacles, logged)))
         step.propose({
           kind: "unplaceable",
           key,
           reasons: lines,
-          ...(isTold ? { obstacles, ...helpsField(helps) } : {}),
+          ...(hasObstacles ? { obstacles, ...helpsField(helps) } : {}),
         });
     }
     if (key === "" && missing.length === 0 && before !== "" && !step.isInFlight("placeable"))

@@ -5,8 +5,6 @@
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere } from "../../../model/place.ts";
 import type { InstanceReport } from "../../../model/promise.ts";
-import { knownSince } from "../../../model/protocol.ts";
-import { namesBehind } from "../fleet.ts";
 import { isWantedSlot } from "../slots.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../steward-step.ts";
@@ -48,7 +46,7 @@ export class GoingOn {
     for (const id of this.#heard.keys())
       if (state.promises.get(id)?.stage !== "broken") this.#heard.delete(id);
     const { place, replicas } = state.spec;
-    const back = [...state.promises.values()].filter((promise) => {
+    return [...state.promises.values()].filter((promise) => {
       const node = isOccupying(promise) ? undefined : fleet.alive.get(promise.node);
       if (node === undefined) return false;
       if (this.#heard.has(promise.id) && this.#heard.get(promise.id) === undefined) return false;
@@ -60,7 +58,6 @@ export class GoingOn {
         : isWantedSlot(state, promise.replica);
       return isWanted && mayGoOn(state, promise);
     });
-    return back.length === 0 || namesBehind(fleet, knownSince.goingOn).length === 0 ? back : [];
   }
 
   /** The nodes that have yet to say what they have of these. */

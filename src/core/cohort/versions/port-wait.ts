@@ -1,8 +1,6 @@
 /** Which replicas are to be ready only once their port answers, and for how long their nodes wait for that. */
 import type { PromiseTerms } from "../../../model/promise.ts";
-import { knownSince } from "../../../model/protocol.ts";
 import { readyWithinMsDefault } from "../../../model/update.ts";
-import { knows } from "../fleet.ts";
 import { isRunning, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../steward-step.ts";
 
@@ -11,14 +9,12 @@ const portWaitMsMax = 30_000;
 
 /** A first replica does not wait: it has nobody to serve in its place, and may need its own name before it listens. */
 export function portWaitOf(
-  { state, fleet }: StewardStep,
-  { replica, node, templateHash }: PromiseRecord,
+  { state }: StewardStep,
+  { replica, templateHash }: PromiseRecord,
 ): Pick<PromiseTerms, "portWaitMs"> {
   const { rollout, replacements, promises, spec } = state;
   const isUpdate = rollout?.isUnderWay === true && rollout.former.length > 0;
   if (!isUpdate && ![...replacements.values()].includes(replica)) return {};
-  const holder = fleet.alive.get(node);
-  if (holder === undefined || !knows(holder, knownSince.portWait)) return {};
   // One wait in vain is enough for a version.
   for (const other of promises.values())
     if (other.templateHash === templateHash && isSilent(other)) return {};

@@ -6,7 +6,6 @@ import { singleContainer } from "../../../model/template.ts";
 import type { UserChange } from "../commands.ts";
 import { defaultCohortOptions as options } from "../options.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
-import { protocolOfState } from "../state.ts";
 import { running, specOf, type Bench } from "../testing/bench.ts";
 import { boundedVersions, versionLengthMax, versionsMax, type FormerVersion } from "./versions.ts";
 
@@ -135,7 +134,6 @@ test("once it has run for a while in all replicas, a crash is no failure of the 
   expect(stateOf(bench).history.at(-1)).toMatchObject({ kind: "updated", cause: "version 2 (web:2) runs" });
   crash(bench);
   expect(stateOf(bench.pass(600_000)).templateHash).toBe("web:2");
-  expect(protocolOfState(stateOf(bench))).toBe(2);
 });
 
 test("where it is wanted so, a version that fails stays, and is tried anew when somebody says so", () => {

@@ -91,7 +91,7 @@ function wantedOf({ template }: DeploymentSpec, { pull }: PullOptions): readonly
   return tagsToAsk(template, pull === undefined);
 }
 
-/** Beside machines of an earlier release nobody is asked, and who insists is refused before anything changes. */
+/** Resolves the tags at their registries. A refused request fails only with `pull`, and then before anything changes. */
 async function ask(
   client: MusterClient,
   tags: readonly string[],

@@ -7,7 +7,6 @@ import { undeclaredVersion, type DeclaredOrder } from "../../../model/version-or
 import type { WriteAnswer } from "../../client/muster-client.ts";
 import type { Sequence } from "./sequence.ts";
 import type { DeploymentWrite } from "./writes.ts";
-import type { Note } from "../note.ts";
 
 type Declare = (spec: DeploymentSpec, order: DeclaredOrder) => Promise<DeploymentWrite>;
 
@@ -32,7 +31,7 @@ export class OrderedWrites {
    */
   async shareFirst(spec: DeploymentSpec, all: readonly DeploymentSpec[]): Promise<void> {
     const wanted = sharedVolumesOf(spec);
-    if (wanted.length === 0 || !this.#sequence.canHold || !this.#sequence.hasOrder) return;
+    if (wanted.length === 0 || !this.#sequence.hasOrder) return;
     for (const other of all) {
       const before = this.#sequence.viewOf(other)?.spec;
       if (other === spec || before === undefined || this.#answers.has(deploymentName(other))) continue;
@@ -64,7 +63,7 @@ export class OrderedWrites {
     const before = sequence.viewOf(spec);
     const awaited = sequence.awaitedBy(spec, (other) => this.#hasNewVersion(other));
     const refused = Object.keys(awaited).find((name) => this.#answers.get(name) === "refused");
-    if (sequence.canHold && refused !== undefined && (await this.#differs(spec)))
+    if (refused !== undefined && (await this.#differs(spec)))
       throw new ProblemError({
         code: "conflict",
         message: `${deploymentName(spec)} was not declared: it waits for ${refused}, which was refused`,
@@ -78,10 +77,10 @@ export class OrderedWrites {
       }),
     );
     const again = sequence.runsAgain(spec) ? ({ runsAgain: true } as const) : {};
-    const write = await this.#declare(spec, sequence.canHold ? { afterVersions, ...again } : {});
+    const write = await this.#declare(spec, { afterVersions, ...again });
     const isEarly =
       this.#lacksAnswers(spec) || sequence.prerequisitesOf(spec).some((one) => this.isEarly(one));
-    if (sequence.canHold && isEarly) this.#early.add(deploymentName(spec));
+    if (isEarly) this.#early.add(deploymentName(spec));
     else this.#early.delete(deploymentName(spec));
     if (before === undefined || before.templateHash === write.answer.templateHash) return write;
     // A migrated schema does not go back, nor does data that a newer program has written.
@@ -89,18 +88,9 @@ export class OrderedWrites {
     const undoTo = before.rollout?.version;
     return {
       ...write,
-      notes: [...(write.notes ?? []), ...(sequence.canHold ? [] : await this.#notHeld(spec))],
       ...(sequence.hasOrder ? { update: isLasting || undoTo === undefined ? {} : { undoTo } } : {}),
-      ...(sequence.canHold && Object.keys(awaited).length > 0 ? { awaits: awaited } : {}),
+      ...(Object.keys(awaited).length > 0 ? { awaits: awaited } : {}),
     };
-  }
-
-  /** Beside an earlier release the writes keep the files' order, so a prerequisite may have no answer yet. */
-  async #notHeld(spec: DeploymentSpec): Promise<readonly Note[]> {
-    const changing = new Set<DeploymentSpec>();
-    for (const other of this.#sequence.prerequisitesOf(spec))
-      if (await this.#differs(other)) changing.add(other);
-    return this.#sequence.notesOf(this.#sequence.awaitedBy(spec, (other) => changing.has(other)));
   }
 
   #lacksAnswers(spec: DeploymentSpec): boolean {

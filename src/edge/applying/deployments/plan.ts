@@ -59,9 +59,8 @@ export async function planDeployments(
     const takenPorts = portsInTheWay(spec, view, sharers);
     const isOther = view === undefined || isOtherVersion(spec, view, tags);
     const isAgain = !isOther && sequence.runsAgain(written);
-    const awaited =
+    const awaits =
       isOther || isAgain ? sequence.awaitedBy(written, (one) => steps.has(deploymentName(one))) : {};
-    const awaits = sequence.canHold || view === undefined ? awaited : {};
     const before = Object.keys(awaits).map((name) => steps.get(name) ?? 0);
     if (isOther || isAgain) steps.set(deploymentName(spec), 1 + Math.max(0, ...before));
     changes.set(written, {
@@ -72,12 +71,7 @@ export async function planDeployments(
         : {}),
       ...(before.length === 0 ? {} : { awaits }),
       ...(takenPorts.length === 0 ? {} : { takenPorts }),
-      notes: [
-        ...doubts,
-        ...notesOf(written),
-        ...tags.notes,
-        ...sequence.notesOf(view === undefined ? {} : awaited),
-      ],
+      notes: [...doubts, ...notesOf(written), ...tags.notes],
     });
   }
   return {

@@ -2,30 +2,21 @@
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { Milestone, Prerequisites } from "../../../model/order.ts";
 import { ProblemError } from "../../../model/problem.ts";
-import { isBehind, knownSince } from "../../../model/protocol.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import { troublesOf } from "../../../model/trouble.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { Note } from "../note.ts";
 
 export class Sequence {
   /** Some declaration has another one in its `after`. */
   readonly hasOrder: boolean;
   readonly #specs: ReadonlyMap<DeploymentName, DeploymentSpec>;
   readonly #views: ReadonlyMap<DeploymentName, DeploymentView>;
-  /** Names of machines whose release holds no updates. */
-  readonly #behind: readonly string[];
 
-  constructor(specs: readonly DeploymentSpec[], views: readonly DeploymentView[], behind: readonly string[]) {
+  constructor(specs: readonly DeploymentSpec[], views: readonly DeploymentView[]) {
     this.#specs = new Map(specs.map((spec) => [deploymentName(spec), spec]));
     this.#views = new Map(views.map((view) => [deploymentName(view), view]));
-    this.#behind = behind;
     this.hasOrder = specs.some((spec) => this.prerequisitesOf(spec).length > 0);
-  }
-
-  get canHold(): boolean {
-    return this.#behind.length === 0;
   }
 
   /** As it was before the first write; undefined also where it has no part in any order. */
@@ -81,36 +72,21 @@ export class Sequence {
   /** A job that has failed runs again, and a good one does not. */
   runsAgain(spec: DeploymentSpec): boolean {
     const view = this.viewOf(spec);
-    return this.canHold && view !== undefined && this.runsWhenDeclared(spec) && hasFailed(view);
-  }
-
-  /** Of an update that would wait for `awaited`. */
-  notesOf(awaited: Prerequisites): readonly Note[] {
-    const names = Object.keys(awaited);
-    return this.canHold || names.length === 0 ? [] : [{ kind: "not-held", nodes: this.#behind, names }];
+    return view !== undefined && this.runsWhenDeclared(spec) && hasFailed(view);
   }
 }
 
 /** Nobody is asked where nothing depends on it. */
 export async function sequenceOf(client: MusterClient, specs: readonly DeploymentSpec[]): Promise<Sequence> {
-  const blind = new Sequence(specs, [], []);
+  const blind = new Sequence(specs, []);
   const concerned = blind.hasOrder ? specs : specs.filter((spec) => blind.runsWhenDeclared(spec));
   if (concerned.length === 0) return blind;
   const namespaces = [...new Set(concerned.map(({ namespace }) => namespace))];
-  const [nodes, ...views] = await Promise.all([
-    client.nodes(),
-    ...namespaces.map((namespace) => client.deployments(namespace).catch(noneWhenRefused)),
-  ]);
-  // An agent that does not tell is behind itself.
-  const behind = nodes.filter(({ status, protocol, self }) =>
-    protocol === undefined ? self : status !== "left" && isBehind(protocol, knownSince.versionOrder),
+  const views = await Promise.all(
+    namespaces.map((namespace) => client.deployments(namespace).catch(noneWhenRefused)),
   );
   const active = views.flat().filter(({ status }) => status === "active");
-  return new Sequence(
-    specs,
-    active,
-    behind.map(({ name }) => name),
-  );
+  return new Sequence(specs, active);
 }
 
 /** The writes say what is wrong, and an unknown prerequisite is waited for. */

@@ -8,7 +8,7 @@ import type { Note } from "../note.ts";
 import { entranceNotes } from "./entrance-notes.ts";
 import { refuseForbidden } from "./forbidden.ts";
 import { gatherings } from "./gathered.ts";
-import { specsForFleet } from "./held-back.ts";
+import { specsForFleet } from "./before-jobs.ts";
 import { leftOver } from "./left-over.ts";
 import { tagsOfSpecs, type MovedTags } from "./moved-tags.ts";
 import { networkFor, portNotes } from "./port-notes.ts";
@@ -34,7 +34,7 @@ export async function survey(
   declared: Declared,
   options: ApplyOptions,
 ): Promise<Survey> {
-  const { specs, notesOf: heldBack } = await specsForFleet(client, declared);
+  const specs = await specsForFleet(client, declared);
   const network = await networkFor(client, specs);
   const left = await leftOver(client, declared);
   await refuseForbidden(client, [...specs, ...(options.prune === true ? left.map(({ spec }) => spec) : [])]);
@@ -46,7 +46,6 @@ export async function survey(
   const gathered = gatherings(specs, there, going);
   const withoutEntrance = await entranceNotes(client, specs);
   const notesOf = (spec: DeploymentSpec): readonly Note[] => [
-    ...heldBack(spec),
     ...portNotes(spec, network),
     ...scrapeNotes(spec),
     ...withoutEntrance(spec),

@@ -10,13 +10,12 @@ import type { NodeNetworkView } from "../../../model/network/network-views.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
-/** Of the machine that answers; undefined when it has no part in the network, or does not know of one yet. */
+/** Of the machine that answers; undefined when it has no part in the network, does not know of one yet, or refuses the request. */
 export async function ownNetwork(client: MusterClient): Promise<NodeNetworkView | undefined> {
   try {
     const { nodes } = await client.network("node");
     return nodes.find(({ block }) => block !== undefined);
   } catch (error) {
-    // An agent of the release before.
     if (error instanceof ProblemError) return undefined;
     throw error;
   }

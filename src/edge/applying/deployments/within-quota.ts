@@ -1,8 +1,6 @@
 /** What the quotas of their namespaces say to all declarations together, before the first of them is written. */
-import { saysUnknownRoute } from "../../../model/earlier-words.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import { demandOf } from "../../../model/quota/quota.ts";
-import { anyOrder, type QuotaOrder } from "../../../model/quota/verdict.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Key } from "../kind.ts";
@@ -41,11 +39,9 @@ export async function withinQuota(
   return { inOrder, afterDeletions, refusals };
 }
 
-function refusalOf(error: unknown): ProblemError | QuotaOrder {
+function refusalOf(error: unknown): ProblemError {
   if (!(error instanceof ProblemError)) throw error;
-  const { code, message, isUnknownRoute = saysUnknownRoute(message) } = error.problem;
-  // An agent of the release before knows no quotas.
-  if (code === "not-found" && isUnknownRoute) return anyOrder;
+  const { code } = error.problem;
   if (code === "over-quota" || code === "no-quorum") return error;
   throw error;
 }

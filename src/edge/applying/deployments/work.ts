@@ -58,7 +58,8 @@ export async function workOfDeployments(
   const last = quota.afterDeletions.filter((spec) => !successors.includes(spec));
   return {
     refusals: quota.refusals,
-    steps: (sequence.canHold ? sequence.inOrder(quota.inOrder) : quota.inOrder)
+    steps: sequence
+      .inOrder(quota.inOrder)
       .filter((spec) => !successors.includes(spec))
       .map((spec) => ({ namespace: spec.namespace, name: spec.name, write: () => write(spec) })),
     told: quota.inOrder,

@@ -15,10 +15,6 @@ export function noteWords(key: Key, note: Note): string {
       return note.reason;
     case "no-entrance":
       return "its hosts lead nowhere until the fleet has an entrance: muster add entrance mail=YOUR-ADDRESS";
-    case "held-back":
-      return `held back by the earlier release on ${note.nodes.join(", ")}: ${note.without.join("; ")}. Apply again once all machines are upgraded`;
-    case "not-held":
-      return `updates are not held while an earlier release runs on ${note.nodes.join(", ")}: this one does not wait for ${note.names.join(", ")}`;
     case "port-nowhere":
       return symptomWords({ kind: "port-nowhere", ...note.place });
     case "firewall": {

@@ -51,16 +51,16 @@ test("following outlasts the agent's socket, tells each line once, and keeps mac
   expect(linesOf(withNodes?.out ?? "").filter((line) => line.includes('"nodeName":'))).toHaveLength(1);
 });
 
-test("an agent without watch is asked for each deployment", async () => {
+test("an agent with too many watchers is asked for each deployment", async () => {
   const node = await createMemoryNode();
-  const unix = join(node.directory, "earlier.sock");
-  const earlier = Bun.serve({
+  const unix = join(node.directory, "full.sock");
+  const full = Bun.serve({
     unix,
     fetch: ({ url }) =>
       url.endsWith("/v1/watch")
         ? Response.json(
-            { problem: { code: "not-found", message: "there is no POST /v1/watch" } },
-            { status: 404 },
+            { problem: { code: "too-many-requests", message: "too many readers" } },
+            { status: 429 },
           )
         : fetch(url, { unix: node.socketPath }),
   });
@@ -69,7 +69,7 @@ test("an agent without watch is asked for each deployment", async () => {
     const { code, out } = await runAgainst(unix, ["events"]);
     expect([code, out]).toEqual([0, expect.stringMatching(/^\S+ +default\/web +1\.1 +declared /)]);
   } finally {
-    await earlier.stop(true);
+    await full.stop(true);
     await node.close();
   }
 });

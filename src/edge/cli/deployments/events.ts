@@ -12,10 +12,9 @@ import type { CliContext } from "../terminal/console.ts";
 import { formatAge } from "../../client/age.ts";
 import { EventsOfAll, type Happening } from "../../client/streams/events-of-all.ts";
 import { followEventsOfOne } from "../../client/streams/events-of-one.ts";
-import { tellEventsOneByOne } from "../../client/streams/events-one-by-one.ts";
+import { eventsOneByOne } from "../../client/streams/events-one-by-one.ts";
 import type { NodeEvent } from "../../client/streams/node-news.ts";
 import type { Resuming } from "../../client/streams/resumed.ts";
-import { lacksWatch } from "../../client/watch-fleet.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag, parseCount } from "../terminal/flags.ts";
 import { formatEpisode, storyOf } from "./events-story.ts";
@@ -115,13 +114,10 @@ async function showAll(
   } catch (error) {
     // A list is told only when it is whole, so nothing of it comes twice.
     const isFull = !follow && error instanceof ProblemError && error.problem.code === "too-many-requests";
-    if (!lacksWatch(error) && !isFull) throw error;
-    if (wantsNodes)
-      await console.complain(
-        `no events of machines: the agent has ${isFull ? "too many readers" : "an earlier release"}\n`,
-      );
+    if (!isFull) throw error;
+    if (wantsNodes) await console.complain("no events of machines: the agent has too many readers\n");
     names = isJson && story === undefined ? String : await nodeNames(client);
-    await tellEventsOneByOne(client, { namespace, follow, signal: console.interrupted }, tell);
+    for (const event of await eventsOneByOne(client, namespace, console.interrupted)) await tell(event);
   }
   for (const episode of storyOf(story ?? [], names))
     await console.write(isJson ? jsonLine(episode) : formatEpisode(episode, true));

@@ -94,16 +94,3 @@ test.each([
   const { code, errors } = await node.muster(command, release(1));
   expect([code, errors.includes(words)]).toEqual([2, true]);
 });
-
-test("beside a machine of the release before no update is held, and a note says so", async () => {
-  const other = node.world.addNode();
-  other.protocolVersions = [1, 2];
-  await node.world.startAgent(other);
-  await waitFor("it is a member", async () => node.agent.fleet.nodes().length === 2 || undefined);
-  await node.muster("apply -f - --wait", release(1));
-  const note = /updates are not held while an earlier release runs on \w+: .* default\/migrate/;
-  expect((await node.muster("plan -f -", release(2))).out).toMatch(note);
-  const { code, errors } = await node.muster("apply -f -", release(2));
-  expect([code, errors]).toEqual([0, expect.stringMatching(note)]);
-  expect((await node.muster("inspect web --json")).out).not.toContain("heldUpdate");
-});

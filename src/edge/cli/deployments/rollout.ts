@@ -100,7 +100,7 @@ function unknownRollout(view: DeploymentView): Error {
   return new CommandFailure({
     code: "no-steward",
     message: `no member of the cohort of ${deploymentName(view)} tells of its versions`,
-    next: "muster cohort shows who is in it; upgrade machines of an earlier release",
+    next: "muster cohort shows who is in it",
   });
 }
 

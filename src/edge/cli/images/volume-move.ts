@@ -21,7 +21,6 @@ import { replicaTarget } from "../terminal/target.ts";
 import { isSameName } from "../../../model/member.ts";
 import { formatSize } from "./image-words.ts";
 import type { VolumeCommand } from "./volume.ts";
-import { behindProblem, isBehind, knownSince, oldestProtocol } from "../../../model/protocol.ts";
 
 export interface MoveOptions {
   readonly to?: string;
@@ -64,7 +63,6 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
       const { key, replica } = replicaTarget(text, flags.namespace);
       const view = options.shared === true ? undefined : await deploymentUnlessShared(client, key);
       const mover = new Mover(client, context, options);
-      await mover.refuseOlderMachines();
       if (view === undefined) {
         if (replica !== undefined || options.from !== undefined)
           throw usageFailure(
@@ -138,14 +136,6 @@ export class Mover {
     this.#client = client;
     this.#context = context;
     this.#options = options;
-  }
-
-  /** An agent of an earlier release tells no homes, and a drain is to change nothing then. */
-  async refuseOlderMachines(): Promise<void> {
-    const behind = (await this.#client.nodes()).filter(
-      ({ status, protocol = oldestProtocol }) => status !== "left" && isBehind(protocol, knownSince.moving),
-    );
-    if (behind.length > 0) throw new ProblemError(behindProblem(behind.map(({ name }) => name)));
   }
 
   /**

@@ -12,7 +12,6 @@ import {
 } from "node:fs";
 import { dirname, resolve } from "node:path";
 import type { AccessView } from "../../../model/rights/access.ts";
-import type { NamespaceView } from "../../../model/network/network-views.ts";
 import { pinsField } from "../../../model/images/pin.ts";
 import { ProblemError, type Problem } from "../../../model/problem.ts";
 import type { NamedQuota } from "../../../model/quota/quota.ts";
@@ -182,7 +181,7 @@ async function declarations(client: MusterClient, isPartial: boolean): Promise<T
   const missing = living.filter(({ freshness }) => freshness.source === "charter");
   if (!isPartial && stale.length + missing.length > 0)
     throw new ProblemError(silence([...stale, ...missing]));
-  const namespaces = await namespacesOf(client);
+  const namespaces = await client.namespaces();
   const closed = new Set(namespaces.filter(({ isOpen }) => !isOpen).map(({ name }) => name));
   const quotas = namespaces.flatMap(({ name, quota }) => (quota === undefined ? [] : [{ name, quota }]));
   return {
@@ -209,26 +208,10 @@ function lastRunOf(job: JobView | undefined): Pick<SavedDeployment, "lastRun"> {
   return { lastRun };
 }
 
-async function namespacesOf(client: MusterClient): Promise<readonly NamespaceView[]> {
-  try {
-    return await client.namespaces();
-  } catch (error) {
-    // An agent of the release before knows only open ones.
-    if (error instanceof ProblemError && error.problem.code === "not-found") return [];
-    throw error;
-  }
-}
-
 /** Also those from whom it was taken back: a machine with an older disk may join the restored fleet. */
 async function peopleOf(client: MusterClient): Promise<AccessView | undefined> {
-  try {
-    const people = await client.access();
-    return people.access.length + people.takenBack.length === 0 ? undefined : people;
-  } catch (error) {
-    // An agent of the release before knows no access.
-    if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
-    throw error;
-  }
+  const people = await client.access();
+  return people.access.length + people.takenBack.length === 0 ? undefined : people;
 }
 
 /** What is on its way out is not backed up. */

@@ -43,7 +43,6 @@ export function registerNode(program: Program, context: CliContext): void {
       if (options.moveData !== true && options.within !== undefined)
         throw usageFailure("--within is about data that moves", "add --move-data");
       const mover = new Mover(client, context, options);
-      if (options.moveData === true) await mover.refuseOlderMachines();
       const drained = await client.setAvailability(wanted, "draining");
       if (options.moveData === true) await mover.telling(mover.moveAllOf(drained));
       const moves = options.moveData === true ? { moves: mover.moved } : {};

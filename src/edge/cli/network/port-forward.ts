@@ -4,7 +4,6 @@ import { InvalidArgumentError } from "commander";
 import type { ExecSession } from "../../../ports/container-runtime.ts";
 import { deploymentName } from "../../../model/spec.ts";
 import { specProblem } from "../../../model/rights/confinement.ts";
-import { roleAt } from "../../client/own-role.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { connect, type Program } from "../root.ts";
@@ -37,7 +36,7 @@ export function registerPortForward(program: Program, context: CliContext): void
           next: `muster inspect ${target.key.name} -n ${target.key.namespace} lists them`,
         });
       // So is a caller who may not: the agent says why, and connects to nothing.
-      const role = await roleAt(client);
+      const { role } = await client.self();
       if (role === "viewer" || (role === "editor" && specProblem(spec) !== undefined))
         (await client.forward(target.key, { port: pairs[0]?.remote ?? 1 })).kill();
       const servers: Server[] = [];

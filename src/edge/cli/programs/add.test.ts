@@ -2,7 +2,6 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
-import { waitFor } from "../../../../test/wait-for.ts";
 import { tasks } from "../../../programs/tasks/tasks.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { runAgainst } from "../cli-bench.ts";
@@ -78,15 +77,7 @@ test("a deployment that is no program is neither replaced nor removed", async ()
   expect((await node.muster("inspect web --manifest")).out).toContain("image: web");
 });
 
-test("the image waits for the last machine, and a Compose file still means a registry's", async () => {
-  const other = node.world.addNode();
-  other.protocolVersions = [1, 2];
-  await node.world.startAgent(other);
-  await waitFor(
-    "the other node's version is known",
-    () => node.agent.fleet.nodes().find(({ self }) => !self)?.protocol === 2,
-  );
-  expect((await node.muster("run --name own muster")).errors).toContain("runs an earlier release");
+test("the image `muster` of a Compose file comes from a registry", async () => {
   const composed = await node.muster("apply -f - --manifest", "name: a\nservices: {b: {image: muster}}");
   expect(composed.out).toContain("image: docker.io/library/muster\n");
 });

@@ -48,7 +48,7 @@ export async function askFarMuster<T>(
   command: FarCommand<T>,
 ): Promise<T> {
   const words = ["--json", ...agentFlags(host), ...command.words].map(quoted).join(" ");
-  // The variable comes before a current context of that account, and the release before knows it, too.
+  // The variable comes before a current context of that account.
   const script = `unset MUSTER_HOST MUSTER_CONTEXT
     export MUSTER_DATA_DIR="\${MUSTER_DATA_DIR:-/var/lib/muster}"
     echo '${mark}'

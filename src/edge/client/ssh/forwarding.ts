@@ -47,7 +47,7 @@ export async function openForwarding(host: Host, options: LoginOptions): Promise
   }
 }
 
-/** An agent of the release before has no sockets for people, and root finds it in the usual data directory. */
+/** Returns the remote sockets to try, in order. Root falls back to the socket in the default data directory. */
 function farSockets(host: Host, user: string): readonly [string, ...string[]] {
   if (host.socketPath !== undefined) return [host.socketPath];
   const own = `/run/muster/people/${user}.sock`;

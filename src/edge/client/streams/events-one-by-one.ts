@@ -1,43 +1,17 @@
-/** The histories of deployments by one request for each: for an agent that cannot be watched, as one of the last release. */
+/** The histories of deployments by one request for each: for an agent that has too many watchers. */
 import type { HistoryEvent } from "../../../model/event.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import type { DeploymentKey } from "../../../node/node-api.ts";
-import { followAsTheyCome, lineageOf } from "./as-they-come.ts";
 import type { MusterClient } from "../muster-client.ts";
 
-interface Query {
-  /** Undefined: of every one. */
-  readonly namespace: string | undefined;
-  readonly follow: boolean;
-  readonly signal: AbortSignal;
-}
-
-/** First what there is, by time; then, when following, what comes, also of deployments that begin later. */
-export async function tellEventsOneByOne(
+/** Returns the events of a namespace's deployments, ordered by time. An undefined `namespace` means all namespaces. */
+export async function eventsOneByOne(
   client: MusterClient,
-  query: Query,
-  tell: (event: HistoryEvent) => Promise<void>,
-): Promise<void> {
-  const { namespace, follow, signal } = query;
-  /** Where each history goes on. */
-  const next = new Map<string, number>();
-  const histories = (await client.deployments(namespace)).map(async (view) => {
-    const events = await historyOf(client, view, signal);
-    next.set(lineageOf(view), (events.at(-1)?.index ?? 0) + 1);
-    return events;
-  });
-  for (const event of byTime(await Promise.all(histories))) await tell(event);
-  if (!follow) return;
-  await followAsTheyCome<HistoryEvent>(client, {
-    namespace,
-    signal,
-    open: (view, _isNew, until) =>
-      client.events(view, { follow: true, sinceIndex: next.get(lineageOf(view)) ?? 0, signal: until }),
-    tell(view, event) {
-      next.set(lineageOf(view), event.index + 1);
-      return tell(event);
-    },
-  });
+  namespace: string | undefined,
+  signal: AbortSignal,
+): Promise<readonly HistoryEvent[]> {
+  const views = await client.deployments(namespace);
+  return byTime(await Promise.all(views.map((view) => historyOf(client, view, signal))));
 }
 
 /** Stewards' clocks differ: no line goes before the one that its own log has first. */

@@ -16,7 +16,6 @@ import { aliasesOf } from "./networks/other-names.ts";
 import { readProject, type ComposeFile, type Project, type ProjectOptions } from "./files/project.ts";
 import { checkPublished } from "./networks/published-twice.ts";
 import { Report } from "./files/report.ts";
-import { earlierReadingOf, type EarlierReading } from "./services/earlier-reading.ts";
 import { hostsOfServices } from "./services/hosts.ts";
 import { draftOf } from "./services/service.ts";
 import { reachOfServices } from "./networks/shared-networks.ts";
@@ -35,9 +34,7 @@ export interface ComposeOptions extends ProjectOptions {
 export interface Composed {
   /** Who is depended on comes first. */
   readonly specs: readonly DeploymentSpec[];
-  /** Of those that an earlier release takes otherwise. */
-  readonly earlier: readonly EarlierReading[];
-  /** The services that are jobs, as the ordinary deployments that an earlier release makes of them. */
+  /** The services that are jobs, as the ordinary deployments that 0.1.0 made of them. */
   readonly beforeJobs: readonly DeploymentSpec[];
   /** What may surprise, with its places. */
   readonly notes: readonly Fault[];
@@ -67,10 +64,6 @@ export function readCompose(
     ? ok({
         specs: specs.map((spec) => awaitedJobOf(spec, specs) ?? spec),
         beforeJobs: specs.filter((spec) => awaitedJobOf(spec, specs) !== undefined),
-        earlier: [...(project?.services ?? [])].flatMap(([service, { value }]) => {
-          const spec = specs.find(({ name }) => name === labelOf(service));
-          return (spec && value.kind === "map" ? earlierReadingOf(spec, value) : undefined) ?? [];
-        }),
         notes: report.notes,
         missing: [...missing.values()],
         off,

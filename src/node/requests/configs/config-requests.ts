@@ -15,16 +15,13 @@ import {
   type ToldUser,
 } from "../../../model/config.ts";
 import { byField } from "../../../model/event.ts";
-import type { MemberRecord } from "../../../model/member.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
-import { behindProblem, knownSince } from "../../../model/protocol.ts";
 import { specProblem } from "../../../model/rights/confinement.ts";
 import { deploymentName } from "../../../model/spec.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { sha256Hex } from "../../../wire/digest.ts";
-import { membersBehind } from "../../fleet/fleet-picture.ts";
 import type { WriteOptions } from "../../node-api.ts";
 import type { DeploymentRequests } from "../deployment-requests.ts";
 import { copyFrom, type ConfigKey, type ConfigShelf, type ShelvedVersion } from "./config-shelf.ts";
@@ -59,7 +56,6 @@ export interface ConfigsApi {
 export interface ConfigRequestsPorts {
   readonly shelf: ConfigShelf;
   readonly clock: Clock;
-  readonly membership: { everybody(): readonly MemberRecord[] };
   readonly deployments: Pick<DeploymentRequests, "list" | "change">;
 }
 
@@ -159,9 +155,7 @@ export class ConfigRequests implements ConfigsApi {
   }
 
   async #write(key: KindedKey, given: Content, again: boolean, options: WriteOptions): Asked<ConfigAnswer> {
-    const { shelf, clock, membership, deployments } = this.#ports;
-    const behind = membersBehind(membership.everybody(), knownSince.configs);
-    if (behind.length > 0) return refused(behindProblem(behind));
+    const { shelf, clock, deployments } = this.#ports;
     const views = await deployments.list(key.namespace);
     for (let attempt = 1; attempt <= attemptsMax; attempt++) {
       const versions = await shelf.versions(key, 1, false);

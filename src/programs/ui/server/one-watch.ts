@@ -3,12 +3,11 @@
  * While no agent answers, pages are told that and nothing else: what is remembered here must not speak for a dead one.
  */
 import { setTimeout as pause } from "node:timers/promises";
-import { lacksWatch, watchFleet } from "../../../edge/client/watch-fleet.ts";
+import { watchFleet } from "../../../edge/client/watch-fleet.ts";
 import type { Problem } from "../../../model/problem.ts";
 import type { SelfView } from "../../../model/rights/caller.ts";
 import { watchBeatMs, type WatchRequest } from "../../../model/watch.ts";
 import { aimsOf } from "../aims.ts";
-import { earlierRelease } from "../asking.ts";
 import { EntranceReadings } from "../entrance-readings.ts";
 import type { FleetLine, Onlooker } from "../page-messages.ts";
 import { eventsKept, KeptLines } from "./kept-lines.ts";
@@ -76,8 +75,8 @@ class Watching {
       try {
         await this.#read();
       } catch (error) {
-        this.#lose(lacksWatch(error) ? earlierRelease : problemFor(this.#reach, error));
-        // Another machine may have a later release, or know the caller.
+        this.#lose(problemFor(this.#reach, error));
+        // Another machine may know the caller.
         const { client } = this.#reach;
         await client.way().then(
           (way) => client.passOver(way),

@@ -29,7 +29,7 @@ const routes: readonly Route[] = [
 ];
 
 /**
- * The one that closes is made last. It names a table and does not drop by itself: an agent of protocol version 2, which would not write
+ * The one that closes is made last. It names a table and does not drop by itself: an agent of 0.1.0, which would not write
  * the gate's table again, removes such rules.
  */
 const rules = ([4, 6] as const).flatMap((version): readonly RoutingRule[] => [

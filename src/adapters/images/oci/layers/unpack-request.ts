@@ -31,7 +31,7 @@ export const unpackRequestSchema = v.object({
   diffId: v.string(),
   bytesMax: v.number(),
   entriesMax: v.number(),
-  /** Absent when an agent of the last release starts a program file that was replaced. */
+  /** Absent when an agent of 0.1.0 starts a program file that was replaced. */
   emptiesDevices: v.optional(v.boolean()),
   /** Directories of the layers below, lowest first; absent while they are not known. */
   lowerLayers: v.optional(v.array(v.string())),

@@ -1,6 +1,5 @@
 /** A one-off from its declaration to its deletion, joined to the caller's console. */
 import { ProblemError } from "../../../../model/problem.ts";
-import { behindProblem, isBehind, protocolOfSpec } from "../../../../model/protocol.ts";
 import { deploymentName, type DeploymentSpec } from "../../../../model/spec.ts";
 import { mainContainer } from "../../../../model/template.ts";
 import type { ReplicaView } from "../../../../model/views.ts";
@@ -34,30 +33,14 @@ export async function runOneOff(
   const { stdin, terminal } = mainContainer(spec.template);
   if (stdin === true && terminal === true && context.console.terminal === undefined)
     throw usageFailure("-it needs a terminal for input and output", "leave -t out in scripts");
-  const declared = await forFleet(client, spec);
-  const run = new Attendance(client, context, declared);
+  const run = new Attendance(client, context, spec);
   const undo = context.console.divertSignals?.((signal) => run.interrupt(signal));
   try {
-    await client.declare(declared, { createOnly: true, ...(declared === spec ? { pins } : {}) });
+    await client.declare(spec, { createOnly: true, pins });
     return await run.toEnd(timeoutMs);
   } finally {
     undo?.();
   }
-}
-
-/** Beside a machine of an earlier release a plain run is an ordinary deployment, whose output comes from its log. */
-async function forFleet(client: MusterClient, spec: DeploymentSpec): Promise<DeploymentSpec> {
-  const behind = (await client.nodes()).filter(({ status, protocol, self }) =>
-    protocol === undefined ? self : status !== "left" && isBehind(protocol, protocolOfSpec(spec)),
-  );
-  if (behind.length === 0) return spec;
-  const { oneOff, ...template } = spec.template;
-  if (oneOff?.from === undefined && mainContainer(template).stdin !== true) return { ...spec, template };
-  const problem = behindProblem(behind.map(({ name }) => name));
-  throw new ProblemError({
-    ...problem,
-    message: `${oneOff?.from === undefined ? "-i" : "--from"}: ${problem.message}`,
-  });
 }
 
 class Attendance {
@@ -116,7 +99,6 @@ class Attendance {
       if (state !== told && performance.now() > beganMs + quietMs) await this.#note((told = state));
       const phase = replica?.phase;
       if (phase === "completed") return { done: true, state };
-      if (this.#spec.template.oneOff === undefined) return { done: phase === "running" || undefined, state };
       if (phase === "starting" || phase === "running") this.#session = await this.#attach();
       return { done: this.#session === undefined ? undefined : true, state, againMs: 100 };
     });

@@ -1,8 +1,6 @@
 /** Which services of a Compose file are jobs, also over an upgrade. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../../../test/memory-node.ts";
-import { waitFor } from "../../../../../test/wait-for.ts";
-import { protocolVersions } from "../../../../model/protocol.ts";
 import type { DeploymentSpec } from "../../../../model/spec.ts";
 
 let node: MemoryNode;
@@ -23,7 +21,6 @@ async function declared(
 ): Promise<{ out: string; web: DeploymentSpec; migrate: DeploymentSpec }> {
   const { code, out, errors } = await node.muster("apply -f - --wait", text);
   expect(code, errors).toBe(0);
-  expect(errors).not.toContain("held back");
   const specOf = async (name: string): Promise<DeploymentSpec> =>
     JSON.parse((await node.muster(`inspect shop/${name} --json`)).out).spec;
   return { out, web: await specOf("web"), migrate: await specOf("migrate") };
@@ -51,31 +48,29 @@ test.each([
   expect([migrate.job, migrate.template.restart]).toEqual([undefined, "never"]);
 });
 
-test("beside the last release it is no job, and becomes one with its first change after the upgrade", async () => {
-  const { world } = node;
-  const other = world.addNode();
-  const start = async (versions: readonly [number, number]): Promise<void> => {
-    if (other.agent !== undefined) world.killAgent(other);
-    other.protocolVersions = versions;
-    await world.startAgent(other);
-    await waitFor(
-      "the other node's version is known",
-      () => node.agent.fleet.nodes().find(({ self }) => !self)?.protocol === versions[1],
-    );
-  };
-  const release = (number: number): string => file(`restart: "no", environment: { RELEASE: "${number}" }`);
-  await start([1, 2]);
-  const before = await declared(release(1));
-  expect(before.migrate.job).toBeUndefined();
+test.each([
+  ["no health check", "", ""],
+  ["a written timeout", "interval: 5s, timeout: 9s", "interval: 9s, timeout: 9s"],
+  ["the default timeout", "interval: 5s", "interval: 5s, timeout: 5s"],
+])(
+  "a service that 0.1.0 declared with %s becomes a job only with its next change",
+  async (_what, written, stored) => {
+    const release = (number: number, check: string, condition?: string): string => {
+      const healthcheck = check === "" ? "" : `, healthcheck: { test: [CMD, exit], ${check} }`;
+      return file(`restart: "no", environment: { RELEASE: "${number}" }${healthcheck}`, condition);
+    };
+    // With this condition the service is an ordinary deployment, as it was in 0.1.0.
+    const before = await declared(release(1, stored, "service_started"));
+    expect(before.migrate.job).toBeUndefined();
 
-  await start(protocolVersions);
-  const after = await declared(release(1));
-  expect(after.out).toContain("shop/migrate: unchanged");
-  expect(after.migrate).toEqual(before.migrate);
+    const after = await declared(release(1, written));
+    expect(after.out).toContain("shop/migrate: unchanged");
+    expect(after.migrate).toEqual(before.migrate);
 
-  expect((await declared(release(2))).migrate.job).toMatchObject({ tries: 1 });
-  expect((await declared(release(2))).out).toContain("shop/migrate: unchanged");
-  expect(JSON.parse((await node.muster("runs shop/migrate --json")).out).runs).toMatchObject([
-    { result: "ok" },
-  ]);
-});
+    expect((await declared(release(2, ""))).migrate.job).toMatchObject({ tries: 1 });
+    expect((await declared(release(2, ""))).out).toContain("shop/migrate: unchanged");
+    expect(JSON.parse((await node.muster("runs shop/migrate --json")).out).runs).toMatchObject([
+      { result: "ok" },
+    ]);
+  },
+);

@@ -22,11 +22,10 @@ function read(lines: readonly string[], others: object = {}) {
     },
   );
   if (!composed.ok) throw new Error(JSON.stringify(composed.error));
-  const { specs, notes, earlier } = composed.value;
+  const { specs, notes } = composed.value;
   const sites = specs.flatMap(({ programs }) => readSites(programs?.[entranceProgram] ?? [], []).sites);
   return {
     specs,
-    earlier,
     sites,
     places: sites.map(placeOfSite),
     notes: notes.map(({ message }) => message).join("\n"),
@@ -113,12 +112,4 @@ test("what the public never reached stays closed", () => {
   expect(
     read([open], traefik({ environment: { TRAEFIK_PROVIDERS_DOCKER_EXPOSEDBYDEFAULT: "false" } })).places,
   ).toEqual([]);
-});
-
-test("an earlier release gets the same replicas without hosts", () => {
-  const { specs, earlier } = read([open]);
-  expect(specs[0]?.programs).toBeDefined();
-  expect(earlier).toEqual(
-    specs.map(({ programs: _programs, ...spec }) => ({ spec, without: ["its hosts"] })),
-  );
 });

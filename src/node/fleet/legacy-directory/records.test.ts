@@ -3,10 +3,8 @@ import fc from "fast-check";
 import * as v from "valibot";
 import type { IndexEntry } from "../../../core/directory/kinds/deployment-index.ts";
 import { compareText } from "../../../core/directory/kinds/kind.ts";
-import type { DirectoryMessage } from "../../../core/directory/protocol.ts";
 import {
   mergeRecords,
-  namesOf,
   recordHash,
   refText,
   type DirectoryRecord,
@@ -17,10 +15,10 @@ import { defined } from "../../../model/assert.ts";
 import type { Charter } from "../../../model/charter.ts";
 import { deploymentIdOf, namespaceKeyOf, volumeIdOf } from "../../../wire/digest.ts";
 import { namespacesRef } from "../charter-records.ts";
-import { eitherMessageSchema, oldMessageOf, withNewRefs } from "./messages.ts";
-import { newFormOf, oldFormOf, passesFor, type OldRecord } from "./records.ts";
+import { eitherMessageSchema, withNewRefs } from "./messages.ts";
+import { newFormOf, oldFormOf, type OldRecord } from "./records.ts";
 
-// How version 2 merges and hashes. These rules are released, so they never follow a change of the code beside them.
+// How 0.1.0 merges and hashes. These rules are released, so they never follow a change of the code beside them.
 
 function charterText(charter: Charter): string {
   return JSON.stringify(Object.entries(charter).sort(([a], [b]) => compareText(a, b)));
@@ -74,6 +72,23 @@ function hashOld(record: OldRecord): string {
 
 const old = (record: DirectoryRecord): OldRecord => defined(oldFormOf(record), "an old form");
 
+/** Returns one message of each kind about a record. `claimed` is the field that has the record in a claim. */
+function messagesOf(record: object, ref: RecordRef, hash: string, claimed: object): readonly object[] {
+  const digests = [{ ...ref, hash }];
+  const copy = { record, gone: [{ name: "", forMs: 5 }] };
+  return [
+    { kind: "store", sequence: 1, copies: [copy] },
+    { kind: "stored", sequence: 1, digests, newer: [copy] },
+    { kind: "fetch", sequence: 1, ref },
+    { kind: "found", sequence: 1, copy },
+    { kind: "compare", digests, range: { after: "", through: "~" } },
+    { kind: "compared", same: digests, wanted: [ref], copies: [copy] },
+    { kind: "claim", sequence: 1, ...claimed },
+    { kind: "claimed", sequence: 1, ...claimed, isPublished: true },
+    { kind: "unclaim", ...claimed },
+  ];
+}
+
 const refs: readonly RecordRef[] = [
   { kind: "charter", key: deploymentIdOf("shop", "web") },
   { kind: "index", key: namespaceKeyOf("shop") },
@@ -85,12 +100,11 @@ const refs: readonly RecordRef[] = [
 for (const ref of refs) {
   const record = anyRecord(ref);
 
-  test(`${ref.kind}: both forms say the same, and merge as version 2 merges the old one`, () => {
+  test(`${ref.kind}: both forms say the same, and merge as 0.1.0 merges the old one`, () => {
     fc.assert(
       fc.property(record, record, (a, b) => {
         expect(newFormOf(old(a))).toEqual(a);
         expect(newFormOf(a)).toBe(a);
-        expect(namesOf(passesFor(old(a)))).toEqual(namesOf(a));
         expect(old(mergeRecords(a, b))).toEqual(mergeOld(old(a), old(b)));
         expect(mergeRecords(newFormOf(old(b)), a)).toEqual(mergeRecords(a, b));
       }),
@@ -98,43 +112,27 @@ for (const ref of refs) {
     );
   });
 
-  test(`${ref.kind}: version 2 is told its own refs and hashes, and a message comes back as it was`, () => {
+  test(`${ref.kind}: a legacy message of 0.2.0 decodes to the same message as the current form`, () => {
     fc.assert(
       fc.property(record, (one) => {
         const held = (asked: RecordRef) => (refText(asked) === refText(ref) ? one : undefined);
-        const digests = [{ ...ref, hash: recordHash(one) }];
-        expect(oldMessageOf({ kind: "compare", digests }, held)).toEqual({
-          kind: "compare",
-          digests: [{ kind: old(one).kind, key: ref.key, hash: hashOld(old(one)) }],
-        });
-        const copy = { record: one, gone: [{ name: "", forMs: 5 }] };
-        const claims: readonly DirectoryMessage[] = [
-          { kind: "claim", sequence: 1, record: one },
-          { kind: "claimed", sequence: 1, record: one, isPublished: true },
-          { kind: "unclaim", record: one },
-        ];
-        const messages: readonly DirectoryMessage[] = [
-          { kind: "store", sequence: 1, copies: [copy] },
-          { kind: "stored", sequence: 1, digests, newer: [copy] },
-          { kind: "fetch", sequence: 1, ref },
-          { kind: "found", sequence: 1, copy },
-          { kind: "compare", digests, range: { after: "", through: "~" } },
-          { kind: "compared", same: digests, wanted: [ref], copies: [copy] },
-          ...(old(one).kind === "charter" ? claims : []),
-        ];
-        for (const message of messages) {
-          const told = oldMessageOf(message, held);
-          expect(JSON.stringify(told)).not.toMatch(/namespaces|data-places|volume-home/);
-          for (const form of [told, message])
-            expect(withNewRefs(v.parse(eitherMessageSchema, form), held)).toEqual(message);
-        }
+        const legacy = old(one);
+        const current = messagesOf(one, ref, recordHash(one), { record: one });
+        const claimed = legacy.kind === "charter" ? { charter: legacy.charter } : { record: one };
+        for (const sent of [
+          current,
+          messagesOf(legacy, { ...ref, kind: legacy.kind }, hashOld(legacy), claimed),
+        ])
+          expect<readonly object[]>(
+            sent.map((message) => withNewRefs(v.parse(eitherMessageSchema, message), held)),
+          ).toEqual(current);
       }),
       { seed: 3, numRuns: 20 },
     );
   });
 }
 
-test("what version 2 wrote is read as it was meant", () => {
+test("what 0.1.0 wrote is read as it was meant", () => {
   const node = "a".repeat(32);
   const entry = { id: node, epoch: 0, version: 0, lineage: "", isPresent: true };
   const entriesOf = (key: string, one: IndexEntry) =>

@@ -1,26 +1,27 @@
 /**
- * Records in version 2 of the protocol, which knows charters and indexes only. The home of a volume is a charter there, and namespaces
- * and places of data are indexes. Keys and names are the same in both forms, nothing is lost either way, and both forms merge alike.
+ * The legacy form of directory records, which has charters and indexes only: the home of a volume is a charter, and namespaces and places of
+ * data are indexes. Keys are the same in both forms, and the translation loses nothing. Muster reads this form and never writes it.
  */
 import * as v from "valibot";
 import type { DataPlaceEntry } from "../../../core/directory/kinds/data-places.ts";
 import type { IndexEntry } from "../../../core/directory/kinds/deployment-index.ts";
+import type { NamespaceEntry } from "../../../core/directory/kinds/namespaces.ts";
 import { recordSchema } from "../../../core/directory/kinds/record-schema.ts";
 import { kinds, type RecordKind } from "../../../core/directory/kinds/table.ts";
 import { reachMax, type VolumeHome } from "../../../core/directory/kinds/volume-home.ts";
-import type { DirectoryRecord } from "../../../core/directory/record.ts";
+import { recordHash, type DirectoryRecord } from "../../../core/directory/record.ts";
 import type { Charter } from "../../../model/charter.ts";
 import { groupIdOf } from "../../../model/ids.ts";
 import { namespaceKeyOf, volumeIdOf } from "../../../wire/digest.ts";
+import type { KnownNamespaces } from "../../../wire/directory.ts";
 import { charterSchema } from "../../../wire/nouns.ts";
 import { idSchema } from "../../../wire/scalars.ts";
 import { namespacesRef } from "../charter-records.ts";
-import { namespaceOf, versionOf } from "./namespaces.ts";
 
 export type OldRecord =
   { readonly kind: "charter"; readonly key: string; readonly charter: Charter } | DirectoryRecord<"index">;
 
-/** What each kind is in version 2. A kind without a row has no old form, and is never told to a machine of that version. */
+/** The legacy kind of each kind. A kind without a row has no legacy form. */
 export const oldKinds: { readonly [K in RecordKind]?: OldRecord["kind"] } = {
   charter: "charter",
   "volume-home": "charter",
@@ -56,6 +57,7 @@ export function newFormOf(record: OldRecord | DirectoryRecord): DirectoryRecord 
   return isOfPlaces ? { kind: "data-places", key, entries: entries.map(placeIn) } : record;
 }
 
+/** Returns the legacy form, from which 0.2.0 computes the hashes of its legacy messages. */
 export function oldFormOf(record: DirectoryRecord): OldRecord | undefined {
   const { key } = record;
   if (record.kind === "index") return record;
@@ -79,9 +81,25 @@ export function oldFormOf(record: DirectoryRecord): OldRecord | undefined {
   return { kind: "index", key, entries };
 }
 
-/** The charter or index that an old record passes for: it has the hash and the keys of rows that version 2 gives the record. */
-export function passesFor(old: OldRecord): DirectoryRecord {
-  return old.kind === "charter" ? { kind: "charter", key: old.key, entries: [old.charter] } : old;
+/** Returns the hash of the record in a legacy message, or undefined for a kind without a legacy form. */
+export function oldHashOf(record: DirectoryRecord): string | undefined {
+  const old = oldFormOf(record);
+  if (old === undefined) return undefined;
+  return recordHash(old.kind === "charter" ? { kind: "charter", key: old.key, entries: [old.charter] } : old);
+}
+
+/** Returns the entries of a stored or received list of namespaces, whose items may be legacy pairs. */
+export function namespacesIn(known: KnownNamespaces): readonly NamespaceEntry[] {
+  return known.map((one) => (Array.isArray(one) ? namespaceOf(one[0], one[1]) : one));
+}
+
+/** A legacy namespace is a name and a version, which is even while the namespace is open. */
+function namespaceOf(name: string, version: number): NamespaceEntry {
+  return { name, isOpen: version % 2 === 0, reopenings: Math.floor(version / 2) };
+}
+
+function versionOf({ isOpen, reopenings }: NamespaceEntry): number {
+  return reopenings * 2 + (isOpen ? 0 : 1);
 }
 
 function entryOfPlace(place: DataPlaceEntry): IndexEntry {

@@ -1,0 +1,15 @@
+/** A simulated next version of the protocol, for tests of the rules that hold an addition back. */
+import { protocolVersions } from "../../../model/protocol.ts";
+import { replicaSince } from "../../../model/spec.ts";
+
+export const nextVersion: number = protocolVersions[1] + 1;
+
+/** The versions that an agent of the simulated release gossips. */
+export const nextVersions: typeof protocolVersions = [protocolVersions[0], nextVersion];
+
+/** Marks the template field `hostname` as an addition of `nextVersion`, until the result is disposed. */
+export function simulateNewHostnameField(): Disposable {
+  const { hostname } = replicaSince;
+  Object.assign(replicaSince, { hostname: nextVersion });
+  return { [Symbol.dispose]: () => void Object.assign(replicaSince, { hostname }) };
+}
