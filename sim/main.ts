@@ -1,12 +1,15 @@
 /**
- * Runs seeded storms over simulated fleets.
+ * The simulator's command line, which runs seeded storms over simulated fleets.
  *
- *   bun sim/main.ts --seeds 100 [--from 1]          many; prints a line for each that fails
- *   bun sim/main.ts --seeds 100 --from 3 --step 7   every seventh: those of one kind
- *   bun sim/main.ts --seed 7 [--trace]              one, twice, and says whether both runs were the same
+ *   bun sim/main.ts --seeds 100 [--from 1]          many seeds; prints a line for each that fails
+ *   bun sim/main.ts --seeds 100 --from 3 --step 7   every seventh seed: fleets of one kind
+ *   bun sim/main.ts --seeds 40 --regressions        also the regression seeds, and the checks of determinism and coverage
+ *   bun sim/main.ts --seed 7 [--trace]              one seed, twice; both runs must be the same
  */
 import { parseArgs } from "node:util";
-import { storm } from "./workloads/storm.ts";
+import { Coverage } from "./checkers/coverage.ts";
+import { regressions } from "./seeds/regressions.ts";
+import { storm, type StormResult } from "./workloads/storm.ts";
 
 const { values } = parseArgs({
   options: {
@@ -14,62 +17,96 @@ const { values } = parseArgs({
     seeds: { type: "string", default: "100" },
     from: { type: "string", default: "1" },
     step: { type: "string", default: "1" },
+    regressions: { type: "boolean", default: false },
     trace: { type: "boolean", default: false },
   },
 });
 
-let rejections = 0;
+/** `--regressions` runs these seeds twice. */
+const repeatedSeeds: readonly number[] = [2, 3, 5, 8];
+
+let failures = 0;
+let currentSeed = 0;
+
+function fail(seed: number, message: string): void {
+  failures += 1;
+  console.log(`seed ${seed} ${message}`);
+  const regression = regressions.find((one) => one.seed === seed);
+  if (regression !== undefined) console.log(`  this seed once found: ${regression.broke}`);
+  console.log(`  replay: bun sim/main.ts --seed ${seed} --trace`);
+}
+
 process.on("unhandledRejection", (reason) => {
-  rejections += 1;
-  console.log(
-    `unhandled rejection: ${reason instanceof Error ? (reason.stack ?? reason.message) : String(reason)}`,
-  );
+  const text = reason instanceof Error ? (reason.stack ?? reason.message) : String(reason);
+  fail(currentSeed, `has an unhandled rejection: ${text}`);
 });
 
-async function one(seed: number): Promise<boolean> {
+async function runTwice(seed: number): Promise<void> {
+  currentSeed = seed;
   const first = await storm({
     seed,
     ...(values.trace ? { trace: (line: string) => console.log(line) } : {}),
   });
-  const second = await storm({ seed });
-  console.log(JSON.stringify({ ...first, isReproducible: first.traceHash === second.traceHash }, null, 2));
-  return first.problems.length === 0 && first.traceHash === second.traceHash;
+  const isReproducible = Bun.deepEquals(first, await storm({ seed }));
+  console.log(JSON.stringify({ ...first, isReproducible }, null, 2));
+  if (first.problems.length > 0 || !isReproducible) failures += 1;
 }
 
-async function many(from: number, count: number, step: number): Promise<boolean> {
-  let failed = 0;
-  let acknowledged = 0;
-  let faults = 0;
-  const converged: number[] = [];
-  const startedAt = performance.now();
-  for (let seed = from; seed < from + count * step; seed += step) {
-    const result = await storm({ seed }).catch((error: unknown) => String(error));
-    if (typeof result === "string") {
-      failed += 1;
-      console.log(`seed ${seed} broke off: ${result}`);
-      console.log(`  replay: bun sim/main.ts --seed ${seed} --trace`);
-      continue;
-    }
-    acknowledged += result.acknowledged;
-    faults += result.faults;
-    converged.push(result.convergedMs);
-    if (result.problems.length === 0) continue;
-    failed += 1;
+/** Runs one storm and reports its problems. Returns undefined if the storm threw. */
+async function run(seed: number, coverage: Coverage): Promise<StormResult | undefined> {
+  currentSeed = seed;
+  try {
+    const result = await storm({ seed, trace: coverage.trace });
     const found = [...new Set(result.problems)].slice(0, 3).join("; ");
-    console.log(`seed ${seed} (${result.profile}, ${result.nodes} nodes): ${found}`);
-    console.log(`  replay: bun sim/main.ts --seed ${seed} --trace`);
+    if (result.problems.length > 0) fail(seed, `(${result.profile}, ${result.nodes} nodes): ${found}`);
+    return result;
+  } catch (error) {
+    fail(seed, `threw: ${String(error)}`);
+    return undefined;
   }
-  converged.sort((a, b) => a - b);
+}
+
+/** Equal seeds must give equal results, and different seeds different traces. */
+async function checkDeterminism(results: readonly StormResult[]): Promise<void> {
+  const seedsByHash = new Map<string, number>();
+  for (const result of results) {
+    const { seed, traceHash } = result;
+    const other = seedsByHash.get(traceHash);
+    if (other !== undefined) fail(seed, `has the same trace as seed ${other}`);
+    seedsByHash.set(traceHash, seed);
+    if (!repeatedSeeds.includes(seed)) continue;
+    currentSeed = seed;
+    if (!Bun.deepEquals(result, await storm({ seed }))) fail(seed, "gives another result in its second run");
+  }
+}
+
+async function runMany(range: readonly number[]): Promise<void> {
+  const startedAt = performance.now();
+  const added = values.regressions ? [...repeatedSeeds, ...regressions.map(({ seed }) => seed)] : [];
+  const seeds = new Set([...range, ...added]);
+  const coverage = new Coverage();
+  const results: StormResult[] = [];
+  for (const seed of seeds) {
+    const result = await run(seed, coverage);
+    if (result !== undefined) results.push(result);
+  }
+  if (values.regressions) {
+    await checkDeterminism(results);
+    for (const kind of coverage.missing) console.log(`no storm had ${kind}: add a seed that has it`);
+    failures += coverage.missing.length;
+  }
+  const acknowledged = results.reduce((sum, result) => sum + result.acknowledged, 0);
+  const faults = results.reduce((sum, result) => sum + result.faults, 0);
+  const converged = results.map(({ convergedMs }) => Math.round(convergedMs)).toSorted((a, b) => a - b);
   const seconds = (performance.now() - startedAt) / 1_000;
   console.log(
-    `${count} fleets, ${failed} failed; ${acknowledged} writes acknowledged, ${faults} faults; ` +
-      `converged after ${Math.round(converged[Math.floor(count / 2)] ?? 0)} ms (median), ${Math.round(converged.at(-1) ?? 0)} ms (worst) of virtual time; ${seconds.toFixed(1)} s`,
+    `${seeds.size} fleets, ${failures} failed; ${acknowledged} writes acknowledged, ${faults} faults; ` +
+      `converged after ${converged[Math.floor(converged.length / 2)] ?? 0} ms (median), ${converged.at(-1) ?? 0} ms (worst) of virtual time; ${seconds.toFixed(1)} s`,
   );
-  return failed === 0;
 }
 
-const isClean =
-  values.seed === undefined
-    ? await many(Number(values.from), Number(values.seeds), Number(values.step))
-    : await one(Number(values.seed));
-process.exit(isClean && rejections === 0 ? 0 : 1);
+if (values.seed === undefined) {
+  const [from, step] = [Number(values.from), Number(values.step)];
+  await runMany(Array.from({ length: Number(values.seeds) }, (_, index) => from + index * step));
+} else await runTwice(Number(values.seed));
+process.exit(failures === 0 ? 0 : 1);

@@ -65,6 +65,7 @@ export class Faults {
     const members = world.live.filter(({ agent }) =>
       agent?.cohorts().some(({ state, isSteward }) => state?.spec.name === name && (isOfAll || isSteward)),
     );
+    if (members.length > 0) world.trace(`kill at acknowledgement of ${name}`);
     for (const node of members) world.killAgent(node);
     this.count += members.length;
     this.#ledger.canTie = true;
@@ -138,8 +139,9 @@ export class Faults {
       case "skewClock":
         return this.#skewClock();
       case "join":
-        if (world.nodes.filter(({ isGone }) => !isGone).length < this.#profile.nodesMax)
-          await world.startAgent(world.addNode());
+        if (world.nodes.filter(({ isGone }) => !isGone).length >= this.#profile.nodesMax) return false;
+        world.trace("join");
+        await world.startAgent(world.addNode());
         return false;
       case "setBack":
         return this.#setBack();
@@ -247,6 +249,7 @@ export class Faults {
     const voters = this.#pick(led)?.status().voters ?? [];
     const lost = world.nodes.filter(({ id, isPowered }) => isPowered && voters.includes(id));
     const count = Math.floor(voters.length / 2) + 1;
+    if (lost.length > 0) world.trace(`quorum loss among ${voters.length} voters`);
     for (const node of lost.slice(0, count)) {
       world.powerOff(node);
       const image = this.#images.get(node);

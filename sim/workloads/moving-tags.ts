@@ -34,9 +34,13 @@ export class MovingTags {
     if (roll < 2) {
       pushBuild(world, tag, ++this.#builds);
       world.trace(`build ${this.#builds} of ${tag}`);
-    } else if (roll === 2) this.#heed(images?.prune({ all: true }));
-    else if (roll === 3 && images !== undefined)
+    } else if (roll === 2 && images !== undefined) {
+      world.trace("prune images");
+      this.#heed(images.prune({ all: true }));
+    } else if (roll === 3 && images !== undefined) {
+      world.trace(`pull ${tag}`);
       this.#heed(Array.fromAsync(images.pull(tag, { pull: "always" })));
+    }
   }
 
   /** What a user says of the tags: now and then what they mean in this moment. */

@@ -94,6 +94,10 @@ export async function storm(options: StormOptions): Promise<StormResult> {
     ...(options.doubles === undefined ? {} : { doubles: options.doubles }),
     ...(options.trace === undefined ? {} : { trace: options.trace }),
   });
+  world.trace(`profile ${profile.name}`);
+  if (world.options.link !== lanLink) world.trace("with long round trips");
+  if (profile.log.entriesPerSnapshot < 10) world.trace("with frequent snapshots");
+  if (profile.exclusive !== undefined) world.trace("with an exclusive deployment");
   try {
     return await new Storm(world, rng, profile).play(options);
   } finally {

@@ -77,6 +77,7 @@ export class Users {
     const isBad = badVersions > 0 && name !== "job" && this.#rng.next() < badVersions;
     this.#ledger.sent(requestId, name, what);
     this.#world.trace(`request ${requestId} ${node.name} ${name} ${what}`);
+    if (isBad && what.startsWith("declare")) this.#world.trace(`failing version in ${requestId}`);
     if (this.#requests % turnsEach === 0) this.#turn(agent, this.#requests % (2 * turnsEach) === 0);
     if (this.#profile.place !== undefined && this.#requests % taintsEach === 0) this.#mark(agent);
     const answer = this.#send(agent, {
@@ -132,6 +133,7 @@ export class Users {
     const name = `n${1 + (this.#requests % this.#world.nodes.length)}`;
     const disk = this.#requests % (4 * taintsEach) === 0 ? "hdd" : null;
     const change = { labels: { disk }, taints: { broken: this.#requests % (2 * taintsEach) === 0 } };
+    this.#world.trace(`labels and taints of ${name}: ${JSON.stringify(change)}`);
     agent.fleet.marks.change(name, change).catch((error: unknown) => {
       if (!(error instanceof ProblemError)) this.#world.failures.push(`a taint: ${String(error)}`);
     });

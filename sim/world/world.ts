@@ -241,7 +241,11 @@ export class World {
     const invites = new InviteBook(store);
     const runtime = slowRuntime(new MemoryRuntime({ machine: node.machine }), clock, life, {
       delayMs: () => 5 + this.rng.next() * 30,
-      fails: () => this.rng.next() < this.options.runtimeFailures,
+      fails: () => {
+        const fails = this.rng.next() < this.options.runtimeFailures;
+        if (fails) this.trace(`runtime failure on ${node.name}`);
+        return fails;
+      },
     });
     const keyring = new Keyring(
       {
@@ -390,6 +394,7 @@ export class World {
 
   /** The machine is lost with its disk. */
   destroy(node: SimulatedNode): void {
+    this.trace(`destroy ${node.name}`);
     this.powerOff(node);
     node.isGone = true;
   }
@@ -426,7 +431,7 @@ export class World {
     const until = this.clock.now() + milliseconds;
     for (;;) {
       const isMore = this.clock.advance(until);
-      await drain();
+      await (isMore ? drainMicrotasks() : drain());
       this.looked();
       if (!isMore) return;
       this.#events += 1;
@@ -568,7 +573,12 @@ function tokenOf(env: readonly string[]): number | undefined {
   return line === undefined ? undefined : Number(line.slice(tokenVariable.length + 1));
 }
 
-/** Every promise that can go on has gone on when this resolves. */
+/** Resolves when the microtask queue is empty. Unlike `drain`, this takes no turn of the event loop and no system call. */
+function drainMicrotasks(): Promise<void> {
+  return new Promise<void>((resolve) => process.nextTick(resolve));
+}
+
+/** Resolves after a turn of the event loop, so real I/O and the test runner's timers go on as well. */
 async function drain(): Promise<void> {
   await new Promise<void>((resolve) => setImmediate(resolve));
 }

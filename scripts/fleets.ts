@@ -1,0 +1,49 @@
+/**
+ * The `fleets` check: it compiles the simulator to machine code, as the product is compiled, and runs storms in it.
+ *
+ * Every run has the seeds 1 to 40, the regression seeds, and the checks of determinism and coverage.
+ * `LONG=1` adds 1,000 fleets from a new, printed seed on, in one process per processor. `FLEETS=n` sets their number.
+ */
+import { availableParallelism } from "node:os";
+import { join } from "node:path";
+import { storm } from "../sim/workloads/storm.ts";
+import { rounds, runSeed } from "../test/rounds.ts";
+
+const root = join(import.meta.dir, "..");
+const compiled = join(root, "dist", "fleets");
+const fixedSeeds = 40;
+const moreSeeds = Number(process.env["FLEETS"] ?? rounds(0, 1_000));
+if (!Number.isInteger(moreSeeds) || moreSeeds < 0)
+  throw new Error(`FLEETS must be a whole number, not ${JSON.stringify(process.env["FLEETS"])}`);
+
+async function succeeds(...command: readonly string[]): Promise<boolean> {
+  const child = Bun.spawn([...command], { cwd: root, stdout: "inherit", stderr: "inherit" });
+  return (await child.exited) === 0;
+}
+
+/** A failure in the compiled simulator is replayed from the sources, so both must take the same course. */
+async function agreesWithSources(seed: number): Promise<boolean> {
+  const output = await new Response(Bun.spawn([compiled, "--seed", String(seed)]).stdout).text();
+  const { traceHash } = await storm({ seed });
+  if (output.includes(`"traceHash": "${traceHash}"`)) return true;
+  console.log(
+    `seed ${seed} has the trace hash ${traceHash} from the sources, but compiled it gives ${output}`,
+  );
+  return false;
+}
+
+/** Divides the additional seeds among the processors. */
+function shards(): readonly (readonly string[])[] {
+  const count = Math.min(availableParallelism(), moreSeeds);
+  return Array.from({ length: count }, (_, index) => [
+    `--from=${fixedSeeds + runSeed + index}`,
+    `--step=${count}`,
+    `--seeds=${Math.ceil((moreSeeds - index) / count)}`,
+  ]);
+}
+
+const build = [process.execPath, "build", "--compile", "--aot", "sim/main.ts", "--outfile", compiled];
+if (!(await succeeds(...build)) || !(await agreesWithSources(1))) process.exit(1);
+const runs = [[`--seeds=${fixedSeeds}`, "--regressions"], ...shards()];
+const outcomes = await Promise.all(runs.map((flags) => succeeds(compiled, ...flags)));
+process.exit(outcomes.every(Boolean) ? 0 : 1);
