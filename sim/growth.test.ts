@@ -1,13 +1,15 @@
 /**
- * What work costs as there is more of it, in this process's own CPU time.
- * Ratios, so that any machine may run them; what the same time at rest costs is taken off.
+ * The cost of work as the number of deployments grows, in CPU time. The test asserts ratios, so any machine may run it.
+ * A small and a large fleet take turns in short slices, so a change of the machine's load affects both alike.
  */
 import { expect, test } from "bun:test";
 import { assert, defined } from "../src/model/assert.ts";
 import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { threadCpuMs } from "../test/cpu-time.ts";
 import { lanLink, World } from "./world/world.ts";
 
+const slices = 50;
 const template = singleContainer({ image: "web" });
 const specOf = (index: number) => ({ namespace: "default", name: `d${index}`, replicas: 0, template });
 
@@ -33,57 +35,62 @@ class Fleet {
     await this.world.run(5_000);
   }
 
-  /** The node that leads them all is lost. */
-  async loseLeader(): Promise<void> {
+  /** Powers off the node that leads all deployments. */
+  loseLeader(): void {
     this.world.powerOff(defined(this.world.live[0], "a node"));
-    await this.world.run(10_000);
   }
 
-  async deleteAll(): Promise<void> {
-    for (let index = 0; index < this.#count; index++) {
+  async deleteSlice(slice: number): Promise<void> {
+    const size = this.#count / slices;
+    for (let index = slice * size; index < (slice + 1) * size; index++) {
       const options = { requestId: `delete ${index}` };
       const answer = await this.world.settle(this.#api.delete(specOf(index), options), 20_000);
       assert(answer?.ok === true, JSON.stringify(answer));
     }
   }
-
-  /** CPU milliseconds of some work, and how long it takes on the world's clock. */
-  async cost(work: () => Promise<void>): Promise<{ readonly cpuMs: number; readonly tookMs: number }> {
-    const [before, from] = [process.cpuUsage(), this.world.clock.now()];
-    await work();
-    const { user, system } = process.cpuUsage(before);
-    return { cpuMs: (user + system) / 1_000, tookMs: this.world.clock.now() - from };
-  }
 }
 
-async function costsOf(count: number): Promise<{ readonly loss: number; readonly deletion: number }> {
-  const fleet = new Fleet(count);
-  try {
-    await fleet.found();
-    const loss = await fleet.cost(async () => fleet.loseLeader());
-    const rest = await fleet.cost(async () => fleet.world.run(10_000));
-    const deletion = await fleet.cost(async () => fleet.deleteAll());
-    const restPerMs = rest.cpuMs / rest.tookMs;
-    return {
-      loss: loss.cpuMs - restPerMs * loss.tookMs,
-      // On average half of them are still there.
-      deletion: deletion.cpuMs - (restPerMs * deletion.tookMs) / 2,
-    };
-  } finally {
-    await fleet.world.close();
-  }
+interface Cost {
+  cpuMs: number;
+  virtualMs: number;
 }
 
-// In proportion it would be ten times, and by the square a hundred.
+/** Runs all slices of some work in each fleet, by turns, and returns the cost for each fleet. */
+async function measure(
+  fleets: readonly Fleet[],
+  work: (fleet: Fleet, slice: number) => Promise<void>,
+): Promise<(fleet: Fleet) => Cost> {
+  const costs = new Map<Fleet, Cost>(fleets.map((fleet) => [fleet, { cpuMs: 0, virtualMs: 0 }]));
+  for (let slice = 0; slice < slices; slice++)
+    for (const [fleet, cost] of costs) {
+      const [before, from] = [threadCpuMs(), fleet.world.clock.now()];
+      await work(fleet, slice);
+      cost.cpuMs += threadCpuMs() - before;
+      cost.virtualMs += fleet.world.clock.now() - from;
+    }
+  return (fleet) => defined(costs.get(fleet), "a measured fleet");
+}
+
+// Linear cost would be ten times as much, and quadratic cost a hundred times.
 test("ten times the deployments cost far from a hundred times the CPU, to lead them again and to delete them", async () => {
-  const few = await costsOf(50);
-  let [loss, deletion] = [Infinity, Infinity];
-  // A busy machine and the collector of garbage only ever add to a run: the cheapest run counts.
-  for (let run = 0; run < 3 && Math.max(loss, deletion) >= 20; run++) {
-    const many = await costsOf(500);
-    loss = Math.min(loss, many.loss / few.loss);
-    deletion = Math.min(deletion, many.deletion / few.deletion);
+  const [few, many] = [new Fleet(50), new Fleet(500)];
+  const fleets = [few, many];
+  const runTenSeconds = ({ world }: Fleet): Promise<void> => world.run(10_000 / slices);
+  try {
+    for (const fleet of fleets) await fleet.found();
+    for (const fleet of fleets) fleet.loseLeader();
+    const loss = await measure(fleets, runTenSeconds);
+    const idle = await measure(fleets, runTenSeconds);
+    const deletion = await measure(fleets, (fleet, slice) => fleet.deleteSlice(slice));
+    // The cost of an idle fleet is subtracted. During the deletion, half of the deployments exist on average.
+    const lossMs = (fleet: Fleet): number => loss(fleet).cpuMs - idle(fleet).cpuMs;
+    const deletionMs = (fleet: Fleet): number =>
+      deletion(fleet).cpuMs - (idle(fleet).cpuMs * deletion(fleet).virtualMs) / idle(fleet).virtualMs / 2;
+    const ratios = { loss: lossMs(many) / lossMs(few), deletion: deletionMs(many) / deletionMs(few) };
+    console.log(`ratios of CPU time: ${JSON.stringify(ratios)}`);
+    expect(ratios.loss).toBeWithin(0, 20);
+    expect(ratios.deletion).toBeWithin(0, 20);
+  } finally {
+    for (const { world } of fleets) await world.close();
   }
-  expect(loss).toBeLessThan(20);
-  expect(deletion).toBeLessThan(20);
 });

@@ -3,6 +3,8 @@
  * difference before it is committed.
  */
 import { describe, expect, test } from "bun:test";
+import { cpuMsOf } from "../../../test/cpu-time.ts";
+import { rounds } from "../../../test/rounds.ts";
 import fc from "fast-check";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -137,18 +139,14 @@ test("bytes that are no text are refused where they stand", () => {
 });
 
 test("a long map takes no longer for each key than a short one", () => {
-  const cpuMsOf = (keys: number): number => {
+  const costOf = (keys: number): number => {
     const text = `name: web\nimage: nginx\nenv:\n${Array.from({ length: keys }, (_, key) => `  K${key}: x\n`).join("")}`;
-    const before = process.cpuUsage();
-    expect(outcomeOf(text)).toContain("K1");
-    return process.cpuUsage(before).user / 1000;
+    return cpuMsOf(() => expect(outcomeOf(text)).toContain("K1"));
   };
-  cpuMsOf(1000);
-  const boundMs = 16 * 4 * Math.max(5, cpuMsOf(1000));
-  // What else the machine and the collector of garbage do only ever adds to a run: one that keeps to it is enough.
-  let longMs = Infinity;
-  for (let run = 0; run < 5 && longMs >= boundMs; run++) longMs = cpuMsOf(16_000);
-  expect(longMs).toBeLessThan(boundMs);
+  // The first run warms the parser up.
+  costOf(1000);
+  const shortMs = Math.max(5, costOf(1000));
+  expect(costOf(16_000)).toBeLessThan(16 * 4 * shortMs);
 });
 
 test("deep nesting and long files are refused", () => {
@@ -228,7 +226,9 @@ describe("whatever is read, it is a spec or a refusal with a place", () => {
   }));
 
   test("any text", () => {
-    fc.assert(fc.property(fc.string({ maxLength: 200, unit: "binary" }), check), { numRuns: 800 });
+    fc.assert(fc.property(fc.string({ maxLength: 200, unit: "binary" }), check), {
+      numRuns: rounds(250, 800),
+    });
   });
 
   test("any YAML-like text", () => {
@@ -259,14 +259,14 @@ describe("whatever is read, it is a spec or a refusal with a place", () => {
     );
     fc.assert(
       fc.property(fc.array(piece, { maxLength: 40 }), (pieces) => check(pieces.join(""))),
-      { numRuns: 800 },
+      { numRuns: rounds(250, 800) },
     );
   });
 
   test("any document in JSON", () => {
     fc.assert(
       fc.property(fc.dictionary(key, value, { maxKeys: 8 }), (document) => check(JSON.stringify(document))),
-      { numRuns: 800 },
+      { numRuns: rounds(250, 800) },
     );
   });
 
@@ -285,7 +285,7 @@ describe("whatever is read, it is a spec or a refusal with a place", () => {
     };
     fc.assert(
       fc.property(key, value, (field, changed) => check(JSON.stringify({ ...good, [field]: changed }))),
-      { numRuns: 800 },
+      { numRuns: rounds(250, 800) },
     );
   });
 
@@ -301,7 +301,7 @@ describe("whatever is read, it is a spec or a refusal with a place", () => {
           }),
         ),
       ),
-      { numRuns: 800 },
+      { numRuns: rounds(250, 800) },
     );
   });
 

@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
+import { threadCpuMs } from "../../../test/cpu-time.ts";
 import type { ContainerResources } from "../spec.ts";
 import { containerDefaults, containerResourcesDefault, templateDefaults } from "../template.ts";
 import { amountWords, overQuotaProblem } from "./quota-words.ts";
@@ -146,8 +147,8 @@ test("in the order that is given no step is refused, and nothing grows beyond th
 
 test("the longest list that a viewer can send does not hold the agent up", () => {
   const wanted = Array.from({ length: 7_000 }, (_, at) => use(`new-${at}`, 1));
-  const before = process.cpuUsage();
+  const before = threadCpuMs();
   const order = orderOf({ replicas: 7_000 }, [use("old", 3_500)], { wanted, deleted: ["old"] });
-  expect(process.cpuUsage(before).user).toBeLessThan(1_000_000);
+  expect(threadCpuMs() - before).toBeLessThan(1_000);
   expect(order).toEqual({ first: [], afterDeletions: wanted.slice(3_500).map(({ name }) => name) });
 });

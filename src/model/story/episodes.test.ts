@@ -1,6 +1,7 @@
 /** The transcripts are histories of the shipping agent, with the names of machines in place of their ids. */
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
+import { cpuMsOf } from "../../../test/cpu-time.ts";
 import { seeds } from "../../../test/rounds.ts";
 import { historyKinds, type HistoryEvent } from "../event.ts";
 import { afterWords, tookWords, type Episode } from "./episode.ts";
@@ -191,11 +192,8 @@ test.each([
 ])("the cost of %s is linear in the events", (_what, gaps) => {
   const costOf = (length: number): number => {
     const history = anyHistory(1, length, gaps);
-    const before = process.cpuUsage();
-    told(history);
-    const { user, system } = process.cpuUsage(before);
-    return user + system;
+    return cpuMsOf(() => told(history));
   };
   // Sixteen times the events: a square would cost 256 times as much.
-  expect(costOf(32_000) / Math.max(5_000, costOf(2_000))).toBeLessThan(80);
+  expect(costOf(32_000) / Math.max(5, costOf(2_000))).toBeLessThan(80);
 });

@@ -1,6 +1,7 @@
 /** What a viewer and an editor meet beyond the table of requests: withheld values, and what only operators declare. */
 import { afterAll, expect, spyOn, test } from "bun:test";
 import { personAt, type Person } from "../../../../test/callers.ts";
+import { threadCpuMs } from "../../../../test/cpu-time.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
 import { rootCaller } from "../../../model/rights/caller.ts";
@@ -229,8 +230,9 @@ test("a failing version of an editor does not bring back one that reaches the ma
   await run(spec);
   await run(specOf("tool"));
   const hash = templateHashOf(spec.template);
-  while ((await root.client.inspect(spec)).replicas.some((one) => one.templateHash === hash))
-    await Bun.sleep(10);
+  await waitFor("the first version is gone", async () =>
+    (await root.client.inspect(spec)).replicas.every((one) => one.templateHash !== hash),
+  );
   await editor.client.steer(spec, { kind: "pause" });
   await editor.client.declare(specOf("tool", { env: { KEY: "3" } }), update);
   await editor.client.steer(spec, { kind: "undo", to: 2 });
@@ -292,9 +294,9 @@ test("a key of one caller does not stand for the request of another", async () =
 
 test("a long label does not hold the agent up while it looks for the names of others", () => {
   const labels = Array<string>(8).fill(`${"a".repeat(32_000)} b`);
-  const before = process.cpuUsage();
+  const before = threadCpuMs();
   expect(shownTexts(viewer.caller, labels)).toEqual(labels);
-  expect(process.cpuUsage(before).user).toBeLessThan(1_000_000);
+  expect(threadCpuMs() - before).toBeLessThan(1_000);
 });
 
 test("a body that is full of faults is told the first one", async () => {
