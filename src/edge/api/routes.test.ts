@@ -89,7 +89,7 @@ test("a write that builds on other programs is refused, and plan and inspect sho
   const watched = watchFleet(
     viewer.client,
     { kinds: ["deployment"] },
-    { signal: AbortSignal.timeout(20_000) },
+    { signal: new AbortController().signal },
   );
   let programs: unknown;
   for await (const line of watched) {

@@ -304,9 +304,18 @@ function clientOf(port: number, addresses: readonly string[], more = {}): Muster
 const web = { namespace: "shop", name: "web" };
 
 test("addresses that are dead, silent, or have a wrong certificate or no API are passed over", async () => {
-  const { port } = await entrance();
+  let openToSilent: number | undefined;
+  const { port } = await entrance({
+    page: () => {
+      openToSilent ??= silentSockets.filter(
+        ({ readableEnded, destroyed }) => !readableEnded && !destroyed,
+      ).length;
+      return false;
+    },
+  });
   (await entrance({ address: "127.0.0.2", port })).kill();
-  await listening(createPlainServer(), "127.0.0.3", port);
+  const silent = createPlainServer((socket) => socket.resume());
+  const { sockets: silentSockets } = await listening(silent, "127.0.0.3", port);
   await entrance({ address: "127.0.0.4", port, tls: other });
   await entrance({
     address: "127.0.0.5",
@@ -314,9 +323,9 @@ test("addresses that are dead, silent, or have a wrong certificate or no API are
     page: (_asked, answer) => Boolean(answer.writeHead(503).end()),
   });
   const hosts = (...last: number[]) => last.map((one) => `127.0.0.${one}`);
-  const begunMs = performance.now();
   expect(await clientOf(port, hosts(2, 3, 4, 5, 1)).self()).toMatchObject({ caller: "ci" });
-  expect(performance.now() - begunMs).toBeLessThan(5_000);
+  // The client went on to the last address while its attempt at the silent one had not timed out.
+  expect(openToSilent).toBe(1);
   await expect(clientOf(port, hosts(2, 4, 5)).self()).rejects.toMatchObject({
     problem: {
       places: ["was refused", "no authority", "503"].map((words) => ({

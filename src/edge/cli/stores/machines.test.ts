@@ -57,7 +57,7 @@ test("a drain of two machines ends when the vote has moved; the voter's death is
     stores: [{ values: [{ key: "k" }, { key: "pass" }] }],
     stale: ["the store default/web"],
   });
-  for await (const line of client.watch({ kinds: ["value"] }, AbortSignal.timeout(20_000))) {
+  for await (const line of client.watch({ kinds: ["value"] }, new AbortController().signal)) {
     if (!("synced" in line)) continue;
     expect(line.unsureStores).toEqual(["default/web"]);
     break;

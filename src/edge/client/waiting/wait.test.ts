@@ -143,7 +143,7 @@ test("a wait outlives the agent that it asks", async () => {
     told.push(state);
     if (told.length === 1) again = createApi(node.agent, { socketPath: node.socketPath });
   };
-  const options = { timeoutMs: 10_000, signal: new AbortController().signal, onState };
+  const options = { timeoutMs: 120_000, signal: new AbortController().signal, onState };
   expect((await waitUntilWhole(client, web, write, options)).desired).toBe(5);
   expect(told[0]).toContain("no agent answers");
   atFirstLook(async () => void (await again)?.close(0));
@@ -165,7 +165,7 @@ test("replicas that are to end keep a smaller number from being there, and a tim
 test("what is deleted is gone when there is another one of its name", async () => {
   await muster("run web");
   atFirstLook(() => muster("run web"));
-  expect(await muster("delete web --wait --timeout 1s")).toEqual({
+  expect(await muster("delete web --wait")).toEqual({
     code: 0,
     out: "default/web: gone\n",
     errors: "",

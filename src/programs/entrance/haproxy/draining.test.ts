@@ -29,7 +29,8 @@ test("the wait ends with the server's last session, whatever leaves service late
   expect(proxy.looks).toBe(2);
 });
 
-test("a session that stays is waited for until the limit, also by the next answer", async () => {
+// These two wait for the real limit, and do so at the same time.
+test.concurrent("a session that stays is waited for until the limit, also by the next answer", async () => {
   const { draining } = proxyWith(0);
   const beganMs = performance.now();
   draining.begin(["shop/b"]);
@@ -38,7 +39,7 @@ test("a session that stays is waited for until the limit, also by the next answe
   expect(performance.now() - beganMs).toBeGreaterThanOrEqual(drainMs);
 });
 
-test("a proxy that does not answer is waited for until the limit", async () => {
+test.concurrent("a proxy that does not answer is waited for until the limit", async () => {
   const draining = new Draining(() => Promise.reject(new Error("it has no worker")));
   const beganMs = performance.now();
   draining.begin(["shop/a"]);
