@@ -477,7 +477,7 @@ describe("any log whatever", () => {
             if (isOccupying(promise)) expect(state.templates.has(promise.templateHash)).toBe(true);
         });
       }),
-      { seed: 3, numRuns: 400 },
+      { numRuns: 400 },
     );
   });
 
@@ -490,7 +490,7 @@ describe("any log whatever", () => {
         );
         expect(JSON.parse(JSON.stringify(encodeState(state)))).toEqual(encodeState(state));
       }),
-      { seed: 4, numRuns: 100 },
+      { numRuns: 100 },
     );
   });
 });

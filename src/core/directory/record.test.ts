@@ -20,7 +20,7 @@ for (const kind of recordKinds) {
         expect(recordHash(a) === recordHash(b)).toBe(Bun.deepEquals(a, b));
         expect(isNews(a, b)).toBe(recordHash(mergeRecords(a, b)) !== recordHash(a));
       }),
-      { seed: 7, numRuns: 200 },
+      { numRuns: 200 },
     );
   });
 
@@ -36,7 +36,7 @@ for (const kind of recordKinds) {
         equal(mergeRecords(a, a), a);
         equal(mergeRecords(mergeRecords(a, b), b), mergeRecords(a, b));
       }),
-      { seed: 7, numRuns: 2_000 },
+      { numRuns: 2_000 },
     );
   });
 }
@@ -118,7 +118,7 @@ test("the nearest ids by the trie are the nearest by XOR", () => {
         expect(nearestIds(target, ids.toSorted(), count)).toEqual(expected);
       },
     ),
-    { seed: 11, numRuns: 500 },
+    { numRuns: 500 },
   );
 });
 

@@ -268,7 +268,7 @@ describe("admit", () => {
         const published = book.lines.flatMap((line) => line.ports.map((port) => port.published));
         expect(new Set(published).size).toBe(published.length);
       }),
-      { seed: 1, numRuns: 200 },
+      { numRuns: 200 },
     );
   });
 });
@@ -327,7 +327,7 @@ describe("assign", () => {
           expect(chosen.filter((node) => node === offer.node).length).toBeLessThanOrEqual(offer.slots);
         expect(assign(given.toReversed(), requestOf({ count }))).toEqual(chosen);
       }),
-      { seed: 2, numRuns: 300 },
+      { numRuns: 300 },
     );
   });
 });

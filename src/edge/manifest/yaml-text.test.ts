@@ -14,7 +14,7 @@ test("readers of YAML 1.1 and 1.2 find the texts that were written", () => {
       for (const version of ["1.1", "1.2"] as const)
         expect(parse(manifestText(manifest), { version })).toEqual(manifest);
     }),
-    { seed: 1, numRuns: 300 },
+    { numRuns: 300 },
   );
 });
 

@@ -138,5 +138,5 @@ test("no text of a site has a character that a configuration gives a meaning", (
       return member;
     });
   });
-  fc.assert(check, { seed: 1, numRuns: 5000 });
+  fc.assert(check, { numRuns: 5000 });
 });

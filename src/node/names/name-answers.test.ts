@@ -374,7 +374,7 @@ test("whatever comes is answered by a packet or by silence", async () => {
         id: Buffer.from(packet).readUInt16BE(0),
       });
     }),
-    { seed: 17, numRuns: 2_000 },
+    { numRuns: 2_000 },
   );
 });
 

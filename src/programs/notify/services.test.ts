@@ -54,7 +54,7 @@ test("any message fits every service, and counts what it leaves out", () => {
     );
     expect(blocks[0].text.text.length).toBeLessThanOrEqual(3_000);
   });
-  fc.assert(property, { seed: 1, numRuns: 30 });
+  fc.assert(property, { numRuns: 30 });
 });
 
 test("a URL that cannot work is refused without being repeated", () => {

@@ -4,11 +4,14 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { openSpeaker } from "../../../../test/integration/registry-speaker.ts";
+import { runSeed } from "../../../../test/rounds.ts";
+import { createRng } from "../../../core/rng.ts";
 import { sha256 } from "../oci/digest.ts";
 import { parseReference } from "../oci/reference.ts";
 
 const mebibyte = 1024 * 1024;
-const layer = crypto.getRandomValues(Buffer.alloc(64 * 1024));
+const rng = createRng(runSeed);
+const layer = Buffer.from(Array.from({ length: 64 * 1024 }, () => rng.int(256)));
 const long = Buffer.concat(Array.from({ length: 20 * 16 }, () => layer));
 const config = Buffer.from("{}");
 const { signal } = new AbortController();

@@ -9,7 +9,7 @@ import { notedKeys, refusedKeys } from "../not-supported.ts";
 import { idleKeys, takenKeys } from "./services/service-keys.ts";
 import { fillVariables } from "./files/variables.ts";
 
-const seeded = { seed: 20_261_220, numRuns: 300 };
+const runs = { numRuns: 300 };
 const nowhere = {
   env: {},
   architecture: "amd64",
@@ -44,7 +44,7 @@ test("any service is a deployment, or refused at a line", () => {
         for (const fault of outcome.error)
           expect(fault.message === "" || fault.file === undefined).toBe(false);
     }),
-    seeded,
+    runs,
   );
 });
 
@@ -54,7 +54,7 @@ test("what is written with its dollar signs doubled arrives as it was", () => {
       const filled = fillVariables(text.replaceAll("$", "$$$$"), () => "value");
       expect(filled.ok && filled.value.text).toBe(text);
     }),
-    seeded,
+    runs,
   );
 });
 
@@ -73,6 +73,6 @@ test("what is quoted as a shell takes it is one word, and one value of an .env f
         });
       },
     ),
-    seeded,
+    runs,
   );
 });

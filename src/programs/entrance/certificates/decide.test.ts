@@ -72,7 +72,7 @@ test("however a name comes and goes, an hour has five failed proofs at most", ()
         expect(orders.filter((second, at) => (orders[at + 5] ?? Infinity) - second < 3_600)).toEqual([]);
       },
     ),
-    { seed: 1, numRuns: 100 },
+    { numRuns: 100 },
   );
 });
 

@@ -3,6 +3,8 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { runSeed } from "../../../../../test/rounds.ts";
+import { createRng } from "../../../../core/rng.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
 import { sha256 } from "../digest.ts";
 import { formatReference } from "../reference.ts";
@@ -125,7 +127,8 @@ test("archives are unpacked, or the message names what packed them", async () =>
   }
   await writeFile(tar, Buffer.from("04224d18aaaaaaaa", "hex"));
   expect(await refusal(load(tar))).toContain("packed by lz4");
-  await writeFile(tar, crypto.getRandomValues(Buffer.alloc(2000, 1)).fill(1, 0, 6));
+  const rng = createRng(runSeed);
+  await writeFile(tar, Buffer.from(Array.from({ length: 2000 }, () => rng.int(256))).fill(1, 0, 6));
   expect(await refusal(load(tar))).toBe(`${tar} is no image archive: it does not begin as a tar file`);
   expect((await readdir(directory)).filter((name) => /^[0-9a-f-]{36}/.test(name))).toEqual([]);
 });
