@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { rounds } from "../test/rounds.ts";
 import { SafetyChecker } from "./checkers/safety.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World } from "./world/world.ts";
@@ -66,7 +67,7 @@ test.each([
 });
 
 test("the copy of a machine never starts what may run only once", async () => {
-  for (let seed = 1; seed <= 14; seed++) {
+  for (let seed = 1; seed <= rounds(7, 14); seed++) {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
     let most = 0;
     world.looked = () => (most = Math.max(most, world.running().length));

@@ -2,12 +2,13 @@
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { seeds } from "../test/rounds.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World } from "./world/world.ts";
 
 const key = { namespace: "default", name: "web" };
 
-test.each([1, 2, 3, 4, 5, 6])(
+test.each(seeds(2, 6))(
   "seed %d: what runs on it serves elsewhere first, it takes nothing new, also after a restart, and takes its share again once it may",
   async (seed) => {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });

@@ -3,13 +3,14 @@ import { defined } from "../src/model/assert.ts";
 import type { HistoryEvent } from "../src/model/event.ts";
 import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { seeds } from "../test/rounds.ts";
 import { lanLink, World } from "./world/world.ts";
 
 const key = { namespace: "default", name: "web" };
 const labelOf = ({ index, kind, replica, cause }: HistoryEvent): string =>
   `${index} ${kind} ${replica ?? ""} ${cause}`;
 
-test.each([1, 2, 3])(
+test.each(seeds(1, 3))(
   "seed %d: who follows a history from outside its cohort sees all of it once, whichever voter dies",
   async (seed) => {
     const world = new World({ seed, nodes: 6, link: lanLink, runtimeFailures: 0, log: logDefaults });

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { seeds } from "../test/rounds.ts";
 import { failover, figures, type Failover } from "./workloads/failover.ts";
 
-const all = seeds(40, 200);
+const all = seeds(15, 200);
 
 for (const victim of ["any", "steward"] as const) {
   test(`the power of ${victim === "any" ? "a random" : "the steward's"} node of three goes, ${all.length} times: whole again in time`, async () => {

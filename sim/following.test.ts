@@ -5,6 +5,7 @@ import type { PortSpec } from "../src/model/spec.ts";
 import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { deploymentIdOf } from "../src/wire/digest.ts";
+import { seeds } from "../test/rounds.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 
 const ports: readonly PortSpec[] = [{ container: 80, published: 8_080, protocol: "tcp" }];
@@ -57,7 +58,7 @@ async function fleetOf(seed: number, nodes: number) {
   return { world, declare };
 }
 
-test.each([1, 2, 3, 21])(
+test.each([...seeds(1, 3), 21])(
   "seed %d: every node knows where published replicas are, and those that ask where others are, whoever dies",
   async (seed) => {
     const { world, declare } = await fleetOf(seed, 6);

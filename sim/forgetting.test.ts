@@ -4,6 +4,7 @@ import { assert, defined } from "../src/model/assert.ts";
 import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { markOf } from "../src/wire/key-chain.ts";
+import { rounds } from "../test/rounds.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 
 const key = { namespace: "default", name: "db" };
@@ -211,7 +212,7 @@ test("each of two machines forgets another one, with no pause between", async ()
 });
 
 test("whatever is lost, cut off or stopped meanwhile, all have the same keys in the end", async () => {
-  for (let seed = 1; seed <= 12; seed++) {
+  for (let seed = 1; seed <= rounds(3, 12); seed++) {
     const fleet = await fleetOf(7, seed);
     const rng = createRng(seed);
     const [others, gone] = [
@@ -239,6 +240,6 @@ test("whatever is lost, cut off or stopped meanwhile, all have the same keys in 
     expect([seed, ...marksOf(fleet)]).toHaveLength(2);
     expect(marksOf(fleet)).not.toContain("the first");
     expect(fleet.failures).toEqual([]);
-    if (seed < 12) await fleet.close();
+    if (seed < rounds(3, 12)) await fleet.close();
   }
 });

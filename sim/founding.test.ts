@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { createRng } from "../src/core/rng.ts";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { rounds } from "../test/rounds.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 
@@ -29,7 +30,7 @@ async function declared(world: World): Promise<void> {
 }
 
 test("the founder loses its power right after its answer: the others have the deployment, and make it whole", async () => {
-  for (let seed = 1; seed <= 12; seed++)
+  for (let seed = 1; seed <= rounds(4, 12); seed++)
     await withFleet(seed, async (world) => {
       await declared(world);
       await world.run(createRng(seed).int(260));
@@ -127,7 +128,7 @@ test("a founding that nobody was told of gives way to a deployment that was acce
     await world.run(40_000);
     expectOnly(world, "r2");
   };
-  for (let seed = 1; seed <= 12; seed++) await withFleet(seed, play, 5);
+  for (let seed = 1; seed <= rounds(3, 12); seed++) await withFleet(seed, play, 5);
 });
 
 test("its only voter looks for its fleet before it brings a founding back", async () => {
@@ -142,7 +143,7 @@ test("its only voter looks for its fleet before it brings a founding back", asyn
     await world.run(25_000);
     expectOnly(world, "r2");
   };
-  for (let seed = 1; seed <= 4; seed++) await withFleet(seed, play, 2);
+  for (let seed = 1; seed <= rounds(2, 4); seed++) await withFleet(seed, play, 2);
 });
 
 test("a steward that waits for the guardians' word is not taken for one whose charter they lost", async () => {
@@ -170,7 +171,8 @@ test("a steward that waits for the guardians' word is not taken for one whose ch
     await world.run(25_000);
     expectOnly(world, "r2");
   };
-  for (let seed = 1; seed <= 24; seed++) await withFleet(seed, async (world) => play(world, seed), 5);
+  for (let seed = 1; seed <= rounds(6, 24); seed++)
+    await withFleet(seed, async (world) => play(world, seed), 5);
 });
 
 test("a node that is leaving its fleet gets no vote in a new cohort", async () => {

@@ -2,9 +2,10 @@
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { seeds } from "../test/rounds.ts";
 import { lanLink, World } from "./world/world.ts";
 
-test.each([1, 2, 3])(
+test.each(seeds(1, 3))(
   "seed %d: every node tells the same of it, also after its agent was killed",
   async (seed) => {
     const world = new World({ seed, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults });

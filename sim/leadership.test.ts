@@ -2,10 +2,11 @@
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { seeds } from "../test/rounds.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World } from "./world/world.ts";
 
-test.each([1, 2, 3])(
+test.each(seeds(1, 3))(
   "seed %d: who leads on a machine that fills up is succeeded by one with room, once",
   async (seed) => {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });

@@ -4,6 +4,7 @@ import { defined } from "../src/model/assert.ts";
 import { ProblemError } from "../src/model/problem.ts";
 import { waitingProgram } from "../src/adapters/runtimes/memory-machine.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { seeds } from "../test/rounds.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World } from "./world/world.ts";
 
@@ -72,7 +73,7 @@ test.each([1, 2, 3, 4, 5, 6])(
   },
 );
 
-test.each([1, 2, 3, 4, 5, 6, 7, 8, 9, 10])(
+test.each(seeds(3, 10))(
   "seed %d: of three nodes the steward's leaves, and no write waits for an election",
   async (seed) => {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
@@ -132,7 +133,7 @@ test.each([1, 2, 3, 4, 5, 6])(
   },
 );
 
-test.each([1, 2, 3])(
+test.each(seeds(1, 3))(
   "seed %d: a node stays, and says why, where nobody can take its vote over",
   async (seed) => {
     const world = new World({ seed, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults });

@@ -23,10 +23,15 @@ test("storms over a store", async () => {
 });
 
 test("a clock at a fifth of the speed gives two holders", async () => {
-  // Which seed shows it changes with each message that agents send.
+  // The seed that shows the fault changes with the messages that agents send, so the search begins at the last known one.
+  const knownSeed = 22;
   let problems = "";
-  for (let seed = 1; seed <= 40 && !problems.includes("two holders"); seed++)
+  for (let seed = knownSeed; seed < knownSeed + 100; seed++) {
     problems = (await storeStorm(seed, 0.2)).problems.join();
+    if (!problems.includes("two holders")) continue;
+    if (seed !== knownSeed) console.log(`set knownSeed to ${seed} to skip ${seed - knownSeed} storms`);
+    break;
+  }
   expect(problems).toContain("two holders");
 });
 

@@ -187,7 +187,7 @@ async function leftAfterMs(seed: number): Promise<number | undefined> {
 
 test("a node that dies has left every other node's services after a second, seldom two", async () => {
   const times: number[] = [];
-  for (let seed = 1; seed <= rounds(10, 20); seed += 1) times.push((await leftAfterMs(seed)) ?? 0);
+  for (let seed = 1; seed <= rounds(6, 20); seed += 1) times.push((await leftAfterMs(seed)) ?? 0);
   const [middle = Infinity, worst = Infinity] = [times.length / 2, times.length - 1].map(
     (at) => times.toSorted((a, b) => a - b)[at],
   );

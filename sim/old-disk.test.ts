@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
-import { rounds } from "../test/rounds.ts";
+import { rounds, seeds } from "../test/rounds.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { storm } from "./workloads/storm.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
@@ -11,7 +11,7 @@ const key = { namespace: "default", name: "web" };
 const isSteward = ({ agent }: SimulatedNode): boolean =>
   agent?.cohorts().some((group) => group.isSteward) ?? false;
 
-test.each([1, 2, 3, 4, 5, 6])(
+test.each(seeds(2, 6))(
   "seed %d: a voter that forgot learns anew, and then another machine can be lost",
   async (seed) => {
     const said: string[] = [];
@@ -64,7 +64,7 @@ test.each([1, 2, 3, 4, 5, 6])(
   },
 );
 
-test.each([1, 2, 3, 4])(
+test.each(seeds(2, 4))(
   "seed %d: the only voter forgot, and the other node follows it again",
   async (seed) => {
     const said: string[] = [];

@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { seeds } from "../test/rounds.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World } from "./world/world.ts";
 
@@ -58,7 +59,7 @@ test.each([
   }
 });
 
-test.each([1, 2, 3])(
+test.each(seeds(1, 3))(
   "seed %d: nor when its machine is back after it left, and has nothing of it",
   async (seed) => {
     const starts: string[] = [];

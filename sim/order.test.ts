@@ -46,7 +46,7 @@ async function fleetOf(seed: number) {
   return { world, declare, view, remove, runs };
 }
 
-test.each([1, 2, 3])(
+test.each(seeds(1, 3))(
   "seed %d: stewards die while they wait, and what was seen stays seen when all machines lose power",
   async (seed) => {
     const { world, declare, view, remove, runs } = await fleetOf(seed);

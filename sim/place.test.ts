@@ -34,7 +34,7 @@ function whereabouts(world: World, name: string): readonly string[] {
     .toSorted();
 }
 
-test.each([1, 2, 3, 4, 5, 6, 7, 8])(
+test.each(seeds(3, 8))(
   "seed %d: of deployments that are founded at once, none shares a node with one that it is to be apart from",
   async (seed) =>
     inWorld(seed, 4, async (world) => {
@@ -59,7 +59,7 @@ test.each([1, 2, 3, 4, 5, 6, 7, 8])(
     }),
 );
 
-test.each([1, 2, 3, 4])(
+test.each(seeds(2, 4))(
   "seed %d: what stands where a label is gone moves to where there is one, and nobody is without it meanwhile",
   async (seed) =>
     inWorld(seed, 4, async (world) => {
@@ -88,7 +88,7 @@ test.each([1, 2, 3, 4])(
     }),
 );
 
-test.each([1, 2, 3, 4, 5, 6])(
+test.each(seeds(2, 6))(
   "seed %d: what runs everywhere has one replica on each node for it, whoever comes, goes and is marked",
   async (seed) =>
     inWorld(seed, 4, async (world) => {
@@ -146,7 +146,7 @@ test.each(seeds(2, 8))(
   },
 );
 
-test.each([1, 2, 3])("seed %d: replicas are spread over zones before they are over nodes", async (seed) => {
+test.each(seeds(1, 3))("seed %d: replicas are spread over zones before they are over nodes", async (seed) => {
   const zones = ["a", "a", "a", "b"];
   const world = new World({ seed, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults, zones });
   try {

@@ -93,7 +93,7 @@ async function inFleet(seed: number, nodes: number, act: (fleet: Fleet) => Promi
   }
 }
 
-test.each([1, 2, 3, 4, 5, 6])(
+test.each(seeds(2, 6))(
   "seed %d: in a full fleet the least important make room, no more than it takes, and say for whom",
   async (seed) =>
     inFleet(seed, 3, async (fleet) => {
@@ -115,7 +115,7 @@ test.each([1, 2, 3, 4, 5, 6])(
     }),
 );
 
-test.each([1, 2, 3])("seed %d: who is displaced goes where there is room", async (seed) =>
+test.each(seeds(1, 3))("seed %d: who is displaced goes where there is room", async (seed) =>
   inFleet(seed, 2, async (fleet) => {
     await fleet.declare(bigOf("batch", 4, "low"));
     await fleet.comesTo({ batch: 4 });
@@ -128,7 +128,7 @@ test.each([1, 2, 3])("seed %d: who is displaced goes where there is room", async
   }),
 );
 
-test.each([1, 2, 3])("seed %d: equals leave each other alone, and so does an update", async (seed) =>
+test.each(seeds(1, 3))("seed %d: equals leave each other alone, and so does an update", async (seed) =>
   inFleet(seed, 3, async (fleet) => {
     await fleet.declare(bigOf("web", 4, "high"));
     await fleet.declare(bigOf("batch", 2, "low"));

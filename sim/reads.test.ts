@@ -2,11 +2,12 @@ import { expect, test } from "bun:test";
 import { defined } from "../src/model/assert.ts";
 import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { seeds } from "../test/rounds.ts";
 import { lanLink, World } from "./world/world.ts";
 
 const key = { namespace: "default", name: "web" };
 
-test.each([1, 2])(
+test.each(seeds(1, 2))(
   "seed %d: a steward that has just been elected says nothing older than what was acknowledged",
   async (seed) => {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
@@ -36,7 +37,7 @@ test.each([1, 2])(
   },
 );
 
-test.each([1, 2, 3])(
+test.each(seeds(1, 3))(
   "seed %d: after a power cut, the first steward counts no replica that ran only before it",
   async (seed) => {
     const world = new World({ seed, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });

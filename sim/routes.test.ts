@@ -6,7 +6,7 @@ import type { Route } from "../src/model/route.ts";
 import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { pause } from "../src/ports/clock.ts";
-import { rounds } from "../test/rounds.ts";
+import { rounds, seeds } from "../test/rounds.ts";
 import { lanLink, World, type SimulatedNode, type WorldOptions } from "./world/world.ts";
 
 const key = { namespace: "shop", name: "web" };
@@ -109,7 +109,7 @@ async function inFleet(
   }
 }
 
-test.each([1, 2, 3])("seed %d: N5 holds for programs, also after a machine has died", async (seed) =>
+test.each(seeds(2, 3))("seed %d: N5 holds for programs, also after a machine has died", async (seed) =>
   inFleet(seed, async ({ world, proxies, stops, lead, declare }) => {
     const proxy = lead(world.node(1), 300);
     lead(world.node(2), 20);

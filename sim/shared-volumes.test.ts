@@ -3,7 +3,7 @@ import { assert, defined } from "../src/model/assert.ts";
 import type { DeploymentSpec } from "../src/model/spec.ts";
 import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
-import { seeds } from "../test/rounds.ts";
+import { rounds, seeds } from "../test/rounds.ts";
 import { copiesOfSharedVolumes } from "./checkers/shared-volumes.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 
@@ -69,7 +69,7 @@ function runsTogether(world: World): boolean {
 }
 
 test("deployments that are founded at the same moment find one another's files, within two seconds", async () => {
-  for (let seed = 1; seed <= 5; seed++) {
+  for (let seed = 1; seed <= rounds(2, 5); seed++) {
     const world = worldOf(seed);
     try {
       await world.boot();

@@ -5,6 +5,7 @@ import type { ReplicaEndpoint } from "../src/model/network/endpoints.ts";
 import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { deploymentIdOf } from "../src/wire/digest.ts";
+import { seeds } from "../test/rounds.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 
 const key = { namespace: "default", name: "web" };
@@ -79,29 +80,32 @@ async function leadingFleet(seed: number, nodes: number) {
   return { world, stops, routes, deployments, ask };
 }
 
-test.each([1, 2, 3])("seed %d: no node leads connections to a replica that is told to stop", async (seed) => {
-  const { world, stops, routes, deployments, ask } = await leadingFleet(seed, 5);
-  try {
-    await ask(12, (options) => deployments.declare(specOf(12, 1), options));
-    await world.run(100);
-    for (const list of routes.values()) expect(list).toHaveLength(12);
-    await ask(12, (options) => deployments.declare(specOf(12, 2), options));
-    await ask(12, (options) => deployments.restart(key, options));
-    const before = stops.length;
-    world.leave(world.node(5));
-    expect(await world.until(() => world.node(5).isGone, 20_000)).toBe(true);
-    expect(stops.length).toBeGreaterThan(before);
-    routes.delete(world.node(5));
-    await ask(4, (options) => deployments.scale(key, 4, options));
-    await ask(0, (options) => deployments.delete(key, options));
-    await world.run(2_000);
-    expect(stops.length).toBeGreaterThanOrEqual(12 + 12 + 12);
-    expect(stops.filter(({ ledBy }) => ledBy.length > 0)).toEqual([]);
-    expect(world.failures).toEqual([]);
-  } finally {
-    await world.close();
-  }
-});
+test.each(seeds(1, 3))(
+  "seed %d: no node leads connections to a replica that is told to stop",
+  async (seed) => {
+    const { world, stops, routes, deployments, ask } = await leadingFleet(seed, 5);
+    try {
+      await ask(12, (options) => deployments.declare(specOf(12, 1), options));
+      await world.run(100);
+      for (const list of routes.values()) expect(list).toHaveLength(12);
+      await ask(12, (options) => deployments.declare(specOf(12, 2), options));
+      await ask(12, (options) => deployments.restart(key, options));
+      const before = stops.length;
+      world.leave(world.node(5));
+      expect(await world.until(() => world.node(5).isGone, 20_000)).toBe(true);
+      expect(stops.length).toBeGreaterThan(before);
+      routes.delete(world.node(5));
+      await ask(4, (options) => deployments.scale(key, 4, options));
+      await ask(0, (options) => deployments.delete(key, options));
+      await world.run(2_000);
+      expect(stops.length).toBeGreaterThanOrEqual(12 + 12 + 12);
+      expect(stops.filter(({ ledBy }) => ledBy.length > 0)).toEqual([]);
+      expect(world.failures).toEqual([]);
+    } finally {
+      await world.close();
+    }
+  },
+);
 
 test("a node that does not answer holds an update up once, and not for long", async () => {
   const { world, stops, deployments, ask } = await leadingFleet(4, 5);

@@ -7,7 +7,7 @@ import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World } from "./world/world.ts";
 
 const key = { namespace: "default", name: "web" };
-const seeds = rounds(4, 10);
+const seeds = rounds(2, 10);
 
 /**
  * Writes one after the other from a node that lives, while the steward's machine loses power:

@@ -79,7 +79,7 @@ function troubled(seed: number, hasPort = false) {
   return { world, replicas, image: `web:${version}` };
 }
 
-const all = seeds(70, 400);
+const all = seeds(30, 400);
 
 describe("a cohort under faults", () => {
   test("in the end everything wanted runs exactly once, and then nothing happens any more", () => {

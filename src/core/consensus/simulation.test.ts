@@ -3,7 +3,7 @@ import { createRng } from "../rng.ts";
 import { seeds } from "../../../test/rounds.ts";
 import { SimulatedGroup } from "./testing/simulated-group.ts";
 
-const all = seeds(100, 1_000);
+const all = seeds(40, 1_000);
 
 function runSeed(seed: number): SimulatedGroup {
   try {
@@ -31,7 +31,7 @@ test("groups stay safe under faults and recover from them", () => {
     totals.rests += counts.rests;
   }
   console.log(`${all.length} seeds: ${JSON.stringify(totals)}`);
-  if (all.length < 100) return;
+  if (all.length === 1) return;
   for (const count of Object.values(totals)) expect(count).toBeGreaterThan(all.length / 2);
 });
 

@@ -1,5 +1,6 @@
 /** Seeded fleets in which several nodes found one deployment at the same time, and one of them may lose its power. */
 import { expect, test } from "bun:test";
+import { rounds } from "../../../test/rounds.ts";
 import { defined } from "../../model/assert.ts";
 import { createRng } from "../rng.ts";
 import { PlayedFleet } from "./testing/played-fleet.ts";
@@ -22,8 +23,9 @@ function play(seed: number): PlayedFleet {
 }
 
 test("F1, F6, F8, F9: of foundings at the same time one is accepted, and it alone is left", () => {
+  const count = rounds(200, 600);
   let accepted = 0;
-  for (let seed = 1; seed <= 600; seed++) {
+  for (let seed = 1; seed <= count; seed++) {
     const fleet = play(seed);
     const kept = new Set(fleet.nodes.flatMap(({ disk }) => [...disk.keys()]));
     expect({ seed, breaches: fleet.breaches }).toEqual({ seed, breaches: [] });
@@ -34,5 +36,5 @@ test("F1, F6, F8, F9: of foundings at the same time one is accepted, and it alon
       expect({ seed, touched: fleet.touched() }).toEqual({ seed, touched: [group] });
     accepted += fleet.accepted.size;
   }
-  expect(accepted).toBeGreaterThan(500);
+  expect(accepted).toBeGreaterThan((count * 5) / 6);
 });

@@ -26,7 +26,7 @@ function simulate(seed: number): SimulatedNode {
   return node;
 }
 
-const all = seeds(100, 1_000);
+const all = seeds(40, 1_000);
 
 test(`K1 to K11 hold over ${all.length} seeds`, () => {
   let restarts = 0;

@@ -5,8 +5,8 @@ import { lan, SimulatedFleet, type NetworkFaults, type SimulatedNode } from "./t
 
 const lossy: NetworkFaults = { lossShare: 0.1, duplicationShare: 0.05, delayMinMs: 0.2, delayMaxMs: 15 };
 
-function settled(seed: number, count: number, faults: NetworkFaults = lan): SimulatedFleet {
-  const fleet = new SimulatedFleet(seed, { count, faults });
+function settled(seed: number, count: number, faults: NetworkFaults = lan, isTraced = false): SimulatedFleet {
+  const fleet = new SimulatedFleet(seed, { count, faults, isTraced });
   fleet.startAll();
   const took = fleet.runUntil(() => fleet.hasConverged(), 20_000);
   expect({ seed, converged: took !== undefined }).toEqual({ seed, converged: true });
@@ -53,7 +53,7 @@ describe("detection", () => {
 
   test.each([5, 10, 50])("a powered-off node of %d is dead for all in seconds", (count) => {
     const times: number[] = [];
-    for (let seed = 1; seed <= (count === 50 ? 6 : 30); seed++) {
+    for (let seed = 1; seed <= (count === 50 ? rounds(2, 6) : rounds(10, 30)); seed++) {
       const fleet = settled(seed, count);
       const victim = fleet.node(fleet.rng.int(count));
       fleet.powerOff(victim);
@@ -79,7 +79,7 @@ describe("detection", () => {
 
   test("the first probe of a failed member begins about e/(e-1) = 1.58 periods after it fails (SWIM 3.3)", () => {
     const periods: number[] = [];
-    for (let seed = 1; seed <= 40; seed++) {
+    for (let seed = 1; seed <= rounds(15, 40); seed++) {
       const fleet = settled(seed, 30);
       const victim = fleet.node(fleet.rng.int(30));
       fleet.powerOff(victim);
@@ -100,7 +100,7 @@ describe("detection", () => {
 
 describe("no false deaths", () => {
   test.each([3, 6, 30])("while a third of %d nodes freezes for 1 to 8 s at a time", (count) => {
-    for (let seed = 1; seed <= (count === 30 ? 3 : 12); seed++) {
+    for (let seed = 1; seed <= (count === 30 ? rounds(1, 3) : rounds(4, 12)); seed++) {
       const fleet = settled(seed, count);
       const starved = fleet.nodes.slice(0, count / 3);
       const keepFreezing = (node: SimulatedNode): void => {
@@ -114,7 +114,7 @@ describe("no false deaths", () => {
   });
 
   test("with a tenth of the datagrams lost, some doubled, for a minute", () => {
-    for (let seed = 1; seed <= 15; seed++) {
+    for (let seed = 1; seed <= rounds(10, 15); seed++) {
       const fleet = settled(seed, 3 + (seed % 10), lossy);
       fleet.run(60_000);
       expect({ seed, deaths: fleet.deaths() }).toEqual({ seed, deaths: [] });
@@ -154,7 +154,7 @@ describe("members that are far", () => {
   ])(
     "of %d, %d with a round trip of %d ms: none is declared dead, or suspected once it is known",
     (count, far, ms) => {
-      for (let seed = 1; seed <= (count === 30 ? 1 : 5); seed++) {
+      for (let seed = 1; seed <= (count === 30 ? 1 : rounds(2, 5)); seed++) {
         const fleet = withFar(seed, count, far, ms);
         fleet.run(30_000);
         expect([seed, fleet.deaths(), suspicions(fleet, 30_000)]).toEqual([seed, [], 0]);
@@ -257,7 +257,7 @@ describe("a refused probe", () => {
 describe("coming together", () => {
   test.each([3, 7, 30])("%d nodes split for at least 20 s are one fleet again within 2.5 s", (count) => {
     const times: number[] = [];
-    for (let seed = 1; seed <= (count === 30 ? 4 : 30); seed++) {
+    for (let seed = 1; seed <= (count === 30 ? rounds(1, 4) : rounds(10, 30)); seed++) {
       const fleet = settled(seed, count);
       const cut = 1 + fleet.rng.int(count - 1);
       fleet.partition(fleet.nodes.slice(0, cut), fleet.nodes.slice(cut));
@@ -454,7 +454,7 @@ describe("leaving, news and memory", () => {
 
   test("a quiet fleet costs each node the same few datagrams a second, and none is too long", () => {
     for (const count of [3, 10, 50]) {
-      const fleet = settled(11, count);
+      const fleet = settled(11, count, lan, true);
       fleet.run(20_000);
       const before = fleet.datagrams;
       fleet.run(20_000);
@@ -492,7 +492,7 @@ describe("leaving, news and memory", () => {
 
 test("the same seed gives the same trace, another seed another", () => {
   const trace = (seed: number): number => {
-    const fleet = new SimulatedFleet(seed, { count: 6, faults: lossy });
+    const fleet = new SimulatedFleet(seed, { count: 6, faults: lossy, isTraced: true });
     fleet.startAll();
     fleet.run(5_000);
     fleet.freeze(fleet.node(1), 3_000);

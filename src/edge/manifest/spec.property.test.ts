@@ -357,7 +357,7 @@ function parsedOne(manifest: string): DeploymentSpec {
   return only;
 }
 
-const runs = { numRuns: rounds(100, 1_000) };
+const runs = { numRuns: rounds(50, 1_000) };
 
 describe("every spec", () => {
   test("comes back from a manifest, a request's body, the wire and its bytes as it was", () => {

@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { rounds } from "../../../test/rounds.ts";
 import { createRng, type Rng } from "../../core/rng.ts";
 import { BlockClaim, youngMs, yieldMs, type OtherClaim } from "./block-claim.ts";
 import { usualRange } from "./blocks.ts";
@@ -126,8 +127,9 @@ test("a thousand nodes that join at once come to a block each, and stay there", 
 });
 
 test("after cuts, joins and restarts nobody shares a block, and who had one alone has it still", () => {
+  const count = rounds(3, 10);
   let quarrels = 0;
-  for (let seed = 1; seed <= 10; seed += 1) {
+  for (let seed = 1; seed <= count; seed += 1) {
     const rng = createRng(seed);
     const fleet = new Fleet(seed, 400);
     fleet.add(200);
@@ -148,7 +150,7 @@ test("after cuts, joins and restarts nobody shares a block, and who had one alon
     expectApart(fleet);
     expect(alone.map(({ claim }) => claim.block)).toEqual(had);
   }
-  expect(quarrels).toBeGreaterThan(5);
+  expect(quarrels).toBeGreaterThan(count / 2);
 });
 
 const other = (id: string, block: number): OtherClaim => ({ id, block, isPresent: true });

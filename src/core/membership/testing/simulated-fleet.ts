@@ -2,7 +2,7 @@
  * A small seeded world for the membership tests: nodes with inboxes, a network that delays, loses, doubles and
  * partitions, machines that lose power, agents that stop, and nodes that freeze. Virtual time only.
  */
-import { defined } from "../../../model/assert.ts";
+import { assert, defined } from "../../../model/assert.ts";
 import type { MemberRecord, MemberStatus } from "../../../model/member.ts";
 import type { Instant } from "../../machine.ts";
 import { createRng, type Rng } from "../../rng.ts";
@@ -61,8 +61,9 @@ export class SimulatedFleet {
   datagrams = 0;
   /** When pings were sent, by anybody. */
   readonly pings: Instant[] = [];
-  /** Longest datagram in JSON characters. */
-  longestDatagram = 0;
+  #longestDatagram = 0;
+  /** Whether `traceHash` and `longestDatagram` are kept up to date, which serializes every effect. */
+  readonly #isTraced: boolean;
   readonly #options: MembershipOptions;
   readonly #cuts = new Set<string>();
   #queue: Scheduled[] = [];
@@ -71,9 +72,15 @@ export class SimulatedFleet {
 
   constructor(
     seed: number,
-    settings: { count: number; faults?: NetworkFaults; options?: Partial<MembershipOptions> },
+    settings: {
+      count: number;
+      faults?: NetworkFaults;
+      options?: Partial<MembershipOptions>;
+      isTraced?: boolean;
+    },
   ) {
     this.rng = createRng(seed);
+    this.#isTraced = settings.isTraced ?? false;
     this.faults = settings.faults ?? lan;
     this.#options = { ...membershipDefaults, ...settings.options };
     for (let index = 0; index < settings.count; index++) {
@@ -108,7 +115,14 @@ export class SimulatedFleet {
 
   /** A number that depends on every effect of every node and on its time. */
   get traceHash(): number {
+    assert(this.#isTraced, "the fleet is traced");
     return this.#hash >>> 0;
+  }
+
+  /** The length of the longest datagram in JSON characters. */
+  get longestDatagram(): number {
+    assert(this.#isTraced, "the fleet is traced");
+    return this.#longestDatagram;
   }
 
   run(forMs: number): void {
@@ -240,12 +254,13 @@ export class SimulatedFleet {
   }
 
   #carryOut(node: SimulatedNode, effect: MembershipEffect): void {
-    this.#mix(`${this.now}|${node.index}|${JSON.stringify(effect)}`);
+    if (this.#isTraced) this.#mix(`${this.now}|${node.index}|${JSON.stringify(effect)}`);
     switch (effect.kind) {
       case "send": {
         this.datagrams += 1;
         if (effect.message.kind === "ping") this.pings.push(this.now);
-        this.longestDatagram = Math.max(this.longestDatagram, JSON.stringify(effect.message).length);
+        if (this.#isTraced)
+          this.#longestDatagram = Math.max(this.#longestDatagram, JSON.stringify(effect.message).length);
         const input = { kind: "datagram", from: node.address, message: effect.message } as const;
         this.#transmit(node, effect.to, (to) => this.feed(to, input));
         return;
