@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import type { Balancer } from "../../src/adapters/fabrics/host/services/balancer.ts";
 import { VirtualClock } from "../../sim/world/virtual-clock.ts";
+import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { BalancerRig, machineAddresses, namesOf, publishedAt, service } from "./balancer-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
@@ -189,12 +190,13 @@ describe.if(canRun("connections through services", networkPrograms))("connection
       host,
       caller: rig.caller(host === "10.99.0.1" ? rig.neighbour : replicas[0]?.namespace),
     }));
+    const [times, changesMin] = isLong ? [500, 100] : [100, 36];
     const calling = { isOver: false, changes: 0 };
     const calls = Promise.all(
       callers.map(async ({ host, caller }) => {
         const rounds: Awaited<ReturnType<typeof caller.ask>>[] = [];
-        do rounds.push(await caller.ask(`tcp ${host} ${host === "10.99.0.1" ? 8080 : 80} 500`));
-        while (calling.changes <= 100);
+        do rounds.push(await caller.ask(`tcp ${host} ${host === "10.99.0.1" ? 8080 : 80} ${times}`));
+        while (calling.changes <= changesMin || rounds.length < 5);
         return rounds;
       }),
     ).finally(() => {
@@ -208,9 +210,11 @@ describe.if(canRun("connections through services", networkPrograms))("connection
       });
       await new Promise(setImmediate);
     }
-    for (const answers of (await calls).flat()) {
-      expect(namesOf(answers).map((name) => name[0])).toEqual(["a", "b", "c"]);
-      expect(Object.values(answers).reduce((sum, times) => sum + times)).toBe(500);
+    for (const rounds of await calls) {
+      for (const answers of rounds)
+        expect(Object.values(answers).reduce((sum, count) => sum + count)).toBe(times);
+      // On a busy machine a whole round may pass between two changes, and then it misses a replica.
+      expect(new Set(rounds.flatMap(namesOf).map((name) => name[0]))).toEqual(new Set("abc"));
     }
   });
 

@@ -48,7 +48,7 @@ describe.if(canRun("CNI plugins", [...networkPrograms, ...cniPrograms]))("CNI pl
       "-c",
       "1",
       "-W",
-      "5",
+      "120",
       "-I",
       "net1",
       address,

@@ -22,7 +22,7 @@ import {
   type ContainerStatus,
   type ExecSession,
 } from "../../src/ports/container-runtime.ts";
-import { rounds } from "../rounds.ts";
+import { isLong, rounds } from "../rounds.ts";
 import { backgroundCleanup } from "../contract/background-cleanup.ts";
 import { rejection } from "../contract/runtime-rejection.ts";
 import { waitFor } from "../wait-for.ts";
@@ -45,6 +45,8 @@ for (const program of ociPrograms()) {
   const isSandbox = program === "runsc";
   const what = `confinement by ${program}`;
   describe.if(canRun(what, [...containerPrograms, program]))(what, () => {
+    /** A test of something that Muster does before any runtime starts. Only the long run repeats it for each runtime. */
+    const testOnce = test.if(isLong || program === "runc");
     let rig: OciRig;
     let runtime: ContainerRuntime;
 
@@ -333,7 +335,7 @@ for (const program of ociPrograms()) {
           });
 
         for (const user of users)
-          test(`fill a new volume there, once ${JSON.stringify(user)}`, async () => {
+          testOnce(`fill a new volume there, once ${JSON.stringify(user)}`, async () => {
             const source = directory("volume");
             const changes = {
               ...user,
@@ -347,7 +349,7 @@ for (const program of ociPrograms()) {
             expect(await outputOf("ls /kept; cat /kept/new", changes)).toBe("new\nown\n");
           });
 
-        test("fill a new volume on another disk, and leave nothing beside it", async () => {
+        testOnce("fill a new volume on another disk, and leave nothing beside it", async () => {
           const disk = mkdtempSync("/dev/shm/muster-volumes-");
           try {
             const source = join(disk, "volume");
@@ -438,7 +440,7 @@ for (const program of ociPrograms()) {
         expect(readdirSync(join(rig.options.root, "sandboxes"))).toEqual([]);
       });
 
-      test("what a lost machine leaves of it is made anew", async () => {
+      testOnce("what a lost machine leaves of it is made anew", async () => {
         await runtime.list();
         mkdirSync(join(rig.options.root, "sandboxes/replica-7/shm"), { recursive: true });
         writeFileSync(join(rig.options.root, "sandboxes/replica-7/ipc"), "");
@@ -448,7 +450,7 @@ for (const program of ociPrograms()) {
         expect((await runtime.list()).map(({ phase }) => phase)).toEqual(["running", "running", "running"]);
       });
 
-      test("has bounded memory of its own where the data directory is in memory already", async () => {
+      testOnce("has bounded memory of its own where the data directory is in memory already", async () => {
         await runtime.list();
         const sandboxes = join(rig.options.root, "sandboxes");
         await Bun.$`mount -t tmpfs tmpfs ${sandboxes}`.quiet();

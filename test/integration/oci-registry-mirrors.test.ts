@@ -8,7 +8,7 @@ import type { OciImageStoreOptions } from "../../src/adapters/images/oci/oci-ima
 import { KernelMounts } from "../../src/adapters/runtimes/oci/kernel-mounts.ts";
 import { mountOverlay } from "../../src/adapters/runtimes/oci/overlay.ts";
 import { ImageError } from "../../src/ports/image-store.ts";
-import { rounds } from "../rounds.ts";
+import { isLong, rounds } from "../rounds.ts";
 import { openOciStore, type OciStoreHarness } from "./oci-store-harness.ts";
 import { type ImageServer, serveImage, startImageServer } from "./served-image.ts";
 
@@ -129,8 +129,8 @@ describe.skipIf(isSkipped)("registries and their mirrors", () => {
     expect(await readdir(join(root, "staging"))).toEqual([]);
   });
 
-  test("two hundred layers are pulled, and mounted in their order", async () => {
-    const count = 200;
+  test("more layers than fit in a mount's options are pulled, and mounted in their order", async () => {
+    const count = isLong ? 200 : 50;
     const many = serveImage(
       Array.from({ length: count }, (_, at) => [
         { path: `own-${at}`, data: `${at}` },
@@ -141,6 +141,7 @@ describe.skipIf(isSkipped)("registries and their mirrors", () => {
     const { store } = await open({});
     const { layers } = await store.ensure(`${registry.host}/many:1`, { signal });
     expect(layers).toHaveLength(count);
+    expect(layers.join(":").length).toBeGreaterThan(4_096);
     const [upper, work, target] = ["upper", "work", "merged"].map((name) => join(directory, name));
     for (const path of [upper, work, target]) await mkdir(path ?? "");
     const mounts = new KernelMounts();

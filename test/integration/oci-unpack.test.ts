@@ -15,6 +15,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { TreeCalls, nodeTypes, openFlags } from "../../src/linux/tree-calls.ts";
 import type { Image } from "../../src/ports/image-store.ts";
+import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { openOciStore, type OciStoreHarness, unpackCommand } from "./oci-store-harness.ts";
 import {
@@ -25,6 +26,7 @@ import {
   run,
   startRegistry,
   type TestRegistry,
+  uploadLayout,
 } from "./registry.ts";
 import { type ArchiveEntry, tarArchive } from "./tar-archive.ts";
 import { listTree } from "./tree-listing.ts";
@@ -57,7 +59,9 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
 
   async function pull(...flags: readonly string[]): Promise<Image> {
     const reference = `${registry.host}/compare/app:1`;
-    await pushLayout(layout, "1", reference, flags);
+    await (flags.length === 0
+      ? uploadLayout(layout, "1", reference)
+      : pushLayout(layout, "1", reference, flags));
     return harness.store.ensure(reference, { signal: new AbortController().signal });
   }
 
@@ -272,7 +276,7 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
     makeRichTree(tree);
     await run("umoci", "insert", "--image", image(), tree, "/rich");
     const reference = `${registry.host}/compare/other:1`;
-    await pushLayout(layout, "1", reference);
+    await uploadLayout(layout, "1", reference);
     const second = await harness.store.ensure(reference, { signal: new AbortController().signal });
     expect(second.layers[0]).toBe(first.layers[0] ?? "");
     expect(second.layers).toHaveLength(2);
@@ -316,7 +320,7 @@ function makeRichTree(root: string, longNameBytes = 220): void {
   };
   file("file", "content");
   file("empty", "");
-  file("big", Buffer.alloc(3_000_000, "0123456789abcdef"), 0o600);
+  file("big", Buffer.alloc(isLong ? 3_000_000 : 1_200_000, "0123456789abcdef"), 0o600);
   file("setuid", "#!", 0o4755);
   file("setgid", "#!", 0o2711);
   file("dir/owned", "someone else's", 0o440);

@@ -10,6 +10,9 @@ import { canRun, networkPrograms } from "./machine-needs.ts";
 import { NetworkParties } from "./network-parties.ts";
 import { deployment, fleetPrefix, OverlayRig, serviceOf, type Asker } from "./overlay-rig.ts";
 
+/** The kernel picks a replica at random. This many requests miss one of six less than once in ten million tries. */
+const times = 100;
+
 describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of the host fabric", () => {
   let rig: OverlayRig;
   const endpoints: Endpoint[] = [];
@@ -63,9 +66,9 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
       expect(await askers(`${protocol} ${third.ipv4} 80 1`, from.networkNamespace)).toEqual(["r2"]);
       expect(await askers(`${protocol} ${third.ipv6} 80 1`, from.networkNamespace)).toEqual(["r2"]);
       for (const address of [services[0], service6])
-        expect(await askers(`${protocol} ${address} 80 60`, from.networkNamespace)).toEqual(all);
+        expect(await askers(`${protocol} ${address} 80 ${times}`, from.networkNamespace)).toEqual(all);
       for (const address of ["10.77.0.1", "10.77.0.3", "fd77::1", "fd77::3"])
-        expect(await askers(`${protocol} ${address} 8080 60`, from.networkNamespace)).toEqual(all);
+        expect(await askers(`${protocol} ${address} 8080 ${times}`, from.networkNamespace)).toEqual(all);
     });
 
   test("a program asks from one port by all addresses there are, and each answers", async () => {
@@ -79,7 +82,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
   test("from outside each machine leads to all replicas, which see who asks", async () => {
     const outside = rig.asker(rig.outside);
     for (const address of ["10.77.0.1", "fd77::2"]) {
-      const answers = Object.keys(await outside.ask(`tcp ${address} 8080 60`)).toSorted();
+      const answers = Object.keys(await outside.ask(`tcp ${address} 8080 ${times}`)).toSorted();
       expect(answers).toEqual(
         all.map((name) => `${name} ${address.startsWith("f") ? "fd77::100" : "10.77.0.100"}`),
       );
@@ -95,7 +98,10 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
       `${services[0]} 80`,
       `${service6} 80`,
     ])
-      expect({ line, answers: await askers(`tcp ${line} 60`, namespace) }).toEqual({ line, answers: all });
+      expect({ line, answers: await askers(`tcp ${line} ${times}`, namespace) }).toEqual({
+        line,
+        answers: all,
+      });
   });
 
   test("by published ports of their own node replicas are seen as themselves", async () => {
@@ -105,7 +111,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     const asker = rig.asker(from.networkNamespace);
     const chosen = own.chosenPorts[0]?.published;
     expect(await asker.ask(`tcp 10.77.0.1 ${chosen} 1`)).toEqual({ [`own ${from.ipv4}`]: 1 });
-    expect(Object.keys(await asker.ask("tcp 10.77.0.1 8080 60"))).toContain(`r4 ${from.ipv4}`);
+    expect(Object.keys(await asker.ask(`tcp 10.77.0.1 8080 ${times}`))).toContain(`r4 ${from.ipv4}`);
     await machine.fabricCall("detach", "web-9");
   });
 
@@ -195,7 +201,7 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
   test("what an agent set up goes on when it is killed, and goes when the machine leaves", async () => {
     const machine = defined(rig.machines[0], "a machine");
     const outside = rig.asker(rig.outside);
-    const ask = async () => Object.keys(await outside.ask("tcp 10.77.0.1 8080 60")).toSorted();
+    const ask = async () => Object.keys(await outside.ask(`tcp 10.77.0.1 8080 ${times}`)).toSorted();
     const before = await ask();
     await machine.kill();
     expect(await ask()).toEqual(before);

@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { copyFile, mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { defined } from "../../src/model/assert.ts";
 import { freePort } from "../contract/free-port.ts";
 import { waitFor } from "../wait-for.ts";
 
@@ -21,6 +22,12 @@ export interface ImageSettings {
   readonly user?: string;
   readonly stopSignal?: string;
   readonly volumes?: readonly string[];
+}
+
+interface Descriptor {
+  readonly mediaType: string;
+  readonly digest: string;
+  readonly annotations?: Readonly<Record<string, string>>;
 }
 
 const busyboxPath = "/bin/busybox";
@@ -110,14 +117,44 @@ export async function pushImage(
     if (settings.files !== undefined) await run("umoci", "insert", "--image", image, settings.files, "/");
     await run("umoci", "config", "--image", image, ...configFlags(settings));
     const reference = `${registry.host}/${name}:${tag}`;
-    await pushLayout(layout, tag, reference);
+    await uploadLayout(layout, tag, reference);
     return reference;
   } finally {
     await rm(directory, { recursive: true, force: true });
   }
 }
 
-/** `flags` are skopeo's. */
+/** Uploads the image with that tag from a layout to a registry that has no TLS and no login. skopeo takes longer to do that. */
+export async function uploadLayout(layout: string, tag: string, reference: string): Promise<void> {
+  const [, host, name, version] = /^([^/]+)\/(.+):([^:]+)$/.exec(reference) ?? [];
+  const repository = `http://${host}/v2/${name}`;
+  const blobOf = (digest: string) => Bun.file(join(layout, "blobs", ...digest.split(":")));
+  const send = async (url: string, request: RequestInit): Promise<Response> => {
+    const response = await fetch(url, request);
+    const text = await response.text();
+    if (!response.ok) throw new Error(`${request.method} ${url}: ${response.status} ${text}`);
+    return response;
+  };
+  const index: { manifests: readonly Descriptor[] } = await Bun.file(join(layout, "index.json")).json();
+  const tagged = index.manifests.find(
+    ({ annotations }) => annotations?.["org.opencontainers.image.ref.name"] === tag,
+  );
+  const { digest, mediaType } = defined(tagged, `the image ${tag} of ${layout}`);
+  const manifest = await blobOf(digest).text();
+  const { config, layers }: { config: Descriptor; layers: readonly Descriptor[] } = JSON.parse(manifest);
+  for (const blob of [config, ...layers]) {
+    const { headers } = await send(`${repository}/blobs/uploads/`, { method: "POST" });
+    const body = await blobOf(blob.digest).bytes();
+    await send(`${headers.get("location")}&digest=${blob.digest}`, { method: "PUT", body });
+  }
+  await send(`${repository}/manifests/${version}`, {
+    method: "PUT",
+    headers: { "content-type": mediaType },
+    body: manifest,
+  });
+}
+
+/** Pushes an image with skopeo, which `flags` are for. */
 export async function pushLayout(
   layout: string,
   tag: string,
