@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
+import { withoutReadiness } from "../../../test/without-readiness.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import type { ContainerReport } from "../../model/promise.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
@@ -468,9 +469,9 @@ describe("looking", () => {
   test("what has done its work is completed", async () => {
     await muster(["run", "nginx", "--wait"]);
     expect((await muster(["ps"])).out).toMatch(/ 1\/1 .* ok$/m);
-    expect((await muster(["run", "job", "--restart", "never", "--wait"])).out).toBe(
-      "default/job: completed, 1 replica\n",
-    );
+    expect(
+      (await withoutReadiness(agent, () => muster(["run", "job", "--restart", "never", "--wait"]))).out,
+    ).toBe("default/job: completed, 1 replica\n");
     expect((await muster(["ps"])).out).toMatch(/ 0\/1 .* completed$/m);
     await muster(["run", "job", "--name", "bad", "--restart", "never", "--wait", "--", "2"]);
     // The wait may have seen it run for long enough.

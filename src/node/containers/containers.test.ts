@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
+import { withoutReadiness } from "../../../test/without-readiness.ts";
 import { defined } from "../../model/assert.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Problem, ProblemCode } from "../../model/problem.ts";
@@ -66,7 +67,7 @@ test.each<[RuntimeError["info"], ProblemCode, string]>([
 });
 
 test("a replica that does not run is in conflict with what is asked, one that is not there is not found", async () => {
-  await node.muster("run job --restart never --wait");
+  await withoutReadiness(node.agent, () => node.muster("run job --restart never --wait"));
   const job = { ...key, name: "job" };
   const request = { args: ["exit", "0"], env: [] };
   // On a busy machine it is well for a moment before it ends.

@@ -1,6 +1,7 @@
 /** An application is handled as one: what has left its files, and commands for all that it has. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { withoutReadiness } from "../../../../test/without-readiness.ts";
 import { runAgainst, type Ran } from "../cli-bench.ts";
 
 let node: MemoryNode;
@@ -162,7 +163,9 @@ test("restart, stop and delete take all of a namespace", async () => {
 });
 
 test("what has ended well is not run again with all others", async () => {
-  await node.muster("run job --name migrate -n shop --restart never --wait");
+  await withoutReadiness(node.agent, () =>
+    node.muster("run job --name migrate -n shop --restart never --wait"),
+  );
   const { errors, out } = await node.muster("restart --all -n shop --wait");
   expect(out).toBe(
     "shop/mine: running, 1 replica\nshop/old: running, 1 replica\nshop/web: running, 1 replica\n",

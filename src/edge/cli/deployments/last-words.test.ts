@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
+import { withoutReadiness } from "../../../../test/without-readiness.ts";
 
 let node: MemoryNode;
 
@@ -16,7 +17,9 @@ const manifest = (more: string): string => `{name: web, image: web, place: {on: 
 test("its last lines are shown wherever it is said to have failed, and go with the deployment", async () => {
   expect((await node.muster("logs web --previous")).errors).toContain("no lines are kept of a failed run");
   const words = `version 2 of default/web wrote last:\n${[146, 147, 148, 149, 150].map((at) => `  FATAL ${at}\n`).join("")}`;
-  const applied = await node.muster("apply -f - --wait", manifest("entrypoint: [fatal, '150']"));
+  const applied = await withoutReadiness(node.agent, () =>
+    node.muster("apply -f - --wait", manifest("entrypoint: [fatal, '150']")),
+  );
   expect([applied.code, applied.errors]).toEqual([1, expect.stringContaining(words)]);
   await waitFor("the failed replica is gone", async () =>
     (await node.muster("inspect web")).out.includes("(old)") ? undefined : true,

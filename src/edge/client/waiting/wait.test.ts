@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
+import { withoutReadiness } from "../../../../test/without-readiness.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { DeploymentsApi } from "../../../node/node-api.ts";
 import { createApi, type Api } from "../../api/server.ts";
@@ -46,6 +47,22 @@ function atFirstLook(act: () => Promise<unknown>): void {
     deployments.inspect = inspect;
     await act();
     return inspect(key);
+  };
+}
+
+/** Advances the client's clock by 1 ms per reading until its second poll, so a slow machine cannot end a wait before that. */
+function holdClockUntilSecondPoll(): Disposable {
+  const realNow = performance.now.bind(performance);
+  let heldMs = realNow();
+  const polls = spyOn(MusterClient.prototype, "inspect");
+  const now = spyOn(performance, "now").mockImplementation(() =>
+    polls.mock.calls.length < 2 ? ++heldMs : realNow(),
+  );
+  return {
+    [Symbol.dispose]() {
+      now.mockRestore();
+      polls.mockRestore();
+    },
   };
 }
 
@@ -147,6 +164,7 @@ test("a wait outlives the agent that it asks", async () => {
   expect((await waitUntilWhole(client, web, write, options)).desired).toBe(5);
   expect(told[0]).toContain("no agent answers");
   atFirstLook(async () => void (await again)?.close(0));
+  using _clock = holdClockUntilSecondPoll();
   expect(await muster("scale web 4 --wait --timeout 300ms")).toEqual({
     code: 4,
     out: "",
@@ -185,7 +203,9 @@ test("a deletion that takes long names the command that shows what is left", asy
 });
 
 test("a program that failed and is not started again is no success", async () => {
-  const failed = await muster("run job --name web --restart never --wait -- 4");
+  const failed = await withoutReadiness(node.agent, () =>
+    muster("run job --name web --restart never --wait -- 4"),
+  );
   expect(failed).toEqual({
     code: 1,
     out: "",
@@ -193,7 +213,9 @@ test("a program that failed and is not started again is no success", async () =>
       `${note}muster: default/web/0 has ended with exit code 4, and its restart policy does not start it again\n` +
       "next: muster logs default/web/0 shows what it wrote; muster restart default/web runs it again\n",
   });
-  expect((await muster("run job --restart never --wait")).out).toBe("default/job: completed, 1 replica\n");
+  expect((await withoutReadiness(node.agent, () => muster("run job --restart never --wait"))).out).toBe(
+    "default/job: completed, 1 replica\n",
+  );
 });
 
 test("an image that does not exist ends a wait at once: only another declaration helps", async () => {
@@ -260,7 +282,9 @@ test("what a program that failed wrote last is told with the failure", async () 
       yield { replica: 0, stream: "stderr" as const, atMs: 0, text: "no password: \u001b[31mset PGPASSWORD" };
     })(),
   }));
-  const { errors } = await muster("run job --name web --restart never --wait -- 4");
+  const { errors } = await withoutReadiness(node.agent, () =>
+    muster("run job --name web --restart never --wait -- 4"),
+  );
   expect(errors).toContain(
     "default/web/0 wrote last:\n  no password: set PGPASSWORD\nmuster: default/web/0 has ended",
   );
@@ -284,6 +308,7 @@ test("a program that is started again and again does not run, and a timeout says
     first = seen.ok ? seen.value.replicas[0]?.restarts : undefined;
     return seen;
   };
+  using _clock = holdClockUntilSecondPoll();
   const { code, errors } = await muster("scale job 1 --wait --timeout 1s");
   expect(code).toBe(4);
   expect(errors).toMatch(/ 0 of 1 replicas run; .*started again \d+ times\n/);
