@@ -2,7 +2,7 @@
  * The `fleets` check: it compiles the simulator to machine code, as the product is compiled, and runs storms in it.
  *
  * Every run has the seeds 1 to 40, the regression seeds, and the checks of determinism and coverage.
- * `LONG=1` adds 1,000 fleets from a new, printed seed on, in one process per processor. `FLEETS=n` sets their number.
+ * `LONG=1` adds 1,000 fleets from seed 40 + `RUN_SEED` on, in one process per processor. `FLEETS=n` sets their number.
  */
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
