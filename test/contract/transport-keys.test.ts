@@ -1,6 +1,6 @@
 /** The fleet's keys change while its machines talk, over real TLS. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
@@ -19,8 +19,8 @@ import { createKeyPem, nodeIdOfKey, publicKeyOf } from "../../src/node/identity/
 import { openKeyring } from "../../src/node/identity/own-keyring.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import { TransportError, type PeerAddress } from "../../src/ports/transport.ts";
-import { AwakeClock } from "../awake-clock.ts";
 import { waitFor } from "../wait-for.ts";
+import { patient } from "./patience.ts";
 
 const logger: Logger = { error() {}, warn() {}, info() {}, debug() {}, child: () => logger };
 
@@ -113,8 +113,8 @@ async function fleet(): Promise<readonly [Machine, Machine, Machine]> {
   return [first, await join1("n2"), await join1("n3")];
 }
 
-const call = (from: Machine, to: Machine, timeoutMs = 10_000): Promise<string> =>
-  from.transport.call(to.peer, "echo", new TextEncoder().encode("hello"), { timeoutMs }).then(
+const call = (from: Machine, to: Machine): Promise<string> =>
+  from.transport.call(to.peer, "echo", new TextEncoder().encode("hello"), patient).then(
     (answer) => new TextDecoder().decode(answer),
     (error: unknown) =>
       error instanceof TransportError && "detail" in error.info ? error.info.detail : String(error),
@@ -144,7 +144,7 @@ test("members call each other without a failure while their keys change; the for
         [n1, n2],
         [n2, n1],
       ] as const)
-        expect(await from.transport.probe(to.peer, { timeoutMs: 10_000 })).toBe("answered");
+        expect(await from.transport.probe(to.peer, patient)).toBe("answered");
     }
   })();
   /** Until calls have been answered, both ways, that began after this one. */
@@ -174,6 +174,18 @@ test("members call each other without a failure while their keys change; the for
   expect(await call(forged, n2)).toContain("it has to join anew");
 });
 
+/** Returns the kernel's lines for the TCP sockets on a port of 127.0.0.1 that a process has open. */
+function openSocketsOn(port: number): readonly string[] {
+  const local = `0100007F:${port.toString(16).toUpperCase().padStart(4, "0")}`;
+  return readFileSync("/proc/net/tcp", "utf8")
+    .split("\n")
+    .filter((line) => {
+      const fields = line.trim().split(/\s+/);
+      const inode = fields[9];
+      return fields[1] === local && inode !== "0";
+    });
+}
+
 test("closing leaves no socket behind, also none from before the change", async () => {
   const [n1, n2, n3] = await fleet();
   const port = Number(n1.peer.addresses[0]?.split(":").at(-1));
@@ -186,10 +198,10 @@ test("closing leaves no socket behind, also none from before the change", async 
   });
   // Making the keys takes long enough for n1 to take the connection.
   await n1.keyring.adopt(await without(n1, n3, [n1, n2]));
-  using clock = new AwakeClock();
   await n1.transport.close();
+  // A timer ends a silent connection too, so the test does not wait before it counts.
+  expect(openSocketsOn(port)).toEqual([]);
   await ended.promise;
-  expect(clock.now()).toBeLessThan(2_000);
 });
 
 test("machines join by invites from after the change, and know the members from before it", async () => {
