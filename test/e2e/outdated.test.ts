@@ -19,10 +19,28 @@ let fleet: Fleet | undefined;
 afterAll(async () => fleet?.down());
 
 test.skipIf(isSkipped)(
-  `a machine of ${outdatedRelease.version} cannot join, and is told to upgrade`,
+  `a machine of ${outdatedRelease.version} is outdated until it is upgraded`,
   async () => {
-    const programs = { n2: await buildRelease(outdatedRelease) };
-    await expect(Fleet.up("outd", 2, { programs, productionTimers: true })).rejects.toThrow(/upgrade/);
+    const old = await buildRelease(outdatedRelease);
+    const lab = await Fleet.up("outd", 2, {
+      programs: { n1: await buildRelease(), n2: old },
+      productionTimers: true,
+    });
+    try {
+      for (const machine of lab.machines) {
+        await lab.lab("kill-agent", machine);
+        await lab.lab("start-agent", machine, "--program", binaryPath);
+        if (machine === "n1")
+          await waitFor("n2 is listed as outdated", async () => {
+            const listed = await lab.text("n1", "nodes");
+            return /^n2 .*outdated/m.test(listed) || notYet(listed);
+          });
+      }
+      await lab.untilWhole();
+      expect(await lab.text("n1", "nodes")).not.toContain("outdated");
+    } finally {
+      await lab.down();
+    }
   },
 );
 

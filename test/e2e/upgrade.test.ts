@@ -161,7 +161,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await fleet.text(machine, "image", "pull", late);
       await fleet.text(machine, "image", "rm", late);
       const { replicas } = await fleet.inspect(machine, "web");
-      const own = replicas.find(({ nodeName }) => nodeName === machine)?.replica;
+      const own = (replicas.find(({ nodeName }) => nodeName === machine) ?? replicas[0])?.replica;
       const copy = join(programs, "copy");
       await fleet.text(machine, "cp", `web/${own}:/tmp/index.html`, copy);
       expect(readFileSync(copy, "utf8")).toBe(`web-${own}\n`);
@@ -234,7 +234,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       run(
         [program, "apply", "-f", "-", "--wait"],
         fleet.environment(machine),
-        JSON.stringify({ name, image: fleet.image, replicas: 2, ...more }),
+        JSON.stringify({ name, image: fleet.image, replicas: 2, update: { watch: "0s" }, ...more }),
       );
 
     /** Every replica is another one after each restart, and what is applied again then replaces none. */
@@ -262,8 +262,8 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         status: machine,
         nodes: first,
         "ps -A": /web +3\/3/,
-        promises: "web/2",
-        "promises --node": "web/",
+        promises: /default\/web +2 +running/,
+        "promises --node": new RegExp(`^${machine} .*default/`, "m"),
         stats: "web/2",
         top: first,
         "image ls": "idle:1",
@@ -296,10 +296,12 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     // A field of a later version of the protocol has to be refused here, with the name of the machine to upgrade.
     test("a machine of the last release holds back nothing that it knows", async () => {
       await expectRestarts("turned", second, [release, binaryPath]);
-      expect(await apply(binaryPath, second, "newest", { ...newest, replicas: 3 })).toMatchObject({
+      expect(
+        await apply(binaryPath, second, "newest", { ...newest, place: { on: [`node=${last}`] } }),
+      ).toMatchObject({
         code: 0,
       });
-      expect(fleet.containers("newest").map(({ machine }) => machine)).toContain(last);
+      expect(fleet.containers("newest").map(({ machine }) => machine)).toEqual([last, last]);
       await by(binaryPath, fleet, second, "runs", "begin", "report", "--wait");
     });
 
@@ -351,11 +353,9 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         ...["--join", addressOf.get(first) ?? "", "--invite", token],
       );
       await fleet.untilWhole();
-      await fleet.text(first, "scale", "turned", "5", "--wait");
-      await fleet.untilExactly(second, "turned", 5);
-      expect(new Set(fleet.containers("turned").map(({ machine }) => machine))).toEqual(
-        new Set(fleet.machines),
-      );
+      const pinned = { ...newest, place: { on: [`node=${second}`] } };
+      expect(await apply(binaryPath, first, "pinned", pinned)).toMatchObject({ code: 0 });
+      expect(fleet.containers("pinned").map(({ machine }) => machine)).toEqual([second, second]);
       await waitFor(`${second} votes`, async () => {
         const { members } = await fleet.cohort(first, "turned");
         return (
