@@ -2,24 +2,36 @@
 # Installs what is missing, then everything a change must pass: types, format, lint, build, tests, simulation, end to end.
 #
 #   ./check.sh [NAME...]      only the named checks, of those listed by ./check.sh --list
-#   ./check.sh long [NAME...] the same with many rounds of each fault, and 1000 simulated fleets in place of 200
-#   FLEETS=5000 ./check.sh    how many seeded fleets are simulated
+#   ./check.sh long [NAME...] many rounds, production timers under load, and a new seed; docs/testing.md has its parts
+#   FLEETS=5000 ./check.sh    how many further fleets are simulated
 #   CI=true ./check.sh        a test that would be left out because a tool is missing fails instead
 #
 # The last line is "N passed, N failed"; the exit code is 0 when nothing failed and something passed.
 set -euo pipefail
 
-checks=(types format lint build cross house unit simulation fleets contract integration e2e)
+checks=(types format lint simulation fleets build cross house unit contract integration e2e)
+# The files of contract, integration and e2e by subject. A file belongs to the first part that matches its path.
+parts=(upgrade ingress failover data network runtime commands)
+declare -A part_pattern=(
+  [upgrade]='/(upgrade|outdated|stored-fleet|packages)\.'
+  [ingress]='/(entrance|token-proxy|routes)'
+  [failover]='/(death|agent-kill|agent-process|chaos|machine-loss|forget|application|lab)\.'
+  [data]='/(store|volume|moving|backup|nightly-copy|full-disk|founding|secrets)'
+  [network]='/(transport|relayed|identity|fabric|host-fabric|cni|overlay|tunnel|balancer|name|network|card|packet|routing|gateways|forward|kept-table|own-addresses|echo|encryption)'
+  [runtime]='/(container|oci|image|node-images|process|runtime|guard|prober|apparmor|systemd|exec|spec|several|streams)'
+  [commands]='.'
+)
+names=("${checks[@]}" "${parts[@]}")
 if [ "${1:-}" = --list ]; then
-  printf '%s\n' "${checks[@]}"
+  printf '%s\n' "${names[@]}"
   exit 0
 fi
 if [ "${1:-}" = long ]; then
-  export LONG=${LONG:-1} FLEETS=${FLEETS:-1000}
+  export LONG=${LONG:-1} RUN_SEED=${RUN_SEED:-$((RANDOM * 32768 + RANDOM + 1))}
   shift
 fi
 for name in "$@"; do
-  [[ " ${checks[*]} " == *" $name "* ]] || { printf 'error: no check is called %s; there are: %s\n' "$name" "${checks[*]}" >&2; exit 2; }
+  [[ " ${names[*]} " == *" $name "* ]] || { printf 'error: no check is called %s; there are: %s\n' "$name" "${names[*]}" >&2; exit 2; }
 done
 
 # Whoever only builds needs neither three shells nor systemd.
@@ -33,52 +45,28 @@ passed=0
 failed=0
 summary=()
 causes=()
-log=$(mktemp)
-beneath_log=$(mktemp)
-beneath=()
-trap 'rm -f "$log" "$beneath_log"; [ "${#beneath[@]}" = 0 ] || kill "${beneath[0]}" 2>/dev/null' EXIT
+logs=$(mktemp -d)
+background=()
+trap 'kill $(jobs -p) 2>/dev/null || true; rm -rf "$logs"' EXIT
 
 # What was counted, and how long it took, for the table at the end.
 record() {
-  local name=$1 pass=$2 fail=$3 skip=$4 startedAt=$5
+  local name=$1 pass=$2 fail=$3 skip=$4 seconds=$5
   passed=$((passed + pass))
   failed=$((failed + fail))
   local line
-  line=$(printf '%-12s %6d passed %4d failed %4d left out %5d s' "$name" "$pass" "$fail" "$skip" $((SECONDS - startedAt)))
+  line=$(printf '%-12s %6d passed %4d failed %4d left out %5d s' "$name" "$pass" "$fail" "$skip" "$seconds")
   summary+=("$line")
   [ "$fail" = 0 ] || printf 'FAILED: %s\n' "$name"
 }
 
-# One step is one pass or one failure.
-step() {
-  local name=$1 startedAt=$SECONDS
+# Runs a check's command. Its output goes to the log of that name; its exit code and seconds go beside the log.
+execute() {
+  local name=$1 startedAt=$SECONDS code=0
   shift
   say "$name: $*"
-  if "$@"; then record "$name" 1 0 0 "$startedAt"; else record "$name" 0 1 0 "$startedAt"; fi
-}
-
-# One that needs nothing but processors runs beneath those that follow, which mostly wait: it has what they leave.
-step_beneath() {
-  local name=$1
-  shift
-  say "$name: $*, beneath what follows"
-  (
-    trap 'kill $(jobs -p) 2>/dev/null; exit 1' TERM
-    renice -n 19 "$BASHPID" >/dev/null
-    "$@"
-  ) >"$beneath_log" 2>&1 &
-  beneath=("$!" "$name" "$SECONDS")
-}
-
-# Its outcome, once there is one.
-end_beneath() {
-  [ "${#beneath[@]}" != 0 ] || return 0
-  local code=0 pid=${beneath[0]} name=${beneath[1]} startedAt=${beneath[2]}
-  wait "$pid" || code=1
-  beneath=()
-  say "$name, which ran beneath"
-  cat "$beneath_log"
-  record "$name" $((1 - code)) "$code" 0 "$startedAt"
+  "$@" 2>&1 | tee "$logs/$name" || code=$?
+  echo "$code $((SECONDS - startedAt))" >"$logs/$name.result"
 }
 
 # Adds up the lines of the test runner's summary that end in the given word.
@@ -92,44 +80,71 @@ errors() {
     /^\(fail\) / && !seen[$0]++ || /\^ .* timed out/' "$log" | cut -c 1-300
 }
 
-# A run of the test runner counts each of its tests. One that ends early, tests nothing, or ends with an error outside a
+# A step is one pass or one failure.
+count_step() {
+  local name=$1 log=$logs/$1 code seconds
+  read -r code seconds <"$log.result"
+  [ "$code" = 0 ] || causes+=("$(tail -n 20 "$log" | cut -c 1-300)")
+  record "$name" $((code == 0)) $((code != 0)) 0 "$seconds"
+}
+
+# A run of the test runner counts each of its tests. A run that ends early, tests nothing, or has an error outside a
 # test is at least one failure.
-suite() {
-  local name=$1 startedAt=$SECONDS code=0
-  shift
-  say "$name: bun test $*"
-  # The timeout is for the slowest test on the slowest machine; bunfig.toml has no setting for it.
-  bun test --timeout 60000 "$@" 2>&1 | tee "$log" || code=$?
-  local pass fail skip
+count_suite() {
+  local name=$1 log=$logs/$1 code seconds pass fail
+  read -r code seconds <"$log.result"
   pass=$(counted pass)
   fail=$(counted fail)
-  skip=$(counted skip)
   # A test that ends the process leaves no summary, and may leave exit code 0.
   grep -q '^Ran [0-9]* tests\{0,1\} across' "$log" || code=1
   [ "$pass" -gt 0 ] || code=1
   if [ "$code" != 0 ] && [ "$fail" = 0 ]; then fail=1; fi
   [ "$fail" = 0 ] || causes+=("$(errors)")
-  record "$name" "$pass" "$fail" "$skip" "$startedAt"
+  record "$name" "$pass" "$fail" "$(counted skip)" "$seconds"
 }
 
-# Seeded fleets, divided over the processors: twice as fast when compiled as the product is, and a run of its machine code.
-# The same fleet has to take the same course from its sources.
-fleets() {
-  local count=$1 shards each code=0 from=1 pids=() compiled=dist/fleets course
-  bun build --compile --aot sim/main.ts --outfile "$compiled" || return 1
-  course=$(bun sim/main.ts --seed 1) && [ "$course" = "$("$compiled" --seed 1)" ] ||
-    { printf 'compiled and from its sources, fleet 1 takes different courses, or fails: %s\n' "$course" && return 1; }
-  shards=$(nproc)
-  each=$(((count + shards - 1) / shards))
-  for ((; from <= count; from += each)); do
-    "$compiled" --from "$from" --seeds "$((from + each - 1 > count ? count - from + 1 : each))" &
-    pids+=("$!")
-  done
-  for pid in "${pids[@]}"; do wait "$pid" || code=1; done
-  return "$code"
+step() { execute "$@" && count_step "$1"; }
+suite() { execute "$@" && count_suite "$1"; }
+
+# Starts a step or suite that runs in virtual time, so it can take the processor time that the other checks leave.
+in_background() {
+  local kind=$1 name=$2
+  shift 2
+  say "$name: in the background"
+  (
+    trap 'kill $(jobs -p) 2>/dev/null; exit 1' TERM
+    local startedAt=$SECONDS code=0
+    nice -n 10 "$@" >"$logs/$name" 2>&1 &
+    wait "$!" || code=$?
+    echo "$code $((SECONDS - startedAt))" >"$logs/$name.result"
+  ) &
+  background+=("$! $kind $name")
 }
+
+end_background() {
+  local job pid kind name
+  for job in "${background[@]}"; do
+    read -r pid kind name <<<"$job"
+    wait "$pid"
+    say "$name, which ran in the background"
+    cat "$logs/$name"
+    "count_$kind" "$name"
+  done
+}
+
+# Prints the part that a test file belongs to.
+part_of() {
+  local part
+  for part in "${parts[@]}"; do
+    if [[ $1 =~ ${part_pattern[$part]} ]]; then echo "$part" && return; fi
+  done
+}
+
+# The timeout is that of test/preload.ts, which reaches only the first of the files that share a process.
+bun_test=(bun test --timeout $((${LONG:-0} > 0 ? 2400000 * LONG : 600000)))
 
 run() {
+  local file
   case $1 in
     types) step types bun run --silent typecheck ;;
     format) step format bun fmt --no-script --check ;;
@@ -139,11 +154,16 @@ run() {
     # The program for the other kind of processor, run by an emulator.
     cross) step cross bun run scripts/build.ts --target "$other" ;;
     # With the dot it is a path; without, a pattern that files elsewhere match too.
-    unit) suite unit --parallel ./src ./examples ;;
-    house) suite house test/tidy.test.ts test/releases ;;
-    simulation) suite simulation --parallel ./sim ;;
-    fleets) step_beneath fleets fleets "${FLEETS:-200}" ;;
-    contract | integration | e2e) real+=("test/$1") ;;
+    unit) suite unit "${bun_test[@]}" --parallel --no-isolate ./src ./examples ;;
+    house) suite house "${bun_test[@]}" ./test/*.test.ts ./test/releases ;;
+    simulation) in_background suite simulation "${bun_test[@]}" --aot ./sim ;;
+    fleets) in_background step fleets bun --no-orphans scripts/fleets.ts ;;
+    contract | integration | e2e) real+=("test/$1"/*.test.ts) ;;
+    *)
+      for file in test/{contract,integration,e2e}/*.test.ts; do
+        [ "$(part_of "$file")" != "$1" ] || real+=("$file")
+      done
+      ;;
   esac
 }
 
@@ -151,12 +171,24 @@ run() {
 # So their files are one queue for more lanes than there are processors, the longest first.
 run_real() {
   [ "${#real[@]}" != 0 ] || return 0
-  # What cannot be made here is told again by the tests that need it.
-  [[ " ${real[*]} " != *" test/e2e "* ]] || bun scripts/e2e-programs.ts || true
   # This one mounts all that the machine has, the namespaces of other tests too, which could not be removed then.
-  local alone=test/integration/oci-mounts.test.ts
-  suite real --parallel=3 --timings=test/timings.json ${TIMINGS:+--update-timings} --path-ignore-patterns="$alone" "${real[@]}"
-  [[ " ${real[*]} " != *" test/integration "* ]] || suite real-alone "$alone"
+  local alone=test/integration/oci-mounts.test.ts lanes=5 load= shared_lab=() queue=$logs/queue
+  printf './%s\n' "${real[@]}" | sort -u | grep -vF "$alone" >"$queue"
+  if grep -q /e2e/ "$queue"; then
+    # The tests that need these programs report again if they cannot be made here.
+    bun scripts/e2e-programs.ts || true
+    shared_lab=(bun scripts/with-shared-lab.ts)
+  fi
+  # A long run keeps the production timers, and a busy loop loads the machine when a lane waits.
+  if [ "${LONG:-0}" != 0 ]; then
+    lanes=3
+    while :; do :; done &
+    load=$!
+  fi
+  suite real "${shared_lab[@]}" "${bun_test[@]}" --parallel="$lanes" --files-from="$queue" \
+    --timings=test/timings.json ${TIMINGS:+--update-timings}
+  [ -z "$load" ] || kill "$load"
+  [[ " ${real[*]} " != *" $alone "* ]] || suite real-alone "${bun_test[@]}" "./$alone"
 }
 
 real=()
@@ -166,11 +198,12 @@ other=arm64
 if [ "$#" = 0 ]; then set -- "${checks[@]}"; fi
 for name in "$@"; do run "$name"; done
 run_real
-end_beneath
+end_background
 
 # Said again, because of a long log often only the end is kept.
 [ "${#causes[@]}" = 0 ] || { say "what failed, and why" && printf '%s\n' "${causes[@]}"; }
 printf '\n'
 printf '%s\n' "${summary[@]}"
+[ -z "${RUN_SEED:-}" ] || printf '\nRUN_SEED=%s repeats the random choices of this run\n' "$RUN_SEED"
 printf '\n%d passed, %d failed\n' "$passed" "$failed"
 [ "$failed" = 0 ] && [ "$passed" -gt 0 ]
