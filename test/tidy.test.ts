@@ -5,39 +5,12 @@
 import { expect, test } from "bun:test";
 import { existsSync, readFileSync } from "node:fs";
 import { basename, dirname, join, normalize } from "node:path";
-import { Glob } from "bun";
+import { code, documents, isTest, linesWith, list, root, textOf, texts } from "./tree.ts";
 
-const root = join(import.meta.dir, "..");
 const self = "test/tidy.test.ts";
-
-function list(...patterns: readonly string[]): readonly string[] {
-  const found = patterns.flatMap((pattern) => [...new Glob(pattern).scanSync({ cwd: root, dot: true })]);
-  return [...new Set(found)].toSorted();
-}
-
-const code = list(
-  ...["src", "sim", "test", "bench", "examples", "scripts"].map((top) => `${top}/**/*.{ts,tsx}`),
-);
-const documents = list(
-  "*.md",
-  ".github/**/*.md",
-  ...["docs", "examples", "bench", "sim"].map((top) => `${top}/**/*.md`),
-);
-const shell = list("*.sh", "scripts/*", ".ci/*");
-const texts = new Map(
-  [...code, ...documents, ...shell].map((path) => [path, readFileSync(join(root, path), "utf8")]),
-);
-
-function textOf(path: string): string {
-  const text = texts.get(path);
-  if (text === undefined) throw new Error(`${path} was not read`);
-  return text;
-}
 
 /** All but this file, which has to name what it looks for. */
 const others = [...texts.keys()].filter((path) => path !== self);
-
-const isTest = (path: string): boolean => path.endsWith(".test.ts");
 
 /** Files that a file imports by a relative path, types and lazy imports included. */
 function importsOf(path: string): readonly string[] {
@@ -51,15 +24,6 @@ function filesNamedBy(path: string): readonly string[] {
   return names
     .flatMap((name) => [normalize(join(dirname(path), name)), normalize(name)])
     .filter((one) => texts.has(one));
-}
-
-/** Lines that match, as `path:line: text`. */
-function linesWith(paths: readonly string[], pattern: RegExp): readonly string[] {
-  return paths.flatMap((path) =>
-    textOf(path)
-      .split("\n")
-      .flatMap((line, index) => (pattern.test(line) ? [`${path}:${index + 1}: ${line.trim()}`] : [])),
-  );
 }
 
 test("file names say what is inside", () => {
@@ -236,6 +200,21 @@ test("a room of src/node imports only the rooms that ARCHITECTURE.md lists befor
   expect(breaches).toEqual([]);
 });
 
+test("the list of the full member list's callers only shrinks", () => {
+  const listed = "test/member-list-callers.txt";
+  const advice = `In a very large fleet no node knows all members, so new code must not ask for all of them.
+Look a member up by its id. After you remove a call, lower its count in ${listed}; never raise one.`;
+  const today = code
+    .filter((path) => path.startsWith("src/") && !isTest(path) && !path.includes("/testing/"))
+    .flatMap((path) => {
+      // A colon follows a declaration, not a call.
+      const calls = textOf(path).match(/\b(members|everybody)\(\)(?!:)/g)?.length ?? 0;
+      return calls === 0 ? [] : [`${path} ${calls}`];
+    });
+  const lines = readFileSync(join(root, listed), "utf8").split("\n");
+  expect(today, advice).toEqual(lines.filter((line) => line !== "" && !line.startsWith("#")));
+});
+
 test("the simulator and benchmarks are imported by nobody in src", () => {
   expect(
     linesWith(
@@ -319,34 +298,6 @@ test("every file is reached from the program, a test, a simulation, a benchmark 
 test("what is unfinished is not left as a note", () => {
   const marks = /FIXME|XXX\b|TODO(?!\(#\d+\))/;
   expect(linesWith(others, marks)).toEqual([]);
-});
-
-test("a test is left out only where it prints why", () => {
-  const tests = code.filter((path) => isTest(path) || path.startsWith("test/"));
-  const alone = linesWith(tests, /\b(test|it|describe)\.(only|todo)\b/);
-  const silent = tests
-    .filter((path) => /\b(test|it|describe)\.(skip|skipIf)\b/.test(textOf(path)))
-    .filter((path) => path !== self && !/\bcanRun\(|console\.(warn|log)\(/.test(textOf(path)));
-  expect([...alone, ...silent]).toEqual([]);
-});
-
-test("tests wait for conditions, not for time", () => {
-  // Allowed are a pause between two looks at a condition, and one that makes a fault, with the reason above it.
-  const pollers = /\bwaitFor\b/;
-  const tests = code.filter((path) => isTest(path) || path.startsWith("test/"));
-  const breaches = tests
-    .filter((path) => path !== self)
-    .flatMap((path) => {
-      const lines = textOf(path).split("\n");
-      return lines.flatMap((line, index) => {
-        if (!/Bun\.sleep\(|sleepSync\(|=> setTimeout\((resolve|done|r)\b/.test(line)) return [];
-        const before = lines.slice(Math.max(0, index - 12), index + 1).join("\n");
-        const isPolling = /\b(while|for) ?\(/.test(before) || pollers.test(before);
-        const isExplained = /^\s*\/\/ /.test(lines[index - 1] ?? "");
-        return isPolling || isExplained ? [] : [`${path}:${index + 1}: ${line.trim()}`];
-      });
-    });
-  expect(breaches).toEqual([]);
 });
 
 test("nothing names the machine it was made on", () => {

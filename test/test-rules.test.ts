@@ -1,0 +1,79 @@
+/** The rules that keep the tests quick and steady. docs/testing.md gives their reasons. */
+import { expect, test } from "bun:test";
+import timings from "./timings.json";
+import { code, isTest, linesWith, textOf } from "./tree.ts";
+
+const self = "test/test-rules.test.ts";
+const tests = code.filter((path) => (isTest(path) || path.startsWith("test/")) && path !== self);
+
+test("a test is left out only where it prints why", () => {
+  const alone = linesWith(tests, /\b(test|it|describe)\.(only|todo)\b/);
+  const silent = tests
+    .filter((path) => /\b(test|it|describe)\.(skip|skipIf)\b/.test(textOf(path)))
+    .filter((path) => !/\bcanRun\(|console\.(warn|log)\(/.test(textOf(path)));
+  expect([...alone, ...silent]).toEqual([]);
+});
+
+test("tests wait for conditions, not for time", () => {
+  // Allowed are a pause between two looks at a condition, and one that makes a fault, with the reason above it.
+  const pollers = /\bwaitFor\b/;
+  const breaches = tests.flatMap((path) => {
+    const lines = textOf(path).split("\n");
+    return lines.flatMap((line, index) => {
+      if (!/Bun\.sleep\(|sleepSync\(|=> setTimeout\((resolve|done|r)\b/.test(line)) return [];
+      const before = lines.slice(Math.max(0, index - 12), index + 1).join("\n");
+      const isPolling = /\b(while|for) ?\(/.test(before) || pollers.test(before);
+      const isExplained = /^\s*\/\/ /.test(lines[index - 1] ?? "");
+      return isPolling || isExplained ? [] : [`${path}:${index + 1}: ${line.trim()}`];
+    });
+  });
+  expect(breaches).toEqual([]);
+});
+
+/** Returns the assertions in a source text that put an upper bound on a value which comes from a real clock. */
+function realTimeBounds(text: string): readonly string[] {
+  const sources = [String.raw`(?:performance|Date)\.now\(\)`, String.raw`Bun\.nanoseconds\(\)`];
+  // A variable or function that is computed from a clock is a clock too.
+  for (const [, name, value = ""] of text.matchAll(/\b(\w+)(?:: \w+)? \+?= ([^;{]*)/g))
+    if (new RegExp(sources.join("|")).test(value)) sources.push(String.raw`\b${name}\b`);
+  const bounds = text.matchAll(/expect\(((?:(?!expect\()[^;])*?)\)\s*\.toBeLessThan(?:OrEqual)?\(/g);
+  return [...bounds].flatMap(([all, value = ""]) => (new RegExp(sources.join("|")).test(value) ? [all] : []));
+}
+
+test("an upper bound on real time is recognized, and a lower bound or a count is not", () => {
+  const start = "const began = performance.now(); work(); const tookMs = performance.now() - began;";
+  expect(realTimeBounds(`${start} expect(tookMs).toBeLessThan(50);`)).toHaveLength(1);
+  expect(
+    realTimeBounds(`${start} const best = Math.min(tookMs, 9); expect(best)\n.toBeLessThanOrEqual(5);`),
+  ).toHaveLength(1);
+  expect(realTimeBounds("expect(Date.now() - began, 'slow').toBeLessThan(50);")).toHaveLength(1);
+  expect(
+    realTimeBounds(`${start} expect(tookMs).toBeGreaterThan(50); expect(calls).toBeLessThan(3);`),
+  ).toEqual([]);
+});
+
+test("no test has an upper bound on real time", () => {
+  const advice =
+    "A busy machine breaks these. Assert an error code, an order of events, a count or CPU time.";
+  const bounds = tests.flatMap((path) => realTimeBounds(textOf(path)).map((one) => `${path}: ${one}`));
+  expect(bounds, advice).toEqual([]);
+});
+
+test("no test has a timeout of its own", () => {
+  const advice = "test/preload.ts sets one timeout for all tests.";
+  // A test or hook, the lines that are indented further, and a number after its body.
+  const own = /^( *)(?:test|before|after).*\{\n(?:(?:\1 .*)?\n)*\1\}, \d|^ *setDefaultTimeout\(/m;
+  const breaches = tests.filter((path) => path !== "test/preload.ts" && own.test(textOf(path)));
+  expect(breaches, advice).toEqual([]);
+});
+
+test("tests draw random numbers from a seed", () => {
+  expect(linesWith(tests, /\bMath\.random\b/), "Use createRng(runSeed).").toEqual([]);
+});
+
+test("test/timings.json has each file of the queue, and no other", () => {
+  const advice =
+    "TIMINGS=1 ./check.sh contract integration e2e measures them; an estimate will do for a new file.";
+  const queued = code.filter((path) => isTest(path) && /^test\/(contract|integration|e2e)\//.test(path));
+  expect(Object.keys(timings.files).toSorted(), advice).toEqual(queued);
+});
