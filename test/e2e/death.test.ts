@@ -69,6 +69,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
     await run("tide", 2);
     const over = new AbortController();
     let acknowledged = 2;
+    let acknowledgedWrites = 0;
     const load = (async () => {
       for (let turn = 0; !over.signal.aborted; turn++) {
         const wanted = 1 + (turn % 5);
@@ -78,6 +79,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
           () => wanted,
           () => -1,
         );
+        if (acknowledged > 0) acknowledgedWrites += 1;
         await Bun.sleep(50);
       }
     })();
@@ -97,6 +99,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
       await load;
     }
     await fleet.untilWhole();
+    expect(acknowledgedWrites).toBeGreaterThan(0);
     await fleet.untilExactly("n1", "rock", 3);
     // The very processes of the beginning: nothing was restarted or moved.
     expect(fleet.containers("rock")).toEqual(before);

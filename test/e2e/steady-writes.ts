@@ -12,6 +12,7 @@ export class Writes {
   /** The last size of `tide` that was. */
   acknowledged = 0;
   #avoided: string | undefined;
+  #round = 0;
   #isPaused = true;
   #turns = Promise.resolve();
   #turn = Promise.resolve();
@@ -46,11 +47,12 @@ export class Writes {
   }
 
   async #change(): Promise<void> {
-    const size = 1 + (this.count % 4);
+    this.#round += 1;
+    const size = 1 + (this.#round % 4);
     if (await this.#write("scale", "tide", String(size))) this.acknowledged = size;
     const manifest = { name: "foam", image: this.#fleet.image, env: { TURN: String(this.count) } };
     await this.#write("apply", "-f", "-", JSON.stringify(manifest));
-    if (size === 4) await this.#write("delete", "foam");
+    if (size === 4) await this.#write("delete", "foam", "--wait");
   }
 
   async #write(...words: readonly string[]): Promise<boolean> {

@@ -271,10 +271,10 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         net: first,
         "rollout history web": "idle:1",
         "rollout status web": "default/web",
-        "resolve web": "web.default",
+        "resolve web": "stands for: default/web",
         "inspect again": "default/again",
         "cohort show web": first,
-        events: "web",
+        events: /tide|turned/,
         "logs again --tail 1": "here is again-",
         "restart tide/0": "tide/0",
         "runs report": /^1 .*ok/m,
@@ -315,6 +315,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(writes.failures).toEqual([]);
       const { answered, failures } = await requests.end();
       expect(failures).toEqual([]);
+      expect(answered).toBeGreaterThanOrEqual(100);
       console.log(`    ${answered} requests answered, ${writes.count} writes acknowledged`);
     });
 
