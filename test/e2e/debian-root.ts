@@ -6,12 +6,14 @@ import { existsSync } from "node:fs";
 import { cp, mkdir, mkdtemp, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { mustRun, type Ran, run } from "./binary.ts";
 import { cacheDirectory } from "./cache.ts";
 
 const release = "bookworm";
-const packages = ["ca-certificates", "git", "npm"];
+/** Debian's npm brings hundreds of packages, so only the long run has it. */
+const packages = isLong ? ["ca-certificates", "git", "npm"] : ["ca-certificates"];
 const directory = join(cacheDirectory, [release, ...packages].join("+"));
 
 /** Programs without which there is no such root. */
