@@ -114,7 +114,7 @@ in_background() {
   (
     trap 'kill $(jobs -p) 2>/dev/null; exit 1' TERM
     local startedAt=$SECONDS code=0
-    nice -n 5 "$@" >"$logs/$name" 2>&1 &
+    nice -n 10 "$@" >"$logs/$name" 2>&1 &
     wait "$!" || code=$?
     echo "$code $((SECONDS - startedAt))" >"$logs/$name.result"
   ) &
@@ -172,7 +172,7 @@ run() {
 run_real() {
   [ "${#real[@]}" != 0 ] || return 0
   # This one mounts all that the machine has, the namespaces of other tests too, which could not be removed then.
-  local alone=test/integration/oci-mounts.test.ts lanes=4 load= shared_lab=() queue=$logs/queue
+  local alone=test/integration/oci-mounts.test.ts lanes=5 load= shared_lab=() queue=$logs/queue
   printf './%s\n' "${real[@]}" | sort -u | grep -vF "$alone" >"$queue"
   if grep -q /e2e/ "$queue"; then
     # The tests that need these programs report again if they cannot be made here.
