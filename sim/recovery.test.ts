@@ -5,6 +5,7 @@ import type { HistoryEvent } from "../src/model/event.ts";
 import { singleContainer } from "../src/model/template.ts";
 import type { DeploymentView } from "../src/model/views.ts";
 import { logDefaults } from "../src/node/log-options.ts";
+import { rounds } from "../test/rounds.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 
 const recoverAfterMs = 3_000;
@@ -445,5 +446,97 @@ test("a voter that is back while the others say what is left is not lost, and no
     await world.run(700);
     await world.startAgent(back);
     expect((await fleet.settled()).epoch).toBe(1);
+  });
+});
+
+/** Each starts a change of voters, and returns the machines that are to fail during it. */
+const voterChanges: Record<
+  string,
+  [machines: number, start: (fleet: Fleet, leader: SimulatedNode) => Promise<SimulatedNode[]>]
+> = {
+  "a dead voter is replaced, and a follower fails": [
+    4,
+    async (fleet, leader) => [await killVoter(fleet, leader)],
+  ],
+  "a dead voter is replaced, and the leader fails": [
+    4,
+    (fleet, leader) => killVoter(fleet, leader).then(() => [leader]),
+  ],
+  "one voter becomes three, and the new ones fail": [
+    2,
+    async ({ world }, leader) => grow(world).filter((node) => node !== leader),
+  ],
+  "one voter becomes three, and the leader fails": [
+    2,
+    async ({ world }, leader) => grow(world).filter((node) => node === leader),
+  ],
+};
+
+function leaderOf(world: World) {
+  const leader = defined(
+    world.live.find(({ agent }) => agent?.cohorts()[0]?.isSteward),
+    "a leader",
+  );
+  return { leader, member: defined(leader.agent?.cohorts()[0], "the leader's member") };
+}
+
+/** Switches off one of the two followers, and returns the other. */
+async function killVoter(fleet: Fleet, leader: SimulatedNode): Promise<SimulatedNode> {
+  const [first, second] = (await fleet.byVote()).filter((node) => node !== leader);
+  fleet.world.powerOff(defined(first, "a follower"));
+  return defined(second, "another follower");
+}
+
+function grow(world: World): readonly SimulatedNode[] {
+  void world.startAgent(world.addNode());
+  return world.nodes;
+}
+
+for (const [name, [machines, startChange]] of Object.entries(voterChanges))
+  test(`quorum loss in a joint configuration is recovered: ${name}`, async () => {
+    // The joint configuration lasts for less than 2 ms.
+    for (let round = 0; round < rounds(1, 12); round++)
+      await inFleet(machines, async (fleet) => {
+        const { world } = fleet;
+        await fleet.write("declare");
+        await fleet.whole(3, 10_000);
+        await world.run(3_000);
+        const { leader, member } = leaderOf(world);
+        const failing = await startChange(fleet, leader);
+        assert(
+          await world.until(() => member.status().votersOutgoing.length > 0, 20_000, 0.5),
+          "a joint configuration",
+        );
+        await world.run(round * 0.2);
+        for (const node of failing) world.powerOff(node);
+        await world.run(recoverAfterMs + 5_000);
+        await fleet.write(4);
+        await fleet.whole(4, 20_000);
+        for (const node of world.nodes) if (!world.live.includes(node)) await world.startAgent(node);
+        expect((await fleet.settled()).spec.replicas).toBe(4);
+      });
+  });
+
+test("quorum loss is recovered when slow disks apply the joint configuration long after the failures", async () => {
+  await inFleet(3, async (fleet) => {
+    const { world } = fleet;
+    await fleet.write("declare", undefined, { ...spec, replicas: 5 });
+    await fleet.whole(5, 10_000);
+    await world.run(3_000);
+    const { leader, member } = leaderOf(world);
+    const followers = world.nodes.filter((node) => node !== leader);
+    const added = [world.addNode(), world.addNode()];
+    for (const node of added) void world.startAgent(node);
+    assert(await world.until(() => member.status().voters.length === 5, 20_000, 0.05), "five voters");
+    // The followers have the entry, and do not learn that it is committed.
+    cut(world, [leader]);
+    for (const node of [leader, ...added]) world.powerOff(node);
+    const { syncMs } = leader;
+    for (const node of followers) node.syncMs = [2_500, 2_500];
+    await world.run(3_000);
+    expect(followers.map(({ agent }) => agent?.cohorts()[0]?.status().voters.length)).toEqual([3, 3]);
+    for (const node of followers) node.syncMs = syncMs;
+    await fleet.whole(5, 30_000);
+    expect((await fleet.settled()).epoch).toBe(2);
   });
 });

@@ -8,6 +8,8 @@ export interface GroupStatus {
   readonly leader: NodeId | undefined;
   readonly commitIndex: number;
   readonly voters: readonly NodeId[];
+  /** The old voters while the configuration is joint; otherwise empty. */
+  readonly votersOutgoing: readonly NodeId[];
   readonly learners: readonly NodeId[];
   /** Empty unless this member leads. */
   readonly match: ReadonlyMap<NodeId, number>;
@@ -19,7 +21,7 @@ export function groupStatusOf(
 ): GroupStatus {
   const match = isLeading ? [...progress].map(([member, known]) => [member, known.match] as const) : [];
   return {
-    ...{ term, leader, commitIndex: commit, voters: conf.voters },
+    ...{ term, leader, commitIndex: commit, voters: conf.voters, votersOutgoing: conf.votersOutgoing },
     learners: [...conf.learners, ...conf.learnersNext],
     match: new Map(match),
   };

@@ -22,7 +22,15 @@ class HastyClock {
 }
 
 const status = (match: number, voters = ["a"]): GroupStatus => ({
-  ...{ term: 1, leader: "a", commitIndex: 7, voters, learners: ["b"], match: new Map([["b", match]]) },
+  ...{
+    term: 1,
+    leader: "a",
+    commitIndex: 7,
+    voters,
+    votersOutgoing: [],
+    learners: ["b"],
+    match: new Map([["b", match]]),
+  },
 });
 
 async function waited(states: readonly GroupStatus[], isUp = true): Promise<number> {

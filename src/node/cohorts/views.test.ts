@@ -59,6 +59,7 @@ const statusOf = (voters: readonly string[], learners: readonly string[] = []): 
   term: 2,
   leader: a,
   commitIndex: 7,
+  votersOutgoing: [],
   voters,
   learners,
   match: new Map([[a, 7]]),

@@ -49,8 +49,8 @@ export function fleetInputOf({ groups, directory }: HoldingsPorts, { alive, dead
     .all()
     .filter(({ state }) => state?.status === "active")
     .map((member) => {
-      const { voters, learners } = member.status();
-      return { deployment: member.charter.deployment, group: member.id, voters, learners };
+      const { voters, votersOutgoing, learners } = member.status();
+      return { deployment: member.charter.deployment, group: member.id, voters, votersOutgoing, learners };
     });
   const guarded = directory
     .guarded()
@@ -70,10 +70,12 @@ function keptOf({
 }
 
 function memberOf(member: Group): Member {
+  const { voters, votersOutgoing } = member.status();
   return {
     ...keptOf(member),
     isYielding: member.standing.kind === "yielding",
-    voters: member.status().voters,
+    voters,
+    votersOutgoing,
     applied: lineageOf(member.state),
     newest: lineageOf(newestOf(member)),
   };

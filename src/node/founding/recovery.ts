@@ -111,7 +111,7 @@ export class Recovery {
       case "ask":
         return void this.#ask(effect);
       case "survey":
-        return queueMicrotask(() => this.#feed(surveyOf(this.#ports)));
+        return queueMicrotask(() => this.#survey());
       case "stand":
         return groups.get(effect.group)?.learn(effect.news);
       case "release":
@@ -132,6 +132,13 @@ export class Recovery {
       default:
         return unreachable(effect);
     }
+  }
+
+  #survey(): void {
+    const survey = surveyOf(this.#ports);
+    this.#feed(survey);
+    // A10: a member may have applied a change of voters since the last change of the fleet.
+    if (survey.members.some(({ isHeadless }) => isHeadless)) this.fleetChanged(this.#ports.fleet());
   }
 
   /** `here` is taken in the same breath as the step, whose effects begin before anything else can happen. */

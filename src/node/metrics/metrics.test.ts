@@ -146,6 +146,7 @@ test("an agent's members, promises, reservations and cohorts", () => {
       term: 4,
       leader: undefined,
       commitIndex: 17,
+      votersOutgoing: [],
       voters: [],
       learners: [],
       match: new Map<string, number>(),

@@ -6,6 +6,7 @@
  * A6  Every living node has answered, also one that came up meanwhile. Who forgot what it had acknowledged has nothing to say.
  * A8  What may run only once is not founded anew, unless a person says so: a machine that is taken for dead may run it.
  * A9  Voters that have forgotten the cohort count as dead, when nobody leads it.
+ * A10 During a change of voters, the loss of most old or most new voters counts, when no node leads.
  */
 import { compareCharters, type Charter } from "../../../model/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
@@ -13,7 +14,7 @@ import type { Instant } from "../../machine.ts";
 import type { Ask, Desk } from "./desk.ts";
 import { lostVoters } from "./lost-voters.ts";
 import { majorityDefaults, MajorityWatch, type MajorityInput, type WatchedCohort } from "./majority-watch.ts";
-import type { FleetInput, Left, RecoveryInput, RecoveryRefusal } from "./protocol.ts";
+import type { Configuration, FleetInput, Left, RecoveryInput, RecoveryRefusal } from "./protocol.ts";
 import { isLedBy } from "./voter-words.ts";
 
 type Target = Pick<Charter, "deployment" | "group">;
@@ -26,10 +27,18 @@ interface Attempt extends Target {
 }
 
 /** Undefined when somebody has yet to say, or nobody has anything. */
-type Gathered = { readonly left: Left; readonly isExclusive: boolean } | undefined;
+type Gathered =
+  | {
+      readonly left: Left;
+      readonly isExclusive: boolean;
+      /** A10: `left.voters` come from this node's Raft configuration. These are all voters that could lead. */
+      readonly candidates?: readonly NodeId[];
+    }
+  | undefined;
 
 export class FoundAnew {
   readonly #desk: Desk;
+  readonly #self: NodeId;
   /** Undefined where only a person has something founded anew. */
   readonly #watch: MajorityWatch | undefined;
   /** Cohorts of which an event has said why they wait: they are tried every few seconds. */
@@ -44,6 +53,7 @@ export class FoundAnew {
     now: Instant,
   ) {
     this.#desk = desk;
+    this.#self = self;
     this.#watch =
       waitMs === undefined ? undefined : new MajorityWatch(self, { ...majorityDefaults, waitMs }, now);
   }
@@ -120,13 +130,14 @@ export class FoundAnew {
   #judge(attempt: Attempt, gathered: Gathered): void {
     const { ask, group, isForgotten, end } = attempt;
     if (gathered === undefined) return end();
-    const { voters, lost, remains } = gathered.left;
+    const { left, candidates } = gathered;
     // Meanwhile they may be back.
-    if (lost.length < voters.length / 2) return end();
-    if (!isForgotten) return this.#found(attempt, gathered);
+    if (!hasLostMajority(left)) return end();
     // A9, and A2: without one that has forgotten, all are waited for.
-    if (!remains.some(({ node }) => lost.includes(node))) return end();
-    ask({ kind: "poll", cohort: { group, voters } }, (_here, { words }) =>
+    if (isForgotten && !left.remains.some(({ node }) => left.lost.includes(node))) return end();
+    if (!isForgotten && candidates === undefined) return this.#found(attempt, gathered);
+    // A9, A10: another member may have applied the end of the change, and lead.
+    ask({ kind: "poll", cohort: { group, voters: candidates ?? left.voters } }, (_here, { words }) =>
       isLedBy(words) ? end() : this.#found(attempt, gathered),
     );
   }
@@ -154,17 +165,28 @@ export class FoundAnew {
       const [newest] = [...logs]
         .flatMap(([node, log]) => (log === undefined ? [] : [{ ...log, node }]))
         .toSorted((a, b) => b.term - a.term || b.index - a.index);
-      const conclude = (voters: readonly NodeId[], isExclusive: boolean): void => {
+      const leftOf = (voters: readonly NodeId[]): Left => {
         const lost = lostVoters(voters, logs, (node) => suspect.includes(node));
-        next({ left: { charter, newest, remains, voters, lost }, isExclusive });
+        return { charter, newest, remains, voters, lost };
       };
       if (newest !== undefined)
-        // Who left the cohort, or was behind, does not know who votes since.
-        return ask({ kind: "read", charter, newest }, (_now, { known, isExclusive }) =>
-          conclude(compareCharters(known, charter) < 0 ? charter.voters : known.voters, isExclusive),
-        );
+        return ask({ kind: "read", charter, newest }, ({ member }, { known, isExclusive }) => {
+          // A member that left the cohort, or lagged, does not know the later voters.
+          const isOutdated = compareCharters(known, charter) < 0;
+          const left = leftOf(isOutdated ? charter.voters : known.voters);
+          // A10: the cohort's state names new voters only after Raft has changed them.
+          const own = logs.get(this.#self);
+          const hasNewest = !isOutdated && own?.term === newest.term && own.index === newest.index;
+          const sets = member !== undefined && hasNewest ? voterSetsOf(member) : [];
+          const blocking = hasLostMajority(left) ? undefined : sets.map(leftOf).find(hasLostMajority);
+          if (blocking === undefined) return next({ left, isExclusive });
+          next({ left: blocking, isExclusive, candidates: [...new Set([...left.voters, ...sets.flat()])] });
+        });
       if (declaration !== undefined)
-        return conclude(charter.voters, declaration.spec.guarantee === "exclusive");
+        return next({
+          left: leftOf(charter.voters),
+          isExclusive: declaration.spec.guarantee === "exclusive",
+        });
       this.#tellOnce("nothing-left", charter);
       next(undefined);
     });
@@ -176,20 +198,32 @@ export class FoundAnew {
   }
 }
 
+function hasLostMajority({ voters, lost }: Left): boolean {
+  return lost.length >= voters.length / 2;
+}
+
+/** Returns the sets of voters of which Raft needs a majority each. A member without a snapshot has none. */
+function voterSetsOf({ voters, votersOutgoing }: Configuration): readonly (readonly NodeId[])[] {
+  return [voters, votersOutgoing].filter((set) => set.length > 0);
+}
+
 /** Those of which this node has something, and some voter is dead; with their heirs in the order of A4. */
 function watchedCohorts({ alive, dead, members, guarded }: FleetInput): readonly WatchedCohort[] {
   const [living, lost] = [new Set(alive), new Set(dead)];
   const cohorts = new Map<GroupId, WatchedCohort>();
-  for (const { deployment, group, voters, learners } of members) {
+  for (const member of members) {
+    const { deployment, group, learners } = member;
+    const voterSets = voterSetsOf(member);
+    const voters = [...new Set(voterSets.flat())];
     if (!voters.some((node) => lost.has(node))) continue;
     const heirs = [...voters.toSorted(), ...learners.toSorted()].filter((node) => living.has(node));
-    cohorts.set(group, { deployment, group, voters, heirs, isMember: true });
+    cohorts.set(group, { deployment, group, voterSets, heirs, isMember: true });
   }
   for (const { charter, guardians } of guarded) {
     const { deployment, group, voters, deleted } = charter;
     if (deleted || cohorts.has(group) || !voters.some((node) => lost.has(node))) continue;
     const heirs = guardians.filter((node) => !voters.includes(node));
-    cohorts.set(group, { deployment, group, voters, heirs, isMember: false });
+    cohorts.set(group, { deployment, group, voterSets: [voters], heirs, isMember: false });
   }
   return [...cohorts.values()];
 }

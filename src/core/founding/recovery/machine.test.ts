@@ -31,7 +31,14 @@ const rival = { ...own, group: group.replace(/a0000000$/, "10000000"), founder: 
 function memberOf(log: OutlineLog, role: "steward" | "elected" | "headless"): Member {
   const state = stateOf(log);
   return {
-    ...{ serial: 1, charter: state.charter, voters: log.voters, applied: state, newest: state },
+    ...{
+      serial: 1,
+      charter: state.charter,
+      voters: log.voters,
+      votersOutgoing: [],
+      applied: state,
+      newest: state,
+    },
     ...{
       isSteward: role !== "headless",
       isCurrentSteward: role === "steward",
@@ -241,6 +248,32 @@ test("A9: voters that have forgotten a cohort count as lost, and dead ones alone
   const forgetful = { node: b, log: undefined, held: [] };
   expect(gathered(forgetful)[0].polled("not-steward", "unknown-group", "silent")).toEqual(["found-anew"]);
   expect(gathered(forgetful)[0].polled("not-steward", "unknown-group", "leads")).toEqual([]);
+});
+
+test("A10: the old voters of a joint configuration count, on the member with the newest log while no node leads", () => {
+  const d = "d".repeat(32);
+  const joint = { voters: [a, b, d], votersOutgoing: [a, b, c] };
+  // The cohort's state names the new voters, of which a majority lives.
+  const known = charterOf({ ...own, voters: joint.voters });
+  const gathered = (indexOfD: number): [Played, readonly string[]] => {
+    const node = new Played({ ...memberOf(own, "headless"), ...joint });
+    const members = [{ ...known, ...joint, learners: [] }];
+    node.feed({ kind: "fleet", alive: [a, b, c, d], dead: [], members: [], guarded: [] });
+    node.feed({ kind: "fleet", alive: [a, d], dead: [b, c], members, guarded: [] });
+    expect(node.wait()).toEqual(["check-link"]);
+    node.answer({ kind: "check-link", isLinked: true });
+    node.answer({ kind: "look-up", charter: known });
+    const log = { group, term: 1, index: 5, decided: 5, state: new Uint8Array() };
+    const remains = [
+      { node: a, log, held: [] },
+      { node: d, log: { ...log, index: indexOfD }, held: [] },
+    ];
+    node.answer({ kind: "gather", remains, silent: [], suspect: [] });
+    return [node, node.answer({ kind: "read", known, isExclusive: false })];
+  };
+  expect(gathered(5)[0].polled("not-steward", "silent", "not-steward", "silent")).toEqual(["found-anew"]);
+  expect(gathered(5)[0].polled("not-steward", "silent", "leads", "silent")).toEqual(["probe-gateways"]);
+  expect(gathered(6)[1]).toEqual(["probe-gateways"]);
 });
 
 test("at a person's word nothing is founded anew that is led, or that somebody has yet to speak of", () => {

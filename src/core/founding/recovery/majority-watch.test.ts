@@ -3,7 +3,7 @@ import { majorityDefaults, MajorityWatch, type WatchedCohort } from "./majority-
 
 const options = { ...majorityDefaults, waitMs: 5_000 };
 const web: WatchedCohort = {
-  ...{ deployment: "web", group: "web.1.a", voters: ["a", "b", "c"] },
+  ...{ deployment: "web", group: "web.1.a", voterSets: [["a", "b", "c"]] },
   ...{ heirs: ["c"], isMember: true },
 };
 
@@ -28,12 +28,12 @@ test("A1: one dead voter of three is no reason, two are", () => {
 });
 
 test("A1: half of an even number is enough to stand still, and so is the only voter of two nodes", () => {
-  const four = { ...web, voters: ["a", "b", "c", "d"] };
+  const four = { ...web, voterSets: [["a", "b", "c", "d"]] };
   const watch = watching();
   watch.step({ kind: "fleet", alive: ["c", "d"], dead: ["a", "b"], cohorts: [four] }, 0);
   expect(watch.deadline()).toBe(5_000);
   const two = watching();
-  two.step({ kind: "fleet", alive: ["c"], dead: ["a"], cohorts: [{ ...web, voters: ["a"] }] }, 0);
+  two.step({ kind: "fleet", alive: ["c"], dead: ["a"], cohorts: [{ ...web, voterSets: [["a"]] }] }, 0);
   expect(two.deadline()).toBe(5_000);
 });
 

@@ -13,7 +13,8 @@ import type { Instant, Machine } from "../../machine.ts";
 export interface WatchedCohort {
   readonly deployment: DeploymentId;
   readonly group: GroupId;
-  readonly voters: readonly NodeId[];
+  /** The voters; in a joint configuration, the new and the old ones. Raft needs a majority of each set. */
+  readonly voterSets: readonly (readonly NodeId[])[];
   /** Who could found it anew as well as this node, in their turn, this node included. */
   readonly heirs: readonly NodeId[];
   readonly isMember: boolean;
@@ -122,15 +123,19 @@ export class MajorityWatch implements Machine<MajorityInput, FoundAnewEffect> {
   }
 
   /** When this node is to act; undefined as long as the cohort can help itself. */
-  #dueAt({ voters, heirs, isMember }: WatchedCohort): Instant | undefined {
+  #dueAt({ voterSets, heirs, isMember }: WatchedCohort): Instant | undefined {
+    const lostAt = voterSets.flatMap((voters) => this.#majorityLostAt(voters) ?? []);
+    if (lostAt.length === 0) return undefined;
+    const turn = Math.max(0, heirs.indexOf(this.#self)) + (isMember ? 0 : 1);
+    return Math.min(...lostAt) + this.#options.waitMs + turn * this.#options.turnMs;
+  }
+
+  #majorityLostAt(voters: readonly NodeId[]): Instant | undefined {
     const deaths = voters
       .filter((node) => this.#dead.has(node))
       .map((node) => this.#diedAt.get(node) ?? Infinity)
       .toSorted((a, b) => a - b);
     // A1: with so many gone the others are no majority.
-    const enough = deaths[Math.ceil(voters.length / 2) - 1];
-    if (enough === undefined) return undefined;
-    const turn = Math.max(0, heirs.indexOf(this.#self)) + (isMember ? 0 : 1);
-    return enough + this.#options.waitMs + turn * this.#options.turnMs;
+    return deaths[Math.ceil(voters.length / 2) - 1];
   }
 }

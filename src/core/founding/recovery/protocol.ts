@@ -19,11 +19,17 @@ export interface LineageState extends BranchState {
   readonly spec: DeploymentSpec;
 }
 
-export interface Member extends KeptMember {
+/** The Raft configuration that a member has applied. */
+export interface Configuration {
+  readonly voters: readonly NodeId[];
+  /** The old voters while the configuration is joint; otherwise empty. */
+  readonly votersOutgoing: readonly NodeId[];
+}
+
+export interface Member extends KeptMember, Configuration {
   /** A member that was dropped and made again has another one. */
   readonly serial: number;
   readonly isYielding: boolean;
-  readonly voters: readonly NodeId[];
   /** Undefined before its first snapshot. */
   readonly applied: LineageState | undefined;
   /** With all entries of its log, committed or not; undefined also where that cannot be trusted. */
@@ -147,7 +153,7 @@ export interface FleetInput {
   readonly alive: readonly NodeId[];
   readonly dead: readonly NodeId[];
   /** This node's members of deployments that are not deleted. Both lists may be empty while nobody is dead. */
-  readonly members: readonly (CohortAddress & { readonly learners: readonly NodeId[] })[];
+  readonly members: readonly (CohortAddress & Configuration & { readonly learners: readonly NodeId[] })[];
   /** The charters that this node guards, each with its guardians, the nearest first. */
   readonly guarded: readonly { readonly charter: Charter; readonly guardians: readonly NodeId[] }[];
 }

@@ -122,7 +122,14 @@ export class OutlineFleet {
       ({ members }) => (members.get(log.group)?.role ?? "follower") !== "follower",
     );
     return {
-      ...{ serial, charter: state.charter, voters: log.voters, applied: state, newest: state },
+      ...{
+        serial,
+        charter: state.charter,
+        voters: log.voters,
+        votersOutgoing: [],
+        applied: state,
+        newest: state,
+      },
       ...{ isSteward: role !== "follower", isCurrentSteward: role === "steward" && !isYielding },
       ...{ isHeadless: !isLed, isUntouched: false, isYielding },
     };

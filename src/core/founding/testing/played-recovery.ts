@@ -157,7 +157,13 @@ export class PlayedRecovery {
     for (const id of dead) if (!life.diedAt.has(id)) life.diedAt.set(id, this.time.now);
     const members = [...node.members.values()]
       .filter(({ log }) => log.status === "active")
-      .map(({ log }) => ({ deployment, group: log.group, voters: log.voters, learners: [] }));
+      .map(({ log }) => ({
+        deployment,
+        group: log.group,
+        voters: log.voters,
+        votersOutgoing: [],
+        learners: [],
+      }));
     const guarded = node.charter === undefined ? [] : [{ charter: node.charter, guardians: alive }];
     this.#feed(node, { kind: "fleet", alive, dead, members, guarded });
   }
