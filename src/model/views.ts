@@ -120,7 +120,7 @@ export interface DeploymentView {
   readonly running: number;
   readonly desired: number;
   readonly steward?: NodeId;
-  /** Who keeps its log. */
+  /** The nodes that keep its Raft log. */
   readonly voters?: readonly NodeId[];
   /** How many more voters may die before changes wait. */
   readonly tolerates?: number;
@@ -159,7 +159,7 @@ export interface HeldUpdateView {
   readonly desired: number;
   /** With `scale` or `job`: the most replicas at once, as a quota counts them unless it is stopped. */
   readonly peak?: number;
-  /** What one replica of it counts towards a quota. */
+  /** The resources that one replica counts towards a quota. */
   readonly limits: ReplicaLimits;
   /** Of `after` in its spec, what has not been seen yet. */
   readonly awaits: Prerequisites;
@@ -201,7 +201,7 @@ export interface FormerVersionView {
   readonly contents?: string;
   /** How it reaches the machine; absent when it does not. */
   readonly machineAccess?: readonly Told<MachineAccess>[];
-  /** What one replica of it counts towards a quota. */
+  /** The resources that one replica counts towards a quota. */
   readonly limits?: ReplicaLimits;
   readonly pins?: readonly Pin[];
   readonly outcome: Told<VersionOutcome>;

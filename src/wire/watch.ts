@@ -1,4 +1,4 @@
-/** What nodes say to a node on which somebody watches. */
+/** The messages that nodes send to a node that serves a watch. */
 import { programsSchema } from "./programs.ts";
 import * as v from "valibot";
 import type { Bulletin, Excerpt, LineId } from "../model/bulletin.ts";

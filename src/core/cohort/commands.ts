@@ -33,7 +33,7 @@ export interface CommandStamp {
   readonly proposal: number;
 }
 
-/** What a user may ask of a deployment that exists. */
+/** A change that a user may request of an existing deployment. */
 export type UserChange = AskedChange & Confinement;
 
 type AskedChange =
@@ -48,7 +48,7 @@ type AskedChange =
       readonly createOnly: boolean;
       /** Refuse with `changed` when the deployment is declared otherwise by then. */
       readonly basis?: SpecVersion;
-      /** What tags mean now; another image for the same template is another version. */
+      /** The current digests of the tags. Another image for the same template is another version. */
       readonly pins?: readonly Pin[];
       readonly keepsRunning?: true;
       /** The steward's to add: what was declared before can come back. */

@@ -153,7 +153,7 @@ export class FleetRecord<K extends RecordKind> {
     await this.#disk.save(this.entries);
   }
 
-  /** Of the live nodes, the nearest first. */
+  /** Returns the directory nodes among the live nodes, the nearest first. */
   #guardians(): readonly NodeId[] {
     const live = this.#ports.membership
       .everybody()

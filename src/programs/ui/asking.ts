@@ -1,4 +1,4 @@
-/** What the command line hands to both views. */
+/** The arguments that the command line passes to both dashboards. */
 import type { MusterClient } from "../../edge/client/muster-client.ts";
 import type { Problem } from "../../model/problem.ts";
 

@@ -10,7 +10,7 @@ import type { NodeNetworkView } from "../../../model/network/network-views.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
-/** Of the machine that answers; undefined when it has no part in the network, does not know of one yet, or refuses the request. */
+/** Returns the network of the responding machine; undefined when it has none, knows none yet, or refuses the request. */
 export async function ownNetwork(client: MusterClient): Promise<NodeNetworkView | undefined> {
   try {
     const { nodes } = await client.network("node");
