@@ -47,7 +47,8 @@ summary=()
 causes=()
 logs=$(mktemp -d)
 background=()
-trap 'kill $(jobs -p) 2>/dev/null || true; rm -rf "$logs"' EXIT
+# Each job is ended with its process group, if it has one.
+trap 'kill -- $(jobs -p | sed "p; s/^/-/") 2>/dev/null || true; rm -rf "$logs"' EXIT
 
 # What was counted, and how long it took, for the table at the end.
 record() {
@@ -111,18 +112,21 @@ in_background() {
   local kind=$1 name=$2
   shift 2
   say "$name: in the background"
+  # With job control, the subshell and its children get a process group of their own.
+  set -m
   (
-    trap 'kill $(jobs -p) 2>/dev/null; exit 1' TERM
-    local startedAt=$SECONDS code=0
-    nice -n 10 "$@" >"$logs/$name" 2>&1 &
-    wait "$!" || code=$?
+    startedAt=$SECONDS code=0
+    nice -n 10 "$@" </dev/null >"$logs/$name" 2>&1 || code=$?
     echo "$code $((SECONDS - startedAt))" >"$logs/$name.result"
   ) &
+  set +m
   background+=("$! $kind $name")
 }
 
 end_background() {
   local job pid kind name
+  # Only these checks are left. At their low priority, other programs on a busy machine would starve them.
+  renice --priority "$(nice)" -g "${background[@]%% *}" >/dev/null 2>&1 || true
   for job in "${background[@]}"; do
     read -r pid kind name <<<"$job"
     wait "$pid"
