@@ -214,3 +214,18 @@ test("a volume is in one move at a time, and its forwarding ends when it comes b
   source.feed({ kind: "take", move: back });
   expect([source.ledger.forwardings, source.mayRun()]).toEqual([[], false]);
 });
+
+test("a new move replaces one that its source gave up without telling the target", () => {
+  const { target } = new Pair();
+  const steps = () => Object.fromEntries([...target.machine.arrivals].map(([id, { step }]) => [id, step]));
+  target.feed({ kind: "expect", move });
+  target.feed({ kind: "expect", move });
+  target.feed({ kind: "expect", move: { ...move, id: "other", from: "third" } });
+  expect(steps()).toEqual({ m: "expect" });
+  target.feed({ kind: "expect", move: { ...move, id: "second" } });
+  expect(steps()).toEqual({ m: "drop", second: "expect" });
+  // A copy that the target has taken stays.
+  target.feed({ kind: "take", move: { ...move, id: "second" } });
+  target.feed({ kind: "expect", move: { ...move, id: "late" } });
+  expect(steps()).toEqual({ m: "drop", second: "install" });
+});

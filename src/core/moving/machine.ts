@@ -97,7 +97,12 @@ export class MovingMachine implements Machine<MovingInput, MovingEffect> {
       }
       case "expect": {
         const { move } = input;
-        if (this.moveOf(move.cargo) === undefined && !this.#arrivals.has(move.id))
+        if (this.#arrivals.has(move.id)) return;
+        // M1: a source moves a volume once at a time, so it has given up its earlier move.
+        for (const { move: earlier } of this.#arrivals.values())
+          if (earlier.from === move.from && shareVolumes(earlier.cargo, move.cargo))
+            this.#apply({ kind: "drop", id: earlier.id }, now);
+        if (this.moveOf(move.cargo) === undefined)
           this.#arrivals.set(move.id, { move, step: "expect", dueAt: now + askMs });
         return;
       }
