@@ -109,7 +109,8 @@ describe.skipIf(missing.length > 0)("jobs", () => {
     await untilRun("replace", 1, "ended");
     await waitFor("a run waits", async () => {
       const runs = await runsOf("wait");
-      return runs.at(-1)?.result === "waiting" || notYet(JSON.stringify(runs));
+      // The waiting run is not always the last: each further due time is listed after it as skipped.
+      return runs.some(({ result }) => result === "waiting") || notYet(JSON.stringify(runs));
     });
     expect(await muster("runs", "end", "wait", "--wait")).toMatchObject({ code: 0 });
     expect((await runsOf("wait")).map(({ result }) => result)).toContain("working");
