@@ -1,17 +1,11 @@
 /** What a cohort tells those who follow its deployment: where its replicas take connections. */
 import { callersOf } from "../../model/programs.ts";
+import type { ContainerReport } from "../../model/promise.ts";
 import { replicasMax } from "../../model/spec.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { reachOf } from "../../model/network/reach.ts";
 import { portsOf } from "../../model/template.ts";
-import {
-  isAvailable,
-  isOccupying,
-  isRunning,
-  isServing,
-  type CohortState,
-  type PromiseRecord,
-} from "./state.ts";
+import { isOccupying, isRunning, isServing, type CohortState, type PromiseRecord } from "./state.ts";
 import { listedCauseMax, type ListedVersion } from "../../model/version-order.ts";
 import { causeOfRun, progressOfJob, runOfTemplate } from "./jobs/progress.ts";
 import { waitsInVain } from "./order.ts";
@@ -53,7 +47,7 @@ function progressOf({
     (promise) => promise.stage === "promised" && promise.templateHash === templateHash,
   );
   const ended = current.filter(({ phase }) => phase === "completed");
-  if (ended.some((promise) => !isAvailable(promise))) return { progress: "failed" };
+  if (ended.some(({ containers }) => containers.some(hasFailed))) return { progress: "failed" };
   if (ended.length > 0 && ended.length >= spec.replicas) return { progress: "ended" };
   return current.some(hasStarted) ? { progress: "started" } : {};
 }
@@ -100,8 +94,15 @@ function failureOf(state: CohortState, standing: ListedVersion["standing"]): Lis
   const ended = [...promises.values()]
     .filter((one) => one.templateHash === templateHash)
     .flatMap(({ containers }) => containers)
-    .find(({ exitCode = 0 }) => exitCode !== 0);
-  return ended && { templateHash, cause: ended.lastEnd ?? `exited with ${ended.exitCode}` };
+    .find(hasFailed);
+  if (ended === undefined) return undefined;
+  const how = ended.exitCode === undefined ? "ended without an exit code" : `exited with ${ended.exitCode}`;
+  return { templateHash, cause: ended.lastEnd ?? how };
+}
+
+/** A container that ended without an exit code, as in a power cut, may have done only half of its work. */
+function hasFailed({ phase, exitCode }: ContainerReport): boolean {
+  return exitCode === undefined ? phase === "completed" : exitCode !== 0;
 }
 
 function hasStarted({ phase, restarts, exitCode }: PromiseRecord): boolean {

@@ -106,8 +106,9 @@ test("one that runs is not touched by a new order, and one that waits can be del
   expect(stateOf(bench)).toMatchObject({ status: "deleted", awaits: {} });
 });
 
-function end(bench: Bench, promise: string, node: string, exitCode: number): void {
-  const how = { phase: "completed", ready: false, restarts: 0, exitCode } as const;
+function end(bench: Bench, promise: string, node: string, exitCode?: number): void {
+  const code = exitCode === undefined ? {} : { exitCode };
+  const how = { phase: "completed", ready: false, restarts: 0, ...code } as const;
   const containers = [{ ...how, name: "main", isInit: false }];
   bench.feed({ kind: "report", node, reports: [{ ...how, promise, seq: 9, sinceMs: 1, containers }] });
 }
@@ -131,4 +132,13 @@ test("endpoints tell a program that failed for good from one that has ended well
   const bench = new Bench(nodes, specOf(1), nodes).lead().offers({ a: 0, b: 1, c: 0 }).promiseAll();
   end(bench, "g/1", "b", 1);
   expect(endpointsOf(stateOf(bench)).progress).toBe("failed");
+});
+
+test("a program that ended without an exit code, as in a power cut, has failed for those that wait for it", () => {
+  const bench = new Bench(nodes, specOf(1), nodes).lead().offers({ a: 0, b: 1, c: 0 }).promiseAll();
+  end(bench, "g/1", "b");
+  expect(endpointsOf(stateOf(bench))).toMatchObject({
+    progress: "failed",
+    version: { standing: "failed", failure: { cause: "ended without an exit code" } },
+  });
 });
