@@ -3,6 +3,7 @@ import { charterWithDeclaration } from "../../src/core/cohort/charter.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import { compareCharters, declaredIn, type Charter } from "../../src/model/charter.ts";
 import type { GroupId } from "../../src/model/ids.ts";
+import { deploymentName } from "../../src/model/spec.ts";
 import { Beginnings } from "./beginnings.ts";
 import type { World } from "../world/world.ts";
 
@@ -48,6 +49,7 @@ interface Seen {
  * X5  A steward's word is as new as everything that was acknowledged before it was asked. One that is cut off or paused
  *     does not know yet that it is none any more: only where there are neither is this asked.
  * X6  A cohort that was founded anew, or that others have yielded to, knows of all that was declared in these.
+ *     A deleted cohort takes no further declarations (R5), so an agent's warning about the change is enough.
  */
 export class WriteLedger {
   readonly #world: World;
@@ -203,7 +205,9 @@ export class WriteLedger {
       const version = this.#seen.get(group)?.versions.get(requestId) ?? 0;
       // Who alone had it may be gone for good.
       const isLost = this.#world.nodes.some(({ isGone }) => isGone);
-      if (version > known && !isLost)
+      const isReported =
+        last.status !== "active" && this.#world.deletedElsewhere.has(deploymentName(last.spec));
+      if (version > known && !isLost && !isReported)
         this.violations.push(
           `X6: ${told} lost to ${last.group}, which knows ${known} of ${version} versions`,
         );

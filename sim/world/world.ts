@@ -169,6 +169,8 @@ export class World {
   #events = 0;
   #invitesMade = 0;
   readonly failures: string[] = [];
+  /** Deployments for which an agent has warned that a deletion on the other side of a partition won over a change. */
+  readonly deletedElsewhere = new Set<string>();
   /** Chance that a probe finds its container not to be well. */
   sickness = 0;
   /** Called after every event. */
@@ -550,6 +552,8 @@ export class World {
       this.trace(`${node.name} ${level} ${message} ${JSON.stringify(fields)}`);
       if (/^(group quarantined|the watch has failed)/.test(message))
         this.failures.push(`${node.name}: ${message}: ${JSON.stringify(fields)}`);
+      if (message.startsWith("a deployment was deleted where this cohort was not heard"))
+        this.deletedElsewhere.add(String(fields["deployment"]));
     };
     const logger: Logger = {
       error: (message, fields) => write("error", message, fields),
