@@ -49,7 +49,7 @@ interface Seen {
  * X5  A steward's word is as new as everything that was acknowledged before it was asked. One that is cut off or paused
  *     does not know yet that it is none any more: only where there are neither is this asked.
  * X6  A cohort that was founded anew, or that others have yielded to, knows of all that was declared in these.
- *     A deleted cohort takes no further declarations (R5), so an agent's warning about the change is enough.
+ *     A deleted cohort takes no further declarations (R5), and is an exception.
  */
 export class WriteLedger {
   readonly #world: World;
@@ -205,9 +205,7 @@ export class WriteLedger {
       const version = this.#seen.get(group)?.versions.get(requestId) ?? 0;
       // Who alone had it may be gone for good.
       const isLost = this.#world.nodes.some(({ isGone }) => isGone);
-      const isReported =
-        last.status !== "active" && this.#world.deletedElsewhere.has(deploymentName(last.spec));
-      if (version > known && !isLost && !isReported)
+      if (version > known && !isLost && !this.#isVoidedByDeletion(group, last))
         this.violations.push(
           `X6: ${told} lost to ${last.group}, which knows ${known} of ${version} versions`,
         );
@@ -219,6 +217,13 @@ export class WriteLedger {
     } else if (!this.canTie || this.#beginnings.couldHear(last.group, group)) {
       this.violations.push(`X4: ${told} lost to ${last.group}, founded at the same time`);
     }
+  }
+
+  /** The winning cohort is deleted. The losing one is deleted too, or an agent has warned of its change. */
+  #isVoidedByDeletion(group: GroupId, last: CohortState): boolean {
+    if (last.status === "active") return false;
+    const isDeletedToo = this.#seen.get(group)?.state.status !== "active";
+    return isDeletedToo || this.#world.deletedElsewhere.has(deploymentName(last.spec));
   }
 
   /** Also by way of lineages that this one had yielded to before they yielded themselves. */
