@@ -56,13 +56,14 @@ export function runGuardSuite(name: string, setup: () => Promise<GuardHarness>):
 
     test("leaves alone what is renewed, and what was let go", async () => {
       const { guard } = harness;
-      for (const instance of ["web-0-a", "web-1-b", "web-2-c"])
-        await guard.hold(instance, guard.now() + longMs);
-      for (const id of ["web-0-a-0-0", "web-1-b-0-0", "web-2-c-0-0"]) await begin(id);
+      await guard.hold("web-0-a", guard.now() + longMs);
       const until = guard.now() + shortMs;
-      for (const instance of ["web-0-a", "web-1-b", "web-2-c"]) await guard.hold(instance, until);
+      for (const instance of ["web-1-b", "web-2-c"]) await guard.hold(instance, until);
       await guard.hold("web-1-b", guard.now() + longMs);
       guard.letGo("web-2-c");
+      // The containers start only now, because on a busy machine the short lease may end before it is renewed.
+      for (const id of ["web-0-a-0-0", "web-1-b-0-0", "web-2-c-0-0"]) await begin(id);
+      await guard.hold("web-0-a", until);
       await ended("web-0-a-0-0");
       expect([await phaseOf("web-1-b-0-0"), await phaseOf("web-2-c-0-0")]).toEqual(["running", "running"]);
     });

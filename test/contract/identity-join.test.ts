@@ -37,6 +37,8 @@ afterEach(async () => {
 });
 
 const nowMs = Date.now();
+/** Invites count from the start of this file, and members check them by the real clock. */
+const ttlMs = 86_400_000;
 const found = async (name: string, at = name): Promise<Identity> =>
   saveIdentity(join(directory, at), await createFleet({ name, nowMs }));
 
@@ -113,7 +115,7 @@ test("an identity whose parts do not fit, or that others may read, does not load
 test("a machine of the first release is told to upgrade, and the invite stays good", async () => {
   const first = await found("home");
   const addresses = (await startMember(first)).addresses();
-  const { token } = createInvite(first, { ttlMs: 60_000, addresses: [], nowMs, isSingle: true });
+  const { token } = createInvite(first, { ttlMs, addresses: [], nowMs, isSingle: true });
   const options = { dataDirectory: join(directory, "late"), addresses, token };
   const asFirstRelease: JoinDial = (address, asked) => {
     const request = Buffer.from(asked.request).toString().replace(',"knowsKeyChanges":true', "");
@@ -131,8 +133,7 @@ test("an invite for one machine lets one in, at the member that made it", async 
   const join1 = async (at: string, token: string, asked = addresses): Promise<Identity> =>
     (await joinFleet({ dial: askToJoin }, { dataDirectory: join(directory, at), addresses: asked, token }))
       .identity;
-  const single = (): string =>
-    createInvite(first, { ttlMs: 60_000, addresses: [], nowMs, isSingle: true }).token;
+  const single = (): string => createInvite(first, { ttlMs, addresses: [], nowMs, isSingle: true }).token;
   const used = single();
   const second = await join1("second", used);
   await expect(join1("third", used)).rejects.toThrow("for one machine, and has been used");
@@ -147,14 +148,14 @@ test("a book lists what still lets machines in, and who was taken back is let in
   const addresses = (await startMember(first)).addresses();
   const book = defined(books.get(first.id), "the member's book");
   const make = async (isSingle: boolean) => {
-    const invite = createInvite(first, { ttlMs: 60_000, addresses, nowMs, isSingle });
+    const invite = createInvite(first, { ttlMs, addresses, nowMs, isSingle });
     await book.note(invite);
     return invite;
   };
   const [many, single] = [await make(false), await make(true)];
   const good = async () => (await book.good(nowMs)).map(({ id }) => id);
   expect(await good()).toEqual([many.made.id, single.made.id]);
-  expect(await book.good(nowMs + 61_000)).toEqual([]);
+  expect(await book.good(nowMs + ttlMs + 1_000)).toEqual([]);
 
   const join1 = (at: string, token: string) =>
     joinFleet({ dial: askToJoin }, { dataDirectory: join(directory, at), addresses: [], token });
@@ -168,7 +169,7 @@ test("a book lists what still lets machines in, and who was taken back is let in
 test("any member admits; the new member is equal and admits the next", async () => {
   const first = await found("home");
   const firstTransport = await startMember(first);
-  const invite = createInvite(first, { ttlMs: 60_000, addresses: firstTransport.addresses(), nowMs });
+  const invite = createInvite(first, { ttlMs, addresses: firstTransport.addresses(), nowMs });
   const second = await joinFleet(
     { dial: askToJoin },
     {
@@ -189,7 +190,7 @@ test("any member admits; the new member is equal and admits the next", async () 
   );
   expect([...(await call)]).toEqual([1]);
   await firstTransport.close();
-  const next = createInvite(second.identity, { ttlMs: 60_000, addresses: [], nowMs });
+  const next = createInvite(second.identity, { ttlMs, addresses: [], nowMs });
   const third = await joinFleet(
     { dial: askToJoin },
     {
@@ -209,7 +210,7 @@ test("refusals say what is wrong and leave nothing behind", async () => {
   const dataDirectory = join(directory, "new");
   const attempt = (token: string, at: readonly string[] = addresses): Promise<string> =>
     codeOf(joinFleet({ dial: askToJoin }, { dataDirectory, addresses: at, token }));
-  const good = createInvite(home, { ttlMs: 60_000, addresses: [], nowMs }).token;
+  const good = createInvite(home, { ttlMs, addresses: [], nowMs }).token;
   expect(await attempt("hello")).toBe("bad-token");
   expect(await attempt(good.slice(0, 40))).toBe("bad-token");
   expect(
@@ -217,13 +218,10 @@ test("refusals say what is wrong and leave nothing behind", async () => {
   ).toBe("refused");
   expect(
     await attempt(
-      createInvite({ ...home, issuingKeyPem: other.issuingKeyPem }, { ttlMs: 60_000, addresses: [], nowMs })
-        .token,
+      createInvite({ ...home, issuingKeyPem: other.issuingKeyPem }, { ttlMs, addresses: [], nowMs }).token,
     ),
   ).toBe("refused");
-  expect(await attempt(createInvite(other, { ttlMs: 60_000, addresses: [], nowMs }).token)).toBe(
-    "wrong-fleet",
-  );
+  expect(await attempt(createInvite(other, { ttlMs, addresses: [], nowMs }).token)).toBe("wrong-fleet");
   expect(await attempt(good, [])).toBe("unreachable");
   const dead = `127.0.0.1:${freePort()}`;
   expect(await attempt(good, [dead])).toBe("unreachable");
@@ -252,7 +250,7 @@ test("a stranger at the join address never sees the token", async () => {
   );
   await impostor.start(handlers);
   open.push(impostor);
-  const { token } = createInvite(home, { ttlMs: 60_000, addresses: impostor.addresses(), nowMs });
+  const { token } = createInvite(home, { ttlMs, addresses: impostor.addresses(), nowMs });
   expect(
     await codeOf(
       joinFleet({ dial: askToJoin }, { dataDirectory: join(directory, "new"), addresses: [], token }),
@@ -273,7 +271,7 @@ test("requests to join are bounded in size and number, and each must own its key
     );
   expect(await ask(new Uint8Array(9_000))).toStartWith("unreachable");
   expect(await ask(new Uint8Array([0xff]))).toStartWith("refused");
-  const { token } = createInvite(home, { ttlMs: 60_000, addresses: [], nowMs });
+  const { token } = createInvite(home, { ttlMs, addresses: [], nowMs });
   let request = new Uint8Array();
   const steal: JoinDial = async (_, options) => {
     request = new Uint8Array(options.request);
@@ -297,7 +295,7 @@ test("requests to join are bounded in size and number, and each must own its key
 test("a silent address does not keep a machine from the next one", async () => {
   const home = await found("home");
   const transport = await startMember(home);
-  const { token } = createInvite(home, { ttlMs: 60_000, addresses: transport.addresses(), nowMs });
+  const { token } = createInvite(home, { ttlMs, addresses: transport.addresses(), nowMs });
   const silent = Promise.withResolvers<Uint8Array>();
   const dial: JoinDial = (address, options) =>
     address === "192.0.2.1:7440" ? silent.promise : askToJoin(address, options);
@@ -352,7 +350,7 @@ test("a member that is too busy to answer is asked again; one that is not there 
     chain: () => home.chain,
   };
   const service = new JoinService(ports, { identity: home });
-  const { token } = createInvite(home, { ttlMs: 60_000, addresses: ["10.0.0.1:7440"], nowMs });
+  const { token } = createInvite(home, { ttlMs, addresses: ["10.0.0.1:7440"], nowMs });
   const failing = (code: string, times: number): JoinDial => {
     let left = times;
     return async (_, { request }) => {

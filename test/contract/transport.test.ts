@@ -12,6 +12,7 @@ import { createKeyPem, nodeIdOfKey, publicKeyOf } from "../../src/node/identity/
 import type { Clock } from "../../src/ports/clock.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import type { TransportHandlers } from "../../src/ports/transport.ts";
+import { freePort } from "./free-port.ts";
 import { transportSuite, type SuiteNode, type TransportHarness } from "./transport-suite.ts";
 
 const silentLogger: Logger = {
@@ -114,6 +115,9 @@ async function silentServer(host: string): Promise<{ server: Server; address: st
 async function tlsHarness(host: string): Promise<TransportHarness> {
   const started: TlsTransport[] = [];
   const servers: Server[] = [];
+  const hostname = host.replace(/[[\]]/g, "");
+  /** No other socket gets this port while it is closed, or before a node restarts on it. */
+  const freeAddress = (): string => `${host}:${freePort(hostname)}`;
   const node = async (
     handlers: TransportHandlers,
     identity: Identity,
@@ -133,14 +137,10 @@ async function tlsHarness(host: string): Promise<TransportHarness> {
     };
   };
   return {
-    node: async (handlers, kind) => node(handlers, await memberOf(kind ?? "own"), `${host}:0`),
-    refusingAddress: async () => {
-      const { server, address } = await silentServer(host.replace(/[[\]]/g, ""));
-      await new Promise((resolve) => server.close(resolve));
-      return address;
-    },
+    node: async (handlers, kind) => node(handlers, await memberOf(kind ?? "own"), freeAddress()),
+    refusingAddress: async () => freeAddress(),
     silentAddress: async () => {
-      const { server, address } = await silentServer(host.replace(/[[\]]/g, ""));
+      const { server, address } = await silentServer(hostname);
       servers.push(server);
       return address;
     },

@@ -236,7 +236,7 @@ test.skipIf(!isAble)("a machine joins by a file, and no secret is in a log", asy
   rmSync(path);
   // A member needs its invite no more, and says that what it is given does nothing.
   const again = await start("n2", ...flags);
-  expect(again.log()).toContain("--invite-file is ignored");
+  await waitFor("the warning is in the log", () => again.log().includes("--invite-file is ignored"));
   await again.client.down(false);
   await again.process.exited;
 });

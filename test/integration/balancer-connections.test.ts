@@ -4,7 +4,7 @@ import type { Balancer } from "../../src/adapters/fabrics/host/services/balancer
 import { VirtualClock } from "../../sim/world/virtual-clock.ts";
 import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
-import { BalancerRig, machineAddresses, namesOf, publishedAt, service } from "./balancer-rig.ts";
+import { BalancerRig, machineAddresses, namesOf, publishedAt, service, table } from "./balancer-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 
 const repeat = (text: string, times: number): string[] => Array.from({ length: times }, () => text);
@@ -99,6 +99,8 @@ describe.if(canRun("connections through services", networkPrograms))("connection
     const looking = await rig.open(clock);
     /** What the fabric sends to `a` waits there until `answer` tells where `a` is. */
     const link = "mstr-r0";
+    // By default the kernel gives up on a neighbour after three seconds, and refuses the packets that wait.
+    await rig.ip(rig.fabric, `ntable change name arp_cache dev ${link} mcast_probes 3600`);
     const keepWaiting = async (): Promise<void> => {
       await rig.ip(a.namespace, "link set eth0 arp off");
       await rig.ip(rig.fabric, `neigh flush dev ${link}`);
@@ -114,6 +116,10 @@ describe.if(canRun("connections through services", networkPrograms))("connection
       await rig.ip(rig.fabric, `neigh replace ${a.ipv4} lladdr ${address} dev ${link} nud reachable`);
     };
     const { ipv4 } = await looking.setService({ ...service, replicas: [a] });
+    // The balancer also forgets a connection whose timeout in the kernel shows that it has waited for a real second.
+    // Here only the virtual clock is to count. The chain would give connections the default timeout again.
+    rig.set("netfilter/nf_conntrack_tcp_timeout_syn_sent", "3600");
+    await rig.in(rig.fabric, "nft", "flush", "chain", "inet", table, "service_patience");
     const [late, never] = [rig.caller(b.namespace), rig.caller(b.namespace)];
 
     await keepWaiting();

@@ -307,11 +307,14 @@ if (canRun("copying and attaching", [...containerPrograms, "tar"]))
           text += new TextDecoder().decode(next.value.data);
         }
       };
-      await session.write(Buffer.from("stty size\n"));
-      await until("33 91\r\n");
+      // conmon gets sizes and keys by separate channels, so a key can overtake a size.
+      const untilSize = async (size: string): Promise<void> => {
+        await session.write(Buffer.from(`until stty size | busybox grep -x '${size}'; do :; done\n`));
+        await until(`${size}\r\n`);
+      };
+      await untilSize("33 91");
       session.resize(70, 20);
-      await session.write(Buffer.from("stty size\n"));
-      await until("20 70\r\n");
+      await untilSize("20 70");
       session.kill();
       const second = await runtime.attach("tty", { columns: 80, rows: 24 });
       await second.write(Buffer.from("exit 5\n"));

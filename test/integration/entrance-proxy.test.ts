@@ -387,7 +387,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
   });
 
   test("connections to a replica are kept, and a POST gets a new one, with a server of the socket or of the file", async () => {
-    for (const site of ["kept.test", { host: "kept.test", timeout: "5s" }]) {
+    for (const site of ["kept.test", { host: "kept.test", timeout: "55s" }]) {
       await serve([site], [3]);
       const agent = new Agent({ keepAlive: true, maxSockets: 1 });
       const ports: (number | undefined)[] = [];
@@ -448,7 +448,7 @@ describe.skipIf(!hasHaproxy)("the entrance's proxy", () => {
     const sites = [
       "shop.test",
       { host: "shop.test", path: "/admin", users },
-      { host: "fine.test", timeout: "7s" },
+      { host: "fine.test", timeout: "57s" },
     ];
     const wanted = wantedFor(
       { "shop/web": routeOf(sites, port, [1]) },

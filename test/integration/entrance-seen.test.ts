@@ -17,6 +17,7 @@ import { firstState } from "../../src/programs/ui/terminal/state.ts";
 import { step } from "../../src/programs/ui/terminal/step.ts";
 import { Watching } from "../../src/programs/ui/terminal/watching.ts";
 import { personAt } from "../callers.ts";
+import { patienceMs } from "../contract/patience.ts";
 import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
 import { waitFor } from "../wait-for.ts";
 
@@ -274,7 +275,10 @@ test.each([
   );
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const { port } = server.address() as AddressInfo;
-  const feeders = new Feeders({ forward: () => connectTcp(["127.0.0.1"], port) }, answer === "" ? 50 : 4_000);
+  const feeders = new Feeders(
+    { forward: () => connectTcp(["127.0.0.1"], port) },
+    answer === "" ? 50 : patienceMs,
+  );
   const readings = await feeders.read(
     [{ replica: 0, promise: "p", nodeName: "n1", phase: "running" }],
     new Set(),

@@ -26,6 +26,16 @@ describe.if(canRun("a machine's gateway", networkPrograms))("a machine's gateway
     await run("ip", "netns", "delete", router);
   });
 
+  /** The kernel may remove a failed entry at any time once all namespaces together have 128. Then it has to ask again. */
+  const untilSilent = (): Promise<true> =>
+    waitFor("the gateway is silent", async () => {
+      if (areGatewaysSilent()) return true;
+      if ((await run("ip", "neigh", "show", "10.77.0.1")) !== "") return false;
+      await run("ip", ..."neigh add 10.77.0.1 dev eth0 lladdr 02:00:00:00:77:99 nud stale".split(" "));
+      askGateways(libc);
+      return false;
+    });
+
   test("is not judged before it has answered, and is silent once it does not any more", async () => {
     askGateways(libc);
     expect(areGatewaysSilent()).toBe(false);
@@ -37,7 +47,7 @@ describe.if(canRun("a machine's gateway", networkPrograms))("a machine's gateway
     expect(areGatewaysSilent()).toBe(false);
     await run("ip", "-n", router, "address", "flush", "dev", "lan");
     askGateways(libc);
-    await waitFor("the gateway is silent", async () => areGatewaysSilent() || undefined);
+    await untilSilent();
     await run("ip", "-n", router, "address", "add", "10.77.0.1/24", "dev", "lan");
     await run("busybox", "ping", "-c", "1", "10.77.0.1");
     expect(areGatewaysSilent()).toBe(false);
@@ -49,7 +59,7 @@ describe.if(canRun("a machine's gateway", networkPrograms))("a machine's gateway
     await run("busybox", "ping", "-c", "1", "10.77.0.1");
     await run("ip", "-n", router, "link", "set", "lan", "address", "02:00:00:00:77:01");
     askGateways(libc);
-    await waitFor("the gateway is silent", async () => areGatewaysSilent() || undefined);
+    await untilSilent();
     askGateways(libc);
     await waitFor("the gateway is heard", async () => !areGatewaysSilent() || undefined);
   });

@@ -35,10 +35,11 @@ if (canRun("names by the host fabric", [...networkPrograms, "getent", "unshare"]
           expect(await run("nsenter", `--net=${networkNamespace}`, ...lookUp)).toContain("10.223.0.7");
           expect(asked.at(-1)).toBe(ipv4);
         }
-      // glibc asks for both families from one socket at once; when one of the packets is lost it asks again, after 5 s.
+      // glibc asks for both families from one socket at once; when one of the packets is lost it asks again.
+      // With its longest timeout it does not take a late answer for a lost one.
       const before = asked.length;
       const file = join(rig.options.statePath, "resolv.conf");
-      writeFileSync(file, "nameserver 169.254.1.1\n");
+      writeFileSync(file, "nameserver 169.254.1.1\noptions timeout:30\n");
       const script = `mount --bind ${file} /etc/resolv.conf && seq 100 | xargs -P 8 -I{} getent ahosts {}.web`;
       await Promise.all(
         endpoints.map(({ networkNamespace }) =>

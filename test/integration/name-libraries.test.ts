@@ -55,7 +55,10 @@ describe.if(canRun("names by several libraries", programs))("names by several li
     rig.name("127.0.0.2");
     // A library may ask for a family only where the machine has it.
     await run(...rig.inside, "ip", "address", "add", "fd12:3456::1:0:0:1/128", "dev", "lo", "nodad");
-    writeFileSync(resolverFile, "search shop.muster.internal muster.internal lan\nnameserver 169.254.1.1\n");
+    writeFileSync(
+      resolverFile,
+      "search shop.muster.internal muster.internal lan\nnameserver 169.254.1.1\noptions timeout:30\n",
+    );
     writeFileSync(
       script,
       `const found = await Bun.dns.lookup(process.argv[2], { backend: "c-ares" });

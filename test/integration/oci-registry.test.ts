@@ -1,5 +1,6 @@
 /** REAL: registries that lie, fail, stall, redirect or ask for a login, served on loopback by the test itself. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { statSync } from "node:fs";
 import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -249,14 +250,18 @@ describe.skipIf(isSkipped)("registries", () => {
 
   /** Half of the layer, then the connection breaks. */
   function halfThenReset(): Response {
+    const halfBytes = 5000;
+    const staging = join(harness.root, "staging");
+    const isHalf = (name: string) =>
+      statSync(join(staging, name), { throwIfNoEntry: false })?.size === halfBytes;
     let isFirst = true;
     return new Response(
       new ReadableStream({
         async pull(controller) {
-          if (isFirst) controller.enqueue(new Uint8Array(image.layer.subarray(0, 5000)));
+          if (isFirst) controller.enqueue(new Uint8Array(image.layer.subarray(0, halfBytes)));
           else {
-            // The first piece has to be on its way before the end of the connection overtakes it.
-            await new Promise((resolve) => setTimeout(resolve, 20));
+            // A client that has not read the first piece yet can lose it with the connection.
+            await waitFor("the first piece is stored", async () => (await readdir(staging)).some(isHalf));
             controller.error(new Error("broken"));
           }
           isFirst = false;

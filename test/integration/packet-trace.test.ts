@@ -6,6 +6,7 @@ import { defined } from "../../src/model/assert.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import type { OverlayReplica } from "../../src/ports/overlay.ts";
 import type { PacketQuestion } from "../../src/ports/overlay.ts";
+import { notYet, waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { deployment, fleetPrefix, OverlayRig, type OverlayMachine } from "./overlay-rig.ts";
 
@@ -86,7 +87,11 @@ describe.if(canRun("a packet's way", networkPrograms))("a packet's way", () => {
     await rig.in(machine, "nft", rules);
     expect((await leaving()).slice(-1)).toEqual([expect.stringContaining("tunnel: nothing comes back")]);
     expect(await heard(far, near)).toEqual(["tunnel: none of its packets arrive here"]);
-    expect(await heard(near, far)).toEqual(["tunnel"]);
+    // One process listens for 1.5 s, and on a busy machine the other may send before or after that time.
+    await waitFor("the near machine hears the far one", async () => {
+      const steps = await heard(near, far);
+      return Bun.deepEquals(steps, ["tunnel"]) || notYet(steps.join());
+    });
     await rig.in(machine, "nft", "delete", "table", "inet", "shut");
     expect(await leaving()).toHaveLength(4);
   });
