@@ -157,13 +157,13 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
       expect(templateHash).toBe(before.templateHash);
       return (freshness.source === "steward" && heldUpdate !== undefined) || notYet(freshness.source);
     });
-    await waitFor("the migration is let end", async () => {
-      const { code, errors } = await fleet.on(other, "exec", "migrate", "--", "sh", "-c", ": > /go");
-      return code === 0 || notYet(errors);
-    });
     await waitFor("the update has happened", async () => {
       const { templateHash, replicas } = await fleet.inspect(other, "web");
-      if (templateHash === before.templateHash) return notYet("the version before is wanted");
+      if (templateHash === before.templateHash) {
+        // The exit code says nothing: the migration may end first, which kills this command.
+        const { errors } = await fleet.on(other, "exec", "migrate", "--", "sh", "-c", ": > /go");
+        return notYet(`the version before is wanted; ${errors}`);
+      }
       return replicas.some((one) => one.templateHash === templateHash && one.ready) || notYet("not ready");
     });
     const { runs } = await fleet.json<{ runs: Run[] }>(other, "runs", "migrate");

@@ -63,7 +63,8 @@ describe.skipIf(missing.length > 0)("names", () => {
 
   test("names are answered while the agent is killed and starts again", async () => {
     const { machine } = defined(fleet.containers("web")[0], "the replica of web");
-    const lookUp = () => mustRun([...asWeb("getent", "ahosts", "db")]);
+    // The default of two attempts would give the agent only 10 s to start.
+    const lookUp = () => mustRun([...asWeb("env", "RES_OPTIONS=attempts:5", "getent", "ahosts", "db")]);
     await lookUp();
     await fleet.lab("kill-agent", machine);
     const asked = Array.from({ length: 20 }, lookUp);
@@ -86,10 +87,15 @@ describe.skipIf(missing.length > 0)("names", () => {
     // JSON is YAML.
     await Bun.write(file, JSON.stringify(manifest));
     await fleet.text("n1", "apply", "-f", file, "--wait");
-    const requests = new Requests(
-      fleet,
-      [1, 2].map((number) => `http://10.99.0.${number}:8080/hostname`),
-    );
+    const urls = [1, 2].map((number) => `http://10.99.0.${number}:8080/hostname`);
+    // `--wait` covers the replicas, but not the published port of each machine.
+    for (const url of urls)
+      await waitFor(`${url} responds`, () =>
+        fleet
+          .inSwitch("curl", "-sSf", "--max-time", "20", url)
+          .catch((error: unknown) => notYet(String(error))),
+      );
+    const requests = new Requests(fleet, urls);
     await fleet.text("n1", "restart", "page", "--wait");
     await fleet.text("n2", "scale", "page", "2", "--wait");
     await fleet.text("n1", "scale", "page", "4", "--wait");

@@ -80,7 +80,11 @@ describe.skipIf(missing.length > 0)("one-off runs", () => {
     const { image } = fleet;
     const db = { name: "db", image, private: true, allow: ["runs/wiki"], stopTimeout: "0s", ports: [80] };
     const manifests = [
-      { ...db, command: ["sh", "-c", "echo rows >/tmp/index.html; exec busybox httpd -f -h /tmp"] },
+      {
+        ...db,
+        command: ["sh", "-c", "echo rows >/tmp/index.html; exec busybox httpd -f -h /tmp"],
+        probes: { startup: { tcp: 80, period: "200ms", timeout: "200ms", failureThreshold: 100 } },
+      },
       {
         ...{
           name: "wiki",

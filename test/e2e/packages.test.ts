@@ -87,8 +87,11 @@ describe.skipIf(isSkipped)("packages", () => {
     return containerPid();
   }
 
+  /** Finds only the container's process 1. Each child of that shell has the same command line until it executes `sleep`. */
   async function containerPid(): Promise<string> {
-    return (await debian.run("sh", "-c", "grep -lsa 'trap exit TERM; ech[o] runs' /proc/[0-9]*/cmdline")).out;
+    const shells = "grep -lsa 'trap exit TERM; ech[o] runs' /proc/[0-9]*/cmdline";
+    const first = "sed s/cmdline/status/ | xargs -r grep -ls '^NSpid:.*[[:space:]]1$'";
+    return (await debian.run("sh", "-c", `${shells} | ${first}`)).out;
   }
 
   async function foundFleet(): Promise<void> {
@@ -191,7 +194,12 @@ describe.skipIf(isSkipped)("packages", () => {
     expect(said).toContain("/usr/local/bin/muster is another copy");
     await debian.mustRun("rm", "/usr/local/bin/muster");
     const current = await agent();
-    expect([current === old, await programOf(current)]).toEqual([false, "/usr/bin/muster"]);
+    expect(current).not.toBe(old);
+    // The test's systemctl writes the pid before that process has executed the program.
+    await waitFor("the agent runs the package's program", async () => {
+      const program = await programOf(current);
+      return program === "/usr/bin/muster" || notYet(program);
+    });
     expect(await debian.read("/etc/systemd/system/muster.service")).toContain(
       "ExecStart=/usr/bin/muster up --data-dir /var/lib/muster --zone up --label disk=ssd\n",
     );

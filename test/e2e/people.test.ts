@@ -157,7 +157,10 @@ describe.skipIf(missing.length > 0)("people on the machines", () => {
     await fleet.text("n1", "access", "add", "bob", "--role", "viewer", "-n", "shop");
     expect(await shell.exited).not.toBe(0);
     expect(await shell.stderr.text()).toContain("the access of bob has changed");
-    expect(await fleet.text("n1", "exec", "web", "-n", "shop", "--", "ps")).not.toContain("sleep 600");
+    await waitFor("the session's process has ended", async () => {
+      const processes = await fleet.text("n1", "exec", "web", "-n", "shop", "--", "ps");
+      return !processes.includes("sleep 600") || notYet(processes);
+    });
   });
 
   test("an account that gets another uid takes its socket along", async () => {

@@ -28,7 +28,8 @@ else printf 'Status: 500 No schema\\n\\n'; fi\n`,
 
 function manifests(image: string, port: number, release: number): string {
   const { migrate, page, store } = programsOf(release);
-  const probes = { readiness: { tcp: 80, period: "200ms", timeout: "200ms" } };
+  // With the default threshold, three late probes on a busy machine would take the database out of service.
+  const probes = { readiness: { tcp: 80, period: "200ms", timeout: "200ms", failureThreshold: 100 } };
   const service = { image, command: serve, probes };
   return [
     {

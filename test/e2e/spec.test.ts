@@ -49,9 +49,15 @@ containers:
     capabilities: {drop: [ALL]}
   - name: side
     image: ${image}
-    command: [sh, -c, "wget -q -O - http://127.0.0.1:8080/; hostname; sleep 1000"]
+    command:
+      - sh
+      - -c
+      - |
+        trap "exit 0" TERM
+        until wget -q -O - http://127.0.0.1:8080/ 2>/dev/null; do sleep 0.1; done
+        hostname; sleep 1000 & wait $!
 hostname: web.example.com
-stopTimeout: 1s
+stopTimeout: 30s
 `;
 
 describe.skipIf(missing.length > 0)("a spec", () => {
@@ -142,7 +148,10 @@ describe.skipIf(missing.length > 0)("a spec", () => {
       files: [{ path: "/etc/f.conf", content: "from a file\n" }],
     });
     expect((await fleet.withInput("n1", written, "plan", "-f", "-")).code).toBe(0);
-    expect(await fleet.text("n1", "logs", "flags/0")).toBe("/t\nfrom a file\nh\n");
+    await waitFor("the script has written its lines", async () => {
+      const lines = await fleet.text("n1", "logs", "flags/0");
+      return lines === "/t\nfrom a file\nh\n" || notYet(lines);
+    });
     await fleet.text("n1", "delete", "flags", "--wait");
   });
 

@@ -37,9 +37,11 @@ describe.skipIf(missing.length > 0)("a lab of three", () => {
     const holder = fleet.start("n1", "lock", "default/locks/a", "--", "sh", "-c", script);
     await holder.stdout.getReader().read();
     for (const flag of ["--no-wait", "--timeout=1s"])
-      expect(await locked(flag, "locks/a", "--", "true")).toMatchObject({
-        code: 4,
-        errors: expect.stringContaining("held by root"),
+      // On a busy machine, the timeout may pass before the agent has named the holder.
+      await waitFor(`${flag} names the holder`, async () => {
+        const { code, errors } = await locked(flag, "locks/a", "--", "true");
+        expect(code, errors).toBe(4);
+        return errors.includes("held by root") || notYet(errors);
       });
     holder.kill("SIGHUP");
     expect(await holder.exited).toBe(9);

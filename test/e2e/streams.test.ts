@@ -147,15 +147,21 @@ describe.skipIf(missing.length > 0)("streams", () => {
       ]);
       expect(rates[0]?.memoryBytes).toBeGreaterThan(0);
     }
-    const table = await fleet.text("n2", "stats", "-A");
-    expect(table).toMatch(/^REPLICA +CONTAINER +NODE +CPU/);
-    expect(table).toMatch(/^echo\/1 /m);
-    const top = await fleet.json<{ nodes: readonly { node: string }[]; replicas: readonly Rate[] }>(
-      "n1",
-      "top",
-    );
-    expect(top.nodes.map(({ node }) => node)).toEqual(["n1", "n2", "n3"]);
-    expect(top.replicas[0]?.name).toBe("busy");
+    // A reading leaves out a machine that takes more than a second to respond.
+    await waitFor("stats lists echo/1", async () => {
+      const table = await fleet.text("n2", "stats", "-A");
+      expect(table).toMatch(/^REPLICA +CONTAINER +NODE +CPU/);
+      return /^echo\/1 /m.test(table) || notYet(table);
+    });
+    // In the shared lab, a replica of another test file may be the busiest for a moment.
+    await waitFor("top lists all machines, and busy as the first replica", async () => {
+      const top = await fleet.json<{ nodes: readonly { node: string }[]; replicas: readonly Rate[] }>(
+        "n1",
+        "top",
+      );
+      const machines = top.nodes.map(({ node }) => node).join();
+      return (machines === "n1,n2,n3" && top.replicas[0]?.name === "busy") || notYet(JSON.stringify(top));
+    });
     expect(await fleet.text("n1", "top")).toMatch(/^NODE +CPU +CORES/);
     await fleet.text("n1", "delete", "busy", "--wait");
   });

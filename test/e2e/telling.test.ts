@@ -66,32 +66,37 @@ describe.skipIf(missing.length > 0 || !canRun("notify and nats", ["nats-server"]
   const untilHas = (lines: () => Promise<readonly string[]>, words: string) =>
     waitFor(words, async () => {
       const all = await lines();
-      return all.some((line) => line.includes(words)) || notYet(all.join("\n"));
+      return all.some((line) => line.includes(words)) ? all : notYet(all.join("\n"));
     });
 
   test("their successors tell the death of their machine, and nothing twice", async () => {
-    await fleet.text("n1", "run", fleet.image, "--name", "web", "--replicas", "3");
     for (const machine of ["n1", "n2"]) await fleet.text("n1", "node", "cordon", machine);
+    await fleet.text("n1", "run", fleet.image, "--name", "web");
     await fleet.text("n1", "add", "notify", `json=http://${host}:8080/sesame`, "gather=3s", "patience=3s");
     await fleet.text("n1", "add", "nats", `server=${host}`, "user=ann", "password=sesame");
+    await fleet.untilExactly("n1", "web", 1);
     for (const machine of ["n1", "n2"]) await fleet.text("n1", "node", "uncordon", machine);
-    for (const name of ["muster/notify", "muster/nats"])
+    for (const name of ["web", "muster/notify", "muster/nats"])
       expect((await fleet.inspect("n1", name)).replicas.map(({ nodeName }) => nodeName)).toEqual(["n3"]);
     await untilHas(hooks, "Muster tells here");
     await untilHas(stream, "muster.deployment.default.web.running");
+    // Without this record, the successor would send the greeting again.
+    await waitFor("notify has stored that its greeting was delivered", async () => {
+      const { out, errors } = await fleet.on("n1", "store", "get", "muster/notify", "told.1");
+      return out.includes('"letters":[]') || notYet(out + errors);
+    });
 
     await fleet.lab("kill", "n3");
     await untilHas(hooks, "n3 died");
     await untilHas(stream, "muster.machine.n3.dead");
     await fleet.lab("start", "n3");
     await untilHas(hooks, "n3 is back");
-    await untilHas(stream, "muster.machine.n3.back");
+    const told = await untilHas(stream, "muster.machine.n3.back");
 
     const [, death, ...rest] = await hooks();
     expect(death).toMatch(/^n3 died\n.*default\/web.*1 replica moved to n[12]/s);
     expect(death).toContain("muster/notify");
     expect(rest).toEqual(["n3 is back"]);
-    const told = await stream();
     expect(new Set(told).size).toBe(told.length);
     expect(told.filter((line) => line.startsWith("muster.machine.n3.dead"))).toHaveLength(1);
     for (const name of ["muster/notify", "muster/nats"])

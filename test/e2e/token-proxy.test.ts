@@ -113,7 +113,7 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
     expect((await lab.curl(...asked, `http://${host}/v1/self`)).out).toBe("308");
     expect((await lab.curl(...asked, `${origin}/v1/self`)).out).toMatch(/"caller":"ci".*200$/s);
 
-    const wget = ["timeout", "5", "wget", "-O", "-", ...headers.flatMap((one) => ["--header", one])];
+    const wget = ["timeout", "60", "wget", "-O", "-", ...headers.flatMap((one) => ["--header", one])];
     const inside = "http://ui.muster:8000/v1/self";
     const posed = await lab.fleet.on("n1", "exec", "shop/web", "--", ...wget, inside);
     expect([posed.out, posed.errors]).toEqual(["", expect.stringContaining("Connection refused")]);

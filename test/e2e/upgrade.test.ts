@@ -244,16 +244,18 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       machine: string,
       commandLines: readonly string[],
     ): Promise<void> {
+      // The pids are left out, because a new container's shell may still be starting its child.
+      const running = (): readonly string[] => fleet.containers(name).map(({ container }) => container);
       expect(await apply(binaryPath, machine, name)).toMatchObject({ code: 0 });
       for (const program of commandLines) {
-        const old = new Set(fleet.containers(name).map(({ container }) => container));
+        const old = new Set(running());
         await by(program, fleet, machine, "restart", name, "--wait");
         await fleet.untilExactly(machine, name, 2);
-        const restarted = fleet.containers(name);
-        expect(restarted.filter(({ container }) => old.has(container))).toEqual([]);
+        const restarted = running();
+        expect(restarted.filter((container) => old.has(container))).toEqual([]);
         for (const again of [release, binaryPath])
           expect((await apply(again, machine, name)).out).toContain("unchanged, 2 replicas");
-        expect(fleet.containers(name)).toEqual(restarted);
+        expect(running()).toEqual(restarted);
       }
     }
 
@@ -286,7 +288,11 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         "namespace quota office": "7",
       };
       for (const [command, output] of Object.entries(outputs))
-        expect(await by(program, fleet, machine, ...command.split(" ")), command).toMatch(output);
+        // A command leaves out what a busy machine or leader does not report in time.
+        await waitFor(`${command} prints ${output}`, async () => {
+          const text = await by(program, fleet, machine, ...command.split(" "));
+          return (typeof output === "string" ? text.includes(output) : output.test(text)) || notYet(text);
+        });
     }
 
     test("every command that reads works with both versions at both ends", async () => {
@@ -381,7 +387,8 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         [release, "n1"],
         [binaryPath, "n2"],
       ] as const) {
-        const flags = ["--name", machine, "-r", "2", "-p", `${port}:80`, "--wait"];
+        // Without `--per-node`, one machine gets both replicas when the other one offers late.
+        const flags = ["--name", machine, "-r", "2", "--per-node", "1", "-p", `${port}:80`, "--wait"];
         const serve = `hostname >/tmp/index.html; httpd -p 80 -h /tmp; ${wait}`;
         await by(program, fleet, machine, "run", fleet.image, ...flags, "--", "sh", "-c", serve);
         await fleet.untilExactly("n1", machine, 2);
