@@ -20,7 +20,7 @@ test.skipIf(!canRun("a shipped program in a lab", ["curl", "skopeo"]))(
     );
     const curl = (machine: string, ...words: readonly string[]): Promise<string> =>
       lab.lab("exec", machine, "--", "curl", "-sS", "--noproxy", "*", "--max-time", "20", ...words);
-    const raft = async (...words: readonly string[]): Promise<{ tasks: Task[] }> =>
+    const raft = async (...words: readonly string[]): Promise<{ tasks: Task[] | null }> =>
       JSON.parse(await curl("n2", "localhost:8000/raft", ...words));
 
     expect(await lab.text("n1", "add", "tasks")).toBe("tasks/tasks: running, 1 replica\n");
@@ -41,7 +41,7 @@ test.skipIf(!canRun("a shipped program in a lab", ["curl", "skopeo"]))(
     const posted = await curl("n1", "-X", "POST", "localhost:8000/tasks", "-d", body, "-w", "%{http_code}");
     expect(posted).toEndWith("\n201");
     const { ID }: Task = JSON.parse(posted.slice(0, -3));
-    await waitFor("the task runs", async () => (await raft()).tasks[0]?.State === 2);
+    await waitFor("the task runs", async () => (await raft()).tasks?.[0]?.State === 2);
     const inside = () => lab.text("n1", "exec", "tasks/tasks", "--", "muster", "ps");
     expect(await inside()).toContain(`task-${ID}`);
 
@@ -73,6 +73,9 @@ test.skipIf(!canRun("a shipped program in a lab", ["curl", "skopeo"]))(
     await lab.text(before.nodeName, "image", "prune", "--all");
     expect(await inside()).toContain(`task-${ID}`);
     const token = ["-H", "Authorization: Bearer sesame"];
+    await waitFor("the port leads to the restarted replica", () =>
+      curl(before.nodeName, "localhost:8000/nodes", ...token).catch(() => undefined),
+    );
     expect(await curl(before.nodeName, "-X", "DELETE", `localhost:8000/tasks/${ID}`, ...token)).toContain(ID);
 
     expect(await lab.text("n1", "remove", "tasks")).toBe("tasks/tasks: gone\n");

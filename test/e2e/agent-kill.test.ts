@@ -29,7 +29,11 @@ describe.skipIf(missing.length > 0)("one machine", () => {
     await fleet.text(machine, "run", fleet.image, "--name", "first", "-p", "18080:80", "--wait");
     await fleet.text(machine, "delete", "first", "--wait");
     await untilNothingPromised();
-    before = await pictureOf(fleet, machine);
+    before = await waitFor("the first deployment has left nothing", async () => {
+      const picture = await pictureOf(fleet, machine);
+      const text = JSON.stringify(picture);
+      return /\b18080\b|first-0-|"(conmon|runc)/.test(text) ? notYet(text) : picture;
+    });
   });
   afterAll(async () => fleet?.down());
 

@@ -66,10 +66,12 @@ describe.skipIf(missing.length > 0)("an application", () => {
     });
     await untilDelivered(machine, order);
   };
-  const untilDelivered = (machine: string, order: string): Promise<unknown> =>
+  /** Returns all delivered orders, the newest first. */
+  const untilDelivered = (machine: string, order: string): Promise<readonly string[]> =>
     waitFor(`${order} is delivered`, async () => {
       const { out, errors } = await ask(machine, "cgi-bin/orders");
-      return out.split("\n").includes(order) || notYet(out + errors);
+      const orders = out.trim().split("\n");
+      return orders.includes(order) ? orders : notYet(out + errors);
     });
 
   test("runs from its file as it is", async () => {
@@ -133,7 +135,8 @@ describe.skipIf(missing.length > 0)("an application", () => {
     expect(await services("n1")).toEqual(new Map());
     await fleet.text("n1", "apply", "-f", path, "--wait");
     await deliver("n2", "fifth");
-    const { out } = await ask("n3", "cgi-bin/orders");
-    expect(out.trim().split("\n")).toEqual(["fifth", "fourth", "third", "second", "first"]);
+    // `deliver` posts an order again when curl times out, so the shop may have taken it twice.
+    const orders = new Set((await untilDelivered("n3", "fifth")).toReversed());
+    expect([...orders]).toEqual(["first", "second", "third", "fourth", "fifth"]);
   });
 });

@@ -7,9 +7,10 @@ import { writeBackup } from "../../src/edge/backup/backup-file.ts";
 import { containerResourcesDefault, singleContainer } from "../../src/model/template.ts";
 import type { DeploymentView, StatusView } from "../../src/model/views.ts";
 import { createFleet } from "../../src/node/identity/found.ts";
+import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, buildIfOld, missingTools, run, type Ran } from "./binary.ts";
-import { Fleet, registryHost } from "./fleet.ts";
+import { Fleet, registryHost, retried } from "./fleet.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -66,6 +67,8 @@ describe.skipIf(missing.length > 0)("a backup", () => {
       ...["muster", "up", "--detach", "--config", "/dev/null", "--name", machine],
       ...["--data-dir", fleet.dataDirectory(machine), "--listen", `${addressOf(machine)}:7440`],
       ...["--cgroup-parent", `/muster-${fleet.name}/${machine}`, "--plain-http-registry", registryHost],
+      // The agents that the lab starts have the same timers.
+      ...(isLong ? [] : ["--failure-timeout-factor", "3"]),
       ...flags,
     ]);
   }
@@ -83,6 +86,8 @@ describe.skipIf(missing.length > 0)("a backup", () => {
       return (view.running === 2 && live.length === 2) || notYet(JSON.stringify([view, live]));
     });
   }
+
+  const groupOn = async (machine: string): Promise<string> => (await fleet.cohort(machine, "web")).group;
 
   async function backup(machine: string, to: string, ...flags: readonly string[]): Promise<Ran> {
     return fleet.on(machine, "--data-dir", fleet.dataDirectory(machine), "backup", to, ...flags);
@@ -146,7 +151,12 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     await fleet.untilWhole();
     await untilAllRuns("n1");
     await untilAllRuns("n3");
-    expect((await fleet.cohort("n3", "web")).group).toBe((await fleet.cohort("n1", "web")).group);
+    await waitFor("both sides name one cohort", () =>
+      Promise.all(["n1", "n3"].map(groupOn)).then(
+        (groups) => groups[0] === groups[1] || notYet(groups.join()),
+        retried,
+      ),
+    );
   });
 
   test("restored while a part of the old fleet is out of reach: that gives way when it is back", async () => {
@@ -155,14 +165,16 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     await fleet.lab("cut", "n3");
     await Promise.all(["n1", "n2"].map(renew));
     expect((await up("n1", "--restore", second)).errors).toBe("");
-    const { group } = await fleet.cohort("n1", "web");
+    const group = await groupOn("n1");
     await fleet.lab("heal");
     const { token } = await fleet.json<{ token: string }>("n1", "invite");
     expect((await up("n2", "--join", addressOf("n1"), "--invite", token)).errors).toBe("");
     await fleet.untilWhole();
     await untilAllRuns("n1");
     await untilAllRuns("n3");
-    expect((await fleet.cohort("n3", "web")).group).toBe(group);
+    await waitFor("n3 names the restored cohort", () =>
+      groupOn("n3").then((named) => named === group || notYet(named), retried),
+    );
     // All began on the first machine; new replicas go where the least runs.
     expect(new Set(fleet.containers("web").map(({ machine }) => machine))).toEqual(new Set(["n1"]));
     await fleet.text("n1", "restart", "web", "--wait");

@@ -1,7 +1,9 @@
 /** `muster chaos` with an agent killed, and with most machines of a deployment lost at once. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { killProcess } from "../../src/lab/processes.ts";
+import { isAlive, killProcess } from "../../src/lab/processes.ts";
 import { waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
@@ -32,8 +34,11 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
   test("an agent alone: nothing stops, and nothing is moved", async () => {
     const said = await chaos(fleet, "--kill", "agent");
     expect([said.code, said.errors]).toEqual([0, ""]);
+    // A machine that answers the call for replicas late gets none, and another one gets two.
+    const count = fleet.containers("web").filter(({ machine }) => said.out.includes(machine)).length;
+    const its = count === 1 ? "its container" : `its ${count} containers`;
     expect(said.out).toMatch(
-      /^the agent of n\d killed, away for \d+ ms: nothing stopped, its container ran on\n$/,
+      new RegExp(`^the agent of n\\d killed, away for \\d+ ms: nothing stopped, ${its} ran on\\n$`),
     );
     expect(await fleet.text("n1", "events", "web")).not.toContain("broken");
   });
@@ -59,11 +64,22 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
 
 describe.skipIf(missing.length > 0)("chaos on one machine", () => {
   let fleet: Fleet;
+  let directory = "";
+  /** No agent starts while this file exists. */
+  let hold = "";
   beforeAll(async () => {
-    fleet = await Fleet.up("alone", 1);
+    directory = mkdtempSync(join(tmpdir(), "muster-e2e-chaos-"));
+    hold = join(directory, "hold");
+    const program = join(directory, "muster");
+    const script = `#!/bin/sh\nwhile [ -e ${hold} ]; do sleep 0.1; done\nexec ${binaryPath} "$@"\n`;
+    writeFileSync(program, script, { mode: 0o755 });
+    fleet = await Fleet.up("alone", 1, { programs: { n1: program } });
     await fleet.text("n1", "run", fleet.image, "--name", "web", "--wait");
   });
-  afterAll(async () => fleet?.down());
+  afterAll(async () => {
+    await fleet?.down();
+    rmSync(directory, { recursive: true, force: true });
+  });
 
   test("leaves it its power, and says that none would be left", async () => {
     for (const kind of ["majority", "all-but-one"]) {
@@ -74,9 +90,12 @@ describe.skipIf(missing.length > 0)("chaos on one machine", () => {
   });
 
   test("says so when a container ends while its agent is away, and gives the machine its agent back", async () => {
+    const agent = fleet.agentPids("n1");
+    writeFileSync(hold, "");
     const round = chaos(fleet, "--kill", "agent");
-    await waitFor("the agent is gone", async () => fleet.agentPids("n1").length === 0);
+    await waitFor("the agent is gone", () => !agent.some(isAlive));
     for (const pid of fleet.containers("web").flatMap(({ pids }) => pids)) killProcess(pid);
+    rmSync(hold);
     const said = await round;
     expect([said.code, said.errors]).toEqual([1, expect.stringContaining("replica 0 ended on n1")]);
     expect((await fleet.status())[0]?.agent).toBe("running");

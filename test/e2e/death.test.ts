@@ -7,7 +7,7 @@ import type { WriteAnswer } from "../../src/node/node-api.ts";
 import { rounds, runSeed } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun } from "./binary.ts";
-import { Fleet, retried } from "./fleet.ts";
+import { Fleet, retried, type Container } from "./fleet.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -65,8 +65,11 @@ describe.skipIf(missing.length > 0)("deaths", () => {
 
   test("agents die at any moment under load: what runs goes on, is adopted, and is not doubled", async () => {
     await run("rock", 3);
-    const before = fleet.containers("rock");
     await run("tide", 2);
+    const before = await waitFor("each shell of rock has started its sleep", () => {
+      const rocks = fleet.containers("rock");
+      return rocks.every(({ pids }) => pids.length === 2) ? rocks : notYet(JSON.stringify(rocks));
+    });
     const over = new AbortController();
     let acknowledged = 2;
     let acknowledgedWrites = 0;
@@ -135,11 +138,14 @@ describe.skipIf(missing.length > 0)("deaths", () => {
       await expectDesired(anyOf(fleet.machines), "ledger", wanted);
     }
     await fleet.untilExactly("n1", "ledger", wanted);
-    const events = (await fleet.text("n2", "events", "ledger", "--json")).trim().split("\n");
-    const scaled = events
-      .map((line): HistoryEvent => JSON.parse(line))
-      .filter((one) => one.kind === "scaled");
-    expect(scaled.length).toBeGreaterThanOrEqual(changes);
+    // n2 answers from its own copy of the log, and its agent may have just started.
+    await waitFor(`the history has ${changes} changes`, async () => {
+      const events = (await fleet.text("n2", "events", "ledger", "--json")).trim().split("\n");
+      const scaled = events
+        .map((line): HistoryEvent => JSON.parse(line))
+        .filter((one) => one.kind === "scaled");
+      return scaled.length >= changes || notYet(`it has ${scaled.length}`);
+    });
   });
 
   test("an acknowledged write outlives the power of the steward's machine, lost right after it", async () => {
@@ -177,12 +183,10 @@ describe.skipIf(missing.length > 0)("deaths", () => {
     expect(view.desired).toBe(wanted);
   }
 
-  const runningBut = (machine: string): readonly string[] =>
-    fleet
-      .containers("web")
-      .filter((one) => one.machine !== machine)
-      .map(({ container }) => container)
-      .sort();
+  const runningBut = (machine: string): readonly Container[] =>
+    fleet.containers("web").filter((one) => one.machine !== machine);
+  const namesOf = (containers: readonly Container[]): readonly string[] =>
+    containers.map(({ container }) => container).sort();
 
   test("a machine cut off and healed: its replicas are made elsewhere, and the doubled ones vanish", async () => {
     await run("web", 3);
@@ -212,8 +216,17 @@ describe.skipIf(missing.length > 0)("deaths", () => {
         `    moved after ${movedMs} ms, single again ${Math.round(performance.now() - healedAt)} ms after healing`,
       );
       await fleet.untilWhole();
+      // After five seconds alone the victim founds the deployment anew. Its older replicas then displace their successors.
+      const running = namesOf(fleet.containers("web"));
+      const stayed = kept
+        .filter(({ container }) => running.includes(container))
+        .map(({ replica }) => replica);
+      if (stayed.length > 0)
+        expect(await fleet.text(witness, "events", "web")).toContain("has run in its place for longer");
       // Nobody believes what the victim thought of those that never lost each other.
-      expect(runningBut(victim)).toEqual(others);
+      expect(namesOf(runningBut(victim))).toEqual(
+        namesOf(others.filter(({ replica }) => !stayed.includes(replica))),
+      );
     }
   });
 
@@ -227,7 +240,8 @@ describe.skipIf(missing.length > 0)("deaths", () => {
       await fleet.untilDead(witness, victim);
       await waitFor("deleted", async () => {
         const said = await fleet.on(witness, "delete", "gone");
-        return said.code === 0 || notYet(said.errors);
+        // An earlier attempt that timed out may have taken effect.
+        return said.code === 0 || /there is no deployment/.test(said.errors) || notYet(said.errors);
       });
       await waitFor(
         "nothing runs",
@@ -251,13 +265,15 @@ describe.skipIf(missing.length > 0)("deaths", () => {
 
   test("all machines lose power at once and come back: everything runs again", async () => {
     await run("web", 3);
+    const missing = fleet.containers("web").at(-1)?.machine ?? "";
+    const others = other(missing);
+    const [witness = ""] = others;
     await Promise.all(fleet.machines.map((machine) => fleet.lab("kill", machine)));
     expect(fleet.containers("web")).toEqual([]);
-    const [missing = "", ...others] = fleet.machines.toReversed();
     await Promise.all(others.map((machine) => fleet.lab("start", machine)));
     await waitFor("the others miss the machine that stays off, and its replica", async () => {
-      const one = (await fleet.nodes("n1")).find(({ name }) => name === missing);
-      const { running } = await fleet.inspect("n1", "web");
+      const one = (await fleet.nodes(witness)).find(({ name }) => name === missing);
+      const { running } = await fleet.inspect(witness, "web");
       return (
         (one?.status === "dead" && running < 3) || notYet(`${missing} is ${one?.status}, ${running} run`)
       );

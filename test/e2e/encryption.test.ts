@@ -79,12 +79,6 @@ describe.skipIf(missing.length > 0)("encryption", () => {
     await untilNetwork("the machines are joined", ({ nodes }) =>
       nodes.every(({ block }) => block !== undefined),
     );
-    const addresses = await Promise.all([1, 2].map(addressOf));
-    const kept = addresses.map((address) =>
-      Bun.spawn(["nsenter", networkOf(0), "bash", "-c", talk, address], {
-        stdio: ["pipe", "pipe", "inherit"],
-      }),
-    );
     const urls = [1, 2, 3].map((number) => `http://10.99.0.${number}:8080/hostname`);
     // A replica without a probe counts as running before it listens, and its port comes to the machines a moment later.
     for (const url of urls) {
@@ -97,6 +91,12 @@ describe.skipIf(missing.length > 0)("encryption", () => {
         return heard.size === 3 || notYet([...heard].join());
       });
     }
+    const addresses = await Promise.all([1, 2].map(addressOf));
+    const kept = addresses.map((address) =>
+      Bun.spawn(["nsenter", networkOf(0), "bash", "-c", talk, address], {
+        stdio: ["pipe", "pipe", "inherit"],
+      }),
+    );
     const requests = new Requests(fleet, urls);
     for (const machine of machines) await restart(machine, "on");
     await untilNetwork("all is encrypted", ({ nodes }) =>

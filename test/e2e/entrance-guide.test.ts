@@ -61,6 +61,12 @@ describe.skipIf(missing.length > 0)("the entrance's guide in a lab of two", () =
     await mustType("n1", apply);
     await lab.untilServed(host);
     await untilSeen("n1", "lists the wiki", (text) => /wiki\.example\.org.*wiki\/wiki/.test(text));
+    // The wiki has no probe, and each proxy learns of its replicas a moment after they run.
+    for (const machine of lab.fleet.machines)
+      await waitFor(`${machine} leads to the wiki`, async () => {
+        const { out, errors } = await lab.curlAt(machine, `https://${host}`);
+        return out === wikiPage || notYet(out + errors);
+      });
     expect(await mustType("n1", visit)).toBe(wikiPage);
     expect((await lab.curl("--location", `http://${host}`)).out).toBe(wikiPage);
   });

@@ -30,11 +30,22 @@ describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
   afterAll(async () => lab?.down());
 
   test("one order, and three machines serve its certificate", async () => {
-    await lab.apply(await siteManifest([host], version));
+    // The next test needs a replica on the ordering machine, even if that machine answers the call for replicas late.
+    await lab.apply({ ...(await siteManifest([host], version)), place: { perNode: 1 } });
     firstSerial = await lab.untilServed(host);
     expect(await lab.authorityCounts()).toEqual({ orders: 1, proofs: 1, certificates: 1 });
     for (const machine of lab.fleet.machines) {
-      const { out } = await lab.curlAt(machine, `https://${host}/`, "--header", "X-Forwarded-For: 192.0.2.7");
+      // A proxy may have the certificate before it knows of a ready replica.
+      const out = await waitFor(`${machine} leads to a replica`, async () => {
+        const got = await lab.curlAt(
+          machine,
+          `https://${host}/`,
+          "--fail",
+          "--header",
+          "X-Forwarded-For: 192.0.2.7",
+        );
+        return got.code === 0 ? got.out : notYet(got.errors);
+      });
       expect(JSON.parse(out)).toEqual({ version: "1", visitor: switchAddress4, body: "" });
     }
   });

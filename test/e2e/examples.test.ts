@@ -77,12 +77,20 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
     }
   },
   "exclusive.yaml": async () => {
+    await waitFor("billing logs its token", async () => {
+      const { out, errors } = await fleet.on("n3", "logs", "billing");
+      return /billing with token \d+/.test(out) || notYet(out + errors);
+    });
     expect(fleet.containers("billing")).toHaveLength(1);
     expect(await fleet.text("n2", "inspect", "billing", "--manifest")).toContain("guarantee: exclusive");
-    expect(await fleet.text("n3", "logs", "billing")).toMatch(/billing with token \d+/);
   },
   "report.yaml": async () => {
-    await fleet.text("n2", "runs", "begin", "report", "--wait");
+    // At 02:30 in Berlin the scheduled run is at work, and a second one is refused.
+    const begun = await waitFor("no scheduled run is at work", async () => {
+      const said = await fleet.on("n2", "runs", "begin", "report", "--wait");
+      return said.errors.includes("is at work") ? notYet(said.errors) : said;
+    });
+    expect(begun.code, begun.errors).toBe(0);
     expect(await fleet.text("n3", "logs", "report")).toMatch(/report \d+, due \d+, try 1/);
   },
   "compose.yaml": async () => {

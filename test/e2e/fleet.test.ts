@@ -3,12 +3,14 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { waitUntilGone } from "../../src/edge/client/waiting/wait.ts";
+import { killProcess } from "../../src/lab/processes.ts";
 import type { HistoryEvent } from "../../src/model/event.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentView, NodeView } from "../../src/model/views.ts";
-import { notYet, waitFor } from "../wait-for.ts";
+import { deadlineMs, notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun, run } from "./binary.ts";
-import { Fleet, registryHost } from "./fleet.ts";
+import { Fleet, registryHost, retried } from "./fleet.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -38,10 +40,10 @@ describe.skipIf(missing.length > 0)("fleet", () => {
       view.desired,
       view.templateHash,
     ]);
-    const { promises } = await fleet.json<{ promises: readonly { promise: string; nodeName: string }[] }>(
-      "n1",
-      "promises",
-    );
+    const { promises } = await waitFor("all machines list their promises", async () => {
+      const listed = await fleet.client("n1").promises("fleet");
+      return listed.unreachable.length === 0 ? listed : notYet(listed.unreachable.join());
+    });
     return JSON.stringify([
       names.toSorted(),
       promises.map((one) => `${one.promise} ${one.nodeName}`).toSorted(),
@@ -71,10 +73,15 @@ describe.skipIf(missing.length > 0)("fleet", () => {
       const view = await fleet.inspect(machine, "web");
       expect(view.running).toBe(3);
       expect(new Set(view.replicas.map((replica) => replica.nodeName)).size).toBe(3);
-      expect(await fleet.text(machine, "ps")).toMatch(/default +web +3\/3 .* ok$/m);
-      const logs = await fleet.text(machine, "logs", "web");
+      await waitFor(`${machine} lists web as ok`, async () => {
+        const listed = await fleet.text(machine, "ps");
+        return /default +web +3\/3 .* ok$/m.test(listed) || notYet(listed);
+      });
+      await waitFor(`${machine} shows the first line of each replica`, async () => {
+        const logs = await fleet.text(machine, "logs", "web");
+        return [0, 1, 2].every((replica) => logs.includes(`here is web-${replica}`)) || notYet(logs);
+      });
       for (const replica of [0, 1, 2]) {
-        expect(logs).toContain(`here is web-${replica}`);
         const said = await fleet.on(
           machine,
           "exec",
@@ -86,9 +93,11 @@ describe.skipIf(missing.length > 0)("fleet", () => {
         );
         expect(said).toMatchObject({ code: 3, out: `web-${replica}\nhello\n` });
       }
-      const cohort = await fleet.cohort(machine, "web");
-      expect(cohort.tolerates).toBe(1);
-      expect(cohort.members.filter((member) => member.roles.includes("voter")).length).toBe(3);
+      await waitFor(`${machine} shows three voters that tolerate one loss`, async () => {
+        const cohort = await fleet.cohort(machine, "web");
+        const voters = cohort.members.filter((member) => member.roles.includes("voter"));
+        return (cohort.tolerates === 1 && voters.length === 3) || notYet(JSON.stringify(cohort));
+      });
     }
     const piped = await fleet.withInput("n3", "through all of it\n", "exec", "-i", "web/0", "--", "cat");
     expect(piped).toMatchObject({ code: 0, out: "through all of it\n" });
@@ -204,10 +213,15 @@ describe.skipIf(missing.length > 0)("fleet", () => {
 
   test("a deletion that is asked for again goes on, and ends for both", async () => {
     const deaf = "trap '' TERM; while :; do sleep 1; done";
-    const words = ["run", fleet.image, "--name", "slow", "--stop-timeout", "3s", "--wait"];
+    // The deletion lasts until the test kills the replica.
+    const words = ["run", fleet.image, "--name", "slow", "--stop-timeout", "10m", "--wait"];
     await fleet.text("n1", ...words, "--", "sh", "-c", deaf);
     await fleet.text("n1", "delete", "slow");
-    expect(await fleet.text("n2", "delete", "slow", "--wait")).toBe("default/slow: gone\n");
+    // These are the two steps of `delete --wait`, with the replica's end between them.
+    const [client, key] = [fleet.client("n2"), { namespace: "default", name: "slow" }];
+    const again = await waitFor("n2 accepts the deletion too", () => client.delete(key).catch(retried));
+    for (const pid of fleet.containers("slow").flatMap(({ pids }) => pids)) killProcess(pid);
+    await waitUntilGone(client, key, again, { timeoutMs: deadlineMs, signal: new AbortController().signal });
     expect((await fleet.on("n3", "delete", "slow")).errors).toContain("there is no deployment default/slow");
   });
 
@@ -255,9 +269,12 @@ describe.skipIf(missing.length > 0)("fleet", () => {
   test("says why when a fleet is too full or a port is taken, and goes on when there is room", async () => {
     await fleet.text("n1", "run", fleet.image, "--name", "door", "-r", "3", "-p", "8081:80", "--wait");
     const before = await everything();
-    const big = await fleet.on("n1", "run", fleet.image, "--name", "big", "-r", "2", "--memory", "900Ti");
-    expect(big).toMatchObject({ code: 1 });
-    expect(big.errors).toMatch(/3 nodes: not enough memory/);
+    // The refusal counts only the machines that have answered in time.
+    await waitFor("all three machines refuse", async () => {
+      const big = await fleet.on("n1", "run", fleet.image, "--name", "big", "-r", "2", "--memory", "900Ti");
+      expect(big).toMatchObject({ code: 1 });
+      return /3 nodes: not enough memory/.test(big.errors) || notYet(big.errors);
+    });
     const late = await fleet.on("n2", "run", fleet.image, "--name", "late", "-p", "8081:80");
     expect(late).toMatchObject({ code: 1 });
     expect(late.errors).toMatch(/port 8081\/tcp is taken by default\/door/);

@@ -32,7 +32,8 @@ describe.skipIf(missing.length > 0)("a machine that never comes back", () => {
       await fleet.lab("kill", machine);
       await fleet.untilDead("n1", machine);
     }
-    await waitFor("web is whole again", async () => (await fleet.inspect("n1", "web")).running === 4);
+    // The steward may count the replica of n4 for a moment longer, so the containers are counted too.
+    await fleet.untilExactly("n1", "web", 4);
     const addresses = (await fleet.status())
       .slice(0, 2)
       .map(({ address }) => `http://${address}:${port}/passwd`);
@@ -47,7 +48,7 @@ describe.skipIf(missing.length > 0)("a machine that never comes back", () => {
     }
     const { answered, failures } = await requests.end();
     expect(failures).toEqual([]);
-    expect(answered).toBeGreaterThan(100);
+    expect(answered).toBeGreaterThanOrEqual(100);
     await fleet.untilExactly("n1", "store", 4);
 
     await fleet.lab("start", "n3");

@@ -30,6 +30,13 @@ describe.skipIf(missing.length > 0)("jobs", () => {
       );
     });
 
+  /** `muster logs` leaves out the tries of a machine that answers late. */
+  const untilLogs = (name: string, isWanted: (out: string) => boolean) =>
+    waitFor(`the output of ${name} is complete`, async () => {
+      const { out, errors } = await muster("logs", name);
+      return isWanted(out) || notYet(out + errors);
+    });
+
   // What waits for the clock is declared first, and looked at when the other tests have passed the time.
   beforeAll(async () => {
     fleet = await Fleet.shared("jobs");
@@ -84,7 +91,7 @@ describe.skipIf(missing.length > 0)("jobs", () => {
     expect(await declare("many", job, "echo piece $MUSTER_COMPLETION", {}, "--wait")).toMatchObject({
       code: 0,
     });
-    expect((await muster("logs", "many")).out.match(/(?<=piece )\d/g)?.join("")).toBe("01234");
+    await untilLogs("many", (out) => out.match(/(?<=piece )\d/g)?.join("") === "01234");
     expect((await muster("logs", "many/3")).errors).toContain("no output of a replica 3");
   });
 
@@ -92,7 +99,7 @@ describe.skipIf(missing.length > 0)("jobs", () => {
     const slow = await declare("slow", { tries: 1, timeLimit: "1s" }, undefined, {}, "--wait");
     expect([slow.code, slow.errors]).toEqual([1, expect.stringContaining("reached its time limit")]);
     await untilRun("retry", 1, "ok");
-    expect((await muster("logs", "retry")).out).toBe("retry/0 | try 1\nretry/0 | try 2\n");
+    await untilLogs("retry", (out) => out === "retry/0 | try 1\nretry/0 | try 2\n");
   });
 
   test("a due time brings a run, which is told in the job's zone", async () => {
