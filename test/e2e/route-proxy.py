@@ -29,7 +29,7 @@ def serve(listener):
     while True:
         with listener.accept()[0] as client, lock:
             try:
-                with socket.create_connection((random.choice(targets), 8080), 2) as replica:
+                with socket.create_connection((random.choice(targets), 8080), 10) as replica:
                     client.sendall(replica.recv(64))
             except (OSError, IndexError) as error:
                 say(f"cause: {error}")
