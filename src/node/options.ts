@@ -78,7 +78,7 @@ export interface AgentOptions {
   readonly log: LogOptions;
   /** So long most voters of a deployment have to be dead until it is founded anew; undefined: for ever. */
   readonly recoverAfterMs?: number;
-  /** Multiplies the periods and timeouts of the failure detector; undefined: 1. */
+  /** Multiplies the periods and timeouts of the failure detector, and lengthens those of calls; undefined: 1. */
   readonly failureTimeoutFactor?: number | undefined;
   /** An edge follows the start and serves the sockets of programs: replicas with `api` wait for it. */
   readonly awaitsEdge?: true;

@@ -57,7 +57,12 @@ export interface MemberOptions {
   readonly meta: MemberMeta;
   readonly seed: number;
   readonly membership: MembershipOptions;
+  /** Machines that need a factor above 1 also answer calls late. */
+  readonly failureTimeoutFactor?: number | undefined;
 }
+
+/** Each step of the factor adds this to the timeout of a call. The shortest timeouts are as long, so they are multiplied. */
+const leewayPerFactorMs = 400;
 
 export type MembershipListener = (event: MembershipEvent) => void;
 
@@ -311,7 +316,8 @@ export class Membership {
 
   /** How much longer than in a local network the member is to be waited for; without one, the farthest. */
   leewayMs(id?: NodeId): number {
-    return this.#machine.leewayMs(id);
+    const { failureTimeoutFactor = 1 } = this.#options;
+    return this.#machine.leewayMs(id) + (failureTimeoutFactor - 1) * leewayPerFactorMs;
   }
 
   /** Others reach it and this node does not. */
