@@ -7,6 +7,7 @@ import { assert, defined } from "../src/model/assert.ts";
 import { singleContainer } from "../src/model/template.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 import { threadCpuMs } from "../test/cpu-time.ts";
+import { isLong } from "../test/rounds.ts";
 import { lanLink, World } from "./world/world.ts";
 
 const slices = 50;
@@ -72,25 +73,28 @@ async function measure(
 }
 
 // Linear cost would be ten times as much, and quadratic cost a hundred times.
-test("ten times the deployments cost far from a hundred times the CPU, to lead them again and to delete them", async () => {
-  const [few, many] = [new Fleet(50), new Fleet(500)];
-  const fleets = [few, many];
-  const runTenSeconds = ({ world }: Fleet): Promise<void> => world.run(10_000 / slices);
-  try {
-    for (const fleet of fleets) await fleet.found();
-    for (const fleet of fleets) fleet.loseLeader();
-    const loss = await measure(fleets, runTenSeconds);
-    const idle = await measure(fleets, runTenSeconds);
-    const deletion = await measure(fleets, (fleet, slice) => fleet.deleteSlice(slice));
-    // The cost of an idle fleet is subtracted. During the deletion, half of the deployments exist on average.
-    const lossMs = (fleet: Fleet): number => loss(fleet).cpuMs - idle(fleet).cpuMs;
-    const deletionMs = (fleet: Fleet): number =>
-      deletion(fleet).cpuMs - (idle(fleet).cpuMs * deletion(fleet).virtualMs) / idle(fleet).virtualMs / 2;
-    const ratios = { loss: lossMs(many) / lossMs(few), deletion: deletionMs(many) / deletionMs(few) };
-    console.log(`ratios of CPU time: ${JSON.stringify(ratios)}`);
-    expect(ratios.loss).toBeWithin(0, 20);
-    expect(ratios.deletion).toBeWithin(0, 20);
-  } finally {
-    for (const { world } of fleets) await world.close();
-  }
-});
+test.skipIf(!isLong)(
+  "ten times the deployments cost far from a hundred times the CPU, to lead them again and to delete them",
+  async () => {
+    const [few, many] = [new Fleet(50), new Fleet(500)];
+    const fleets = [few, many];
+    const runTenSeconds = ({ world }: Fleet): Promise<void> => world.run(10_000 / slices);
+    try {
+      for (const fleet of fleets) await fleet.found();
+      for (const fleet of fleets) fleet.loseLeader();
+      const loss = await measure(fleets, runTenSeconds);
+      const idle = await measure(fleets, runTenSeconds);
+      const deletion = await measure(fleets, (fleet, slice) => fleet.deleteSlice(slice));
+      // The cost of an idle fleet is subtracted. During the deletion, half of the deployments exist on average.
+      const lossMs = (fleet: Fleet): number => loss(fleet).cpuMs - idle(fleet).cpuMs;
+      const deletionMs = (fleet: Fleet): number =>
+        deletion(fleet).cpuMs - (idle(fleet).cpuMs * deletion(fleet).virtualMs) / idle(fleet).virtualMs / 2;
+      const ratios = { loss: lossMs(many) / lossMs(few), deletion: deletionMs(many) / deletionMs(few) };
+      console.log(`ratios of CPU time: ${JSON.stringify(ratios)}`);
+      expect(ratios.loss).toBeWithin(0, 20);
+      expect(ratios.deletion).toBeWithin(0, 20);
+    } finally {
+      for (const { world } of fleets) await world.close();
+    }
+  },
+);

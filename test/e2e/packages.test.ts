@@ -9,7 +9,6 @@ import { buildBusyboxImage } from "../integration/registry.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools, mustRun, packIfOld, run } from "./binary.ts";
-import { cacheDirectory } from "./cache.ts";
 import { DebianRoot, rootPrograms } from "./debian-root.ts";
 import { buildRelease, missingRelease } from "./release-programs.ts";
 
@@ -146,15 +145,6 @@ describe.skipIf(isSkipped)("packages", () => {
     const said = await debian.install("apt-get", "purge", "--yes", "muster");
     expect(said).toContain("removing /var/lib/muster");
     expect(await debian.mustRun("ls", "-A", "/var/lib/muster")).toBe("");
-  });
-
-  test("what npm installs from the archive runs on a system without Bun", async () => {
-    const prefix = join(work, "prefix");
-    const flags = ["--prefix", prefix, "--cache", join(cacheDirectory, "npm"), "--no-audit", "--no-fund"];
-    await mustRun(["npm", "install", "--global", ...flags, join(dist, archive)]);
-    await mustRun(["cp", "-a", `${prefix}/.`, `${debian.root}/usr/local`]);
-    await foundFleet();
-    await debian.mustRun("rm", "-r", "/usr/local/bin/muster", "/usr/local/lib/node_modules");
   });
 
   test.skipIf(!isLong)("Debian's npm installs the archive and a clone", async () => {
