@@ -1,5 +1,5 @@
 /** Runs one more process inside a running container, by the OCI runtime's `exec`. */
-import { readFileSync, rmSync, watch, writeFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { RuntimeError, type ExecRequest, type ExecSession } from "../../../ports/container-runtime.ts";
 import { endedSession } from "../ended-session.ts";
@@ -10,6 +10,7 @@ import { effectiveCapabilities } from "../monitored/capabilities.ts";
 import { execEnvironment } from "../monitored/environment.ts";
 import { SIGKILL, isThere, sendSignal } from "../monitored/processes.ts";
 import { describeFailure } from "../monitored/runtime-failure.ts";
+import { watchDirectory } from "../monitored/watch-directory.ts";
 import { configText } from "./config-text.ts";
 import { makeExecDirectory } from "./exec-directory.ts";
 
@@ -100,14 +101,14 @@ async function startedPid(
   exited: Promise<number>,
 ): Promise<number | undefined> {
   const { promise, resolve } = Promise.withResolvers<void>();
-  const watcher = watch(directory, () => {
+  const stopWatching = watchDirectory(directory, () => {
     if (readPid(pidFile) !== undefined) resolve();
   });
   try {
     if (readPid(pidFile) === undefined) await Promise.race([promise, exited]);
     return readPid(pidFile);
   } finally {
-    watcher.close();
+    stopWatching();
   }
 }
 

@@ -97,3 +97,16 @@ test("the last line is found by its own time, though its file seems older", asyn
   );
   expect(texts).toEqual(["one"]);
 });
+
+test("a follower gets a line that is written right after it has read the one before", async () => {
+  write(log, "1");
+  const texts: string[] = [];
+  for await (const { text } of readContainerLog(log, {
+    follow: true,
+    signal: new AbortController().signal,
+  })) {
+    if (texts.push(text) === 50) break;
+    setImmediate(() => appendFileSync(log, recordsOf(String(texts.length + 1))));
+  }
+  expect(texts).toEqual(Array.from({ length: 50 }, (_, index) => String(index + 1)));
+});

@@ -1,7 +1,8 @@
 /** Reads a container's output: all that is kept or the last of it, once or for as long as it grows. */
-import { existsSync, statSync, watch } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { LogLine, LogReadOptions } from "../../../../ports/container-runtime.ts";
+import { watchDirectory } from "../watch-directory.ts";
 import { keptPath, logFiles, openLog, type LogFile, type OpenLog } from "./log-files.ts";
 import { LogLineReader } from "./log-line.ts";
 
@@ -32,8 +33,7 @@ async function* followLog(path: string, options: LogReadOptions): AsyncIterable<
     wake();
   };
   // Watching begins before the first read, so that nothing written in between goes unnoticed.
-  const watcher = watch(dirname(path), notice);
-  watcher.on("error", notice);
+  const stopWatching = watchDirectory(dirname(path), notice);
   options.signal.addEventListener("abort", notice);
   const reader = new LogReader(path);
   try {
@@ -54,7 +54,7 @@ async function* followLog(path: string, options: LogReadOptions): AsyncIterable<
     }
   } finally {
     options.signal.removeEventListener("abort", notice);
-    watcher.close();
+    stopWatching();
     reader.close();
   }
 }
