@@ -1,5 +1,6 @@
 /** The rules that keep the tests quick and steady. docs/testing.md gives their reasons. */
 import { expect, test } from "bun:test";
+import { labName } from "./e2e/binary.ts";
 import timings from "./timings.json";
 import { code, isTest, linesWith, textOf } from "./tree.ts";
 
@@ -76,4 +77,10 @@ test("test/timings.json has each file of the queue, and no other", () => {
     "TIMINGS=1 ./check.sh contract integration e2e measures them; an estimate will do for a new file.";
   const queued = code.filter((path) => isTest(path) && /^test\/(contract|integration|e2e)\//.test(path));
   expect(Object.keys(timings.files).toSorted(), advice).toEqual(queued);
+});
+
+test("labs of different test files or subjects have different names", () => {
+  expect(labName("stores")).toBe(labName("stores", import.meta.path));
+  expect(labName("stores")).not.toBe(labName("stored"));
+  expect(labName("stores", "/clone/a.test.ts")).not.toBe(labName("stores", "/clone/b.test.ts"));
 });

@@ -6,11 +6,11 @@ const root = join(import.meta.dir, "../..");
 export const binaryPath = join(root, "dist/muster");
 
 /**
- * A lab's name, of eight characters at most, that no other clone's tests have: who makes a lab takes down what an earlier
- * run of the same test left behind, by its name.
+ * Returns a lab name of at most eight characters. A new lab first removes any lab of its name, so the name stays the same
+ * between runs, and differs for each test file and clone. Under the test runner, `Bun.main` is the current test file.
  */
-export function labName(subject: string): string {
-  return subject.slice(0, 5) + Bun.hash(root).toString(36).slice(-3);
+export function labName(subject: string, file = Bun.main): string {
+  return subject.slice(0, 4) + Bun.hash(`${file} ${subject}`).toString(36).slice(-4);
 }
 
 export interface Ran {

@@ -10,6 +10,7 @@ import { MusterClient } from "../../src/edge/client/muster-client.ts";
 import { AgentUnreachable } from "../../src/edge/client/failures.ts";
 import { ProblemError } from "../../src/model/problem.ts";
 import { processesByContainer } from "../../src/lab/cgroups.ts";
+import { readLabFile } from "../../src/lab/lab-file.ts";
 import { allPids, argumentsOf } from "../../src/lab/processes.ts";
 import { buildBusyboxImage } from "../integration/registry.ts";
 import { isLong } from "../rounds.ts";
@@ -105,12 +106,17 @@ export class Fleet {
    */
   static async shared(namespace: string, ...further: readonly string[]): Promise<Fleet> {
     const directory = process.env[sharedLabVariable];
-    const fleet =
-      directory === undefined ? await Fleet.up(namespace, 3) : new Fleet(labName("share"), directory);
+    const fleet = directory === undefined ? await Fleet.up(namespace, 3) : Fleet.#open(directory);
     fleet.#namespaces = [namespace, ...further];
     fleet.#isAttached = directory !== undefined;
     await fleet.#findSockets();
     return fleet;
+  }
+
+  static #open(directory: string): Fleet {
+    const file = readLabFile(join(directory, "lab"));
+    if (file === undefined) throw new Error(`${sharedLabVariable} names ${directory}, which has no lab`);
+    return new Fleet(file.name, directory);
   }
 
   /** Removes the lab; from the shared lab, only the caller's deployments. */
