@@ -239,17 +239,21 @@ describe.skipIf(missing.length > 0)("a restore that is killed", () => {
         "--listen",
         "127.0.0.1:0",
       ];
-      const agent = Bun.spawn([...words, "--restore", file], { stdio: ["ignore", "ignore", "ignore"] });
+      const env = { MUSTER_PEOPLE_DIR: "off" };
+      const agent = Bun.spawn([...words, "--restore", file], {
+        env: { ...process.env, ...env },
+        stdio: ["ignore", "ignore", "ignore"],
+      });
       await waitFor(
         `${moment} is there`,
         async () => existsSync(join(data, moment)) || agent.exitCode !== null,
       );
       agent.kill("SIGKILL");
       await agent.exited;
-      const again = await run([...words, "--detach", "--restore", file]);
+      const again = await run([...words, "--detach", "--restore", file], env);
       if (again.code !== 0) {
         expect(again.errors).toContain("muster up starts it, and goes on");
-        expect(await run([...words, "--detach"])).toMatchObject({ code: 0, errors: "" });
+        expect(await run([...words, "--detach"], env)).toMatchObject({ code: 0, errors: "" });
       }
       try {
         const shown = await run([binaryPath, "--data-dir", data, "ps", "--json"]);

@@ -1,5 +1,5 @@
 /** The host fabric in a network namespace of its own, so that the machine's network stays as it is. */
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import {
@@ -84,7 +84,12 @@ export async function makeFabricRig(clock: Clock = new SystemClock()): Promise<F
   };
   const unmount = async (): Promise<void> => {
     for (const [, path = ""] of readFileSync("/proc/self/mounts", "utf8").matchAll(/^\S+ (\S+)/gm))
-      if (path.startsWith(`${statePath}/`)) await run("umount", path);
+      if (path.startsWith(`${statePath}/`)) {
+        await run("umount", path);
+        // A mount namespace that another test has made since holds a copy of the mount, until the file is unlinked.
+        rmSync(path);
+        writeFileSync(path, "");
+      }
   };
   const close = async (): Promise<void> => {
     for (const fabric of opened.splice(0)) await fabric.close();

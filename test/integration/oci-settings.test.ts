@@ -28,7 +28,8 @@ for (const program of ociPrograms()) {
     let scripts = 0;
     /** What a shell script printed, run as a container of its own. */
     const outputOf = async (script: string, changes: Partial<ContainerSpec> = {}): Promise<string> => {
-      const id = `script-${(scripts += 1)}`;
+      // gVisor names an abstract socket after the id, so the id must differ from those of other test processes.
+      const id = `script-${process.pid}-${(scripts += 1)}`;
       await runtime.create({ ...rig.spec(id, ["/bin/sh", "-c", `{ ${script}\n} 2>&1`]), ...changes });
       await runtime.start(id);
       await waitFor(`${id} ended`, async () =>

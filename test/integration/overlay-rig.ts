@@ -119,7 +119,7 @@ export class OverlayMachine {
 }
 
 export class OverlayRig {
-  readonly #prefix = `mo${Buffer.from(crypto.getRandomValues(new Uint8Array(2))).toString("hex")}-`;
+  readonly #prefix = `mo${Buffer.from(crypto.getRandomValues(new Uint8Array(4))).toString("hex")}-`;
   readonly #directory = mkdtempSync(join(tmpdir(), "muster-overlay-"));
   readonly #namespaces: string[] = [];
   readonly #programs: Program[] = [];

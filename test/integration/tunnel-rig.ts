@@ -114,7 +114,7 @@ export async function nft(namespace: string, script: string): Promise<void> {
 
 export async function makeTunnelRig(family: 4 | 6 = 6, clock: Clock = new SystemClock()): Promise<TunnelRig> {
   const libc = openNetworkCalls();
-  const prefix = `mt${Buffer.from(crypto.getRandomValues(new Uint8Array(2))).toString("hex")}-`;
+  const prefix = `mt${Buffer.from(crypto.getRandomValues(new Uint8Array(4))).toString("hex")}-`;
   const namespaces: string[] = [];
   const kernel = new NetworkNamespaces(libc);
   const within = <T>(namespace: string, open: () => T): T => kernel.within(`/run/netns/${namespace}`, open);

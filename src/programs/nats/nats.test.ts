@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { connect, nanos } from "@nats-io/transport-node";
+import { freePort } from "../../../test/contract/free-port.ts";
 import { canRun } from "../../../test/integration/machine-needs.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
@@ -33,8 +34,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
   beforeEach(async () => {
     node = await createMemoryNode({ nodes: 3 });
     said = [];
-    using free = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data() {} } });
-    port = free.port;
+    port = freePort();
   });
   afterEach(async () => {
     await stop();
