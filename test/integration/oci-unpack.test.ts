@@ -57,11 +57,9 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
 
   const image = () => `${layout}:1`;
 
-  async function pull(...flags: readonly string[]): Promise<Image> {
+  async function pull(): Promise<Image> {
     const reference = `${registry.host}/compare/app:1`;
-    await (flags.length === 0
-      ? uploadLayout(layout, "1", reference)
-      : pushLayout(layout, "1", reference, flags));
+    await uploadLayout(layout, "1", reference);
     return harness.store.ensure(reference, { signal: new AbortController().signal });
   }
 
@@ -263,10 +261,18 @@ describe.skipIf(isSkipped)("unpacked layers", () => {
     const tree = join(directory, "tree");
     makeRichTree(tree);
     await run("umoci", "insert", "--image", image(), tree, "/rich");
-    const pulled = await pull(...flags);
-    const raw = await run("skopeo", "inspect", "--raw", "--tls-verify=false", `docker://${pulled.reference}`);
-    expect(raw).toContain(layerType);
-    await expectSameTree(pulled);
+    // skopeo does not convert a layer that the registry already has, and other tests upload equal layers.
+    const empty = await startRegistry();
+    try {
+      const reference = `${empty.host}/compare/app:1`;
+      await pushLayout(layout, "1", reference, flags);
+      const raw = await run("skopeo", "inspect", "--raw", "--tls-verify=false", `docker://${reference}`);
+      const layer = { mediaType: expect.stringContaining(layerType) };
+      expect(JSON.parse(raw)).toMatchObject({ layers: [layer, layer] });
+      await expectSameTree(await harness.store.ensure(reference, { signal: new AbortController().signal }));
+    } finally {
+      await empty.stop();
+    }
   });
 
   test("layers shared by images are unpacked once", async () => {
