@@ -2,7 +2,7 @@
 # Installs what is missing, then everything a change must pass: types, format, lint, build, tests, simulation, end to end.
 #
 #   ./check.sh [NAME...]      only the named checks, of those listed by ./check.sh --list
-#   ./check.sh long [NAME...] many rounds, production timers under load, and a new seed; docs/testing.md has its parts
+#   ./check.sh long [NAME...] many rounds, production timers under load, and a new seed; docs/internals/testing.md has its parts
 #   FLEETS=5000 ./check.sh    how many further fleets are simulated
 #   CI=true ./check.sh        a test that would be left out because a tool is missing fails instead
 #

@@ -17,11 +17,11 @@ import { basename, dirname, join, relative } from "node:path";
 import { parseArgs } from "node:util";
 import { Glob } from "bun";
 import { parseAllDocuments } from "yaml";
-import { readCompose, type Composed } from "../src/edge/manifest/compose/compose.ts";
-import { isComposeText } from "../src/edge/manifest/compose/files/detect.ts";
-import { surroundingsOf } from "../src/edge/manifest/compose/files/disk.ts";
-import type { Surroundings } from "../src/edge/manifest/compose/files/surroundings.ts";
-import type { Fault } from "../src/edge/manifest/source.ts";
+import { readCompose, type Composed } from "../src/manifest/compose/compose.ts";
+import { isComposeText } from "../src/manifest/compose/files/detect.ts";
+import { surroundingsOf } from "../src/manifest/compose/files/disk.ts";
+import type { Surroundings } from "../src/manifest/compose/files/surroundings.ts";
+import type { Fault } from "../src/manifest/source.ts";
 import { ok, type Outcome } from "../src/model/outcome.ts";
 
 const { values, positionals } = parseArgs({

@@ -12,8 +12,8 @@ import {
   allocatorEnvironment,
   bufferOptions,
   bufferSettings,
-} from "../src/programs/entrance/haproxy/buffers.ts";
-import { section } from "../src/programs/entrance/haproxy/syntax.ts";
+} from "../src/addons/entrance/haproxy/buffers.ts";
+import { section } from "../src/addons/entrance/haproxy/syntax.ts";
 import { mustRun } from "../test/e2e/binary.ts";
 import { EntranceLab, proxyByHand, selfSigned, shippedTag } from "../test/e2e/entrance-lab.ts";
 

@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { Lab } from "../src/lab/lab.ts";
-import { subprotocol, type WatchMessage } from "../src/programs/ui/page-messages.ts";
+import { subprotocol, type WatchMessage } from "../src/addons/ui/page-messages.ts";
 import { linkOf } from "../test/e2e/browser.ts";
 import { agentOf, declareAll, poll } from "./node/idle-fleet.ts";
 import { cpuShare, median, until, weightOf } from "./node/measure.ts";

@@ -1,5 +1,5 @@
 # Prometheus scrapes the fleet and the exporters of collector.yaml: curl localhost:9090/api/v1/alerts
-# The agents need --metrics-listen '[::]:9440'; docs/guide/metrics.md explains the rest.
+# The agents need --metrics-listen '[::]:9440'; docs/reference/metrics.md explains the rest.
 name: prometheus
 image: prom/prometheus:v3.5.0
 # The volume keeps the measurements through updates, and keeps Prometheus on one machine.

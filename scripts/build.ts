@@ -10,7 +10,7 @@ import { mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import manifest from "../package.json" with { type: "json" };
-import { pageFiles } from "../src/programs/ui/server/page-files.ts";
+import { pageFiles } from "../src/addons/ui/server/page-files.ts";
 
 declare module "bun" {
   /** What Bun's own types do not know yet. */

@@ -7,8 +7,8 @@
 import { cp, mkdir, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { version } from "../package.json";
-import { systemdUnit } from "../src/edge/cli/machine/systemd-unit.ts";
-import { commands } from "../src/edge/cli/program.ts";
+import { systemdUnit } from "../src/cli/machine/systemd-unit.ts";
+import { commands } from "../src/cli/program.ts";
 
 /** Where a command runs; in the builder's environment unless told. */
 interface Place {

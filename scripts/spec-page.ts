@@ -1,7 +1,7 @@
-/** Writes the tables of docs/guide/spec.md anew: `bun scripts/spec-page.ts`. */
+/** Writes the tables of docs/reference/manifest.md anew: `bun scripts/spec-page.ts`. */
 import { join } from "node:path";
-import { withReference } from "../src/edge/manifest/reference.ts";
+import { withReference } from "../src/manifest/reference.ts";
 
-const path = join(import.meta.dir, "..", "docs/guide/spec.md");
+const path = join(import.meta.dir, "..", "docs/reference/manifest.md");
 const page = await Bun.file(path).text();
 await Bun.write(path, withReference(page));

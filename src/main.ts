@@ -1,19 +1,19 @@
 /** The process: hands its command line on, and is the only place that ends it. */
-import { selfCommand } from "./edge/cli/machine/self-command.ts";
-import { reachSystemPrograms } from "./edge/cli/machine/system-path.ts";
-import { launchWord } from "./edge/cli/programs/launch.ts";
-import { programMain } from "./edge/cli/programs/program-child.ts";
-import { lockGuardMain } from "./edge/cli/locks/lock-guard.ts";
-import { isLockCommand, lockMain } from "./edge/cli/locks/lock-main.ts";
-import { runCli } from "./edge/cli/run-cli.ts";
-import { processConsole } from "./edge/cli/terminal/process-console.ts";
+import { selfCommand } from "./cli/machine/self-command.ts";
+import { reachSystemPrograms } from "./cli/machine/system-path.ts";
+import { launchWord } from "./cli/addons/launch.ts";
+import { programMain } from "./cli/addons/program-child.ts";
+import { lockGuardMain } from "./cli/locks/lock-guard.ts";
+import { isLockCommand, lockMain } from "./cli/locks/lock-main.ts";
+import { runCli } from "./cli/run-cli.ts";
+import { processConsole } from "./cli/terminal/process-console.ts";
 import { copyMain } from "./adapters/runtimes/copy/copy-child.ts";
 import { guardMain } from "./adapters/runtimes/guard/guard-child.ts";
 import { launchMain } from "./adapters/runtimes/process/launch.ts";
 import { moveMain } from "./adapters/volumes/passes/move-child.ts";
 import { registryMain } from "./adapters/images/registry/registry-child.ts";
 import { askToJoin } from "./adapters/transports/tls/tls-join.ts";
-import { restoreMain } from "./edge/backup/restore-child.ts";
+import { restoreMain } from "./backup/restore-child.ts";
 import { unpackMain } from "./adapters/images/oci/layers/unpack.ts";
 
 /** What the agent starts of this program, each in a process of its own. */

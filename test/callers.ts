@@ -1,11 +1,11 @@
 /** People at a node in memory: each has a socket whose requests are theirs. */
 import { join } from "node:path";
-import type { ExecSocket } from "../src/edge/api/exec-socket.ts";
-import { RequestMeter } from "../src/edge/api/request-meter.ts";
-import { createRoutes, endpoints } from "../src/edge/api/routes.ts";
-import { handlers } from "../src/edge/api/server.ts";
-import { runAgainst, type Ran } from "../src/edge/cli/cli-bench.ts";
-import { MusterClient } from "../src/edge/client/muster-client.ts";
+import type { ExecSocket } from "../src/server/exec-socket.ts";
+import { RequestMeter } from "../src/server/request-meter.ts";
+import { createRoutes, endpoints } from "../src/server/routes.ts";
+import { handlers } from "../src/server/server.ts";
+import { runAgainst, type Ran } from "../src/cli/cli-bench.ts";
+import { MusterClient } from "../src/client/muster-client.ts";
 import type { Caller } from "../src/model/rights/caller.ts";
 import type { MemoryNode } from "./memory-node.ts";
 

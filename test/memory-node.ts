@@ -8,13 +8,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { lanLink, World, type Doubles } from "../sim/world/world.ts";
 import { waitingProgram, type MemoryProgram } from "../src/adapters/runtimes/memory-machine.ts";
-import { createApi, type Api, type ApiOptions } from "../src/edge/api/server.ts";
-import { runAgainst, type Ran } from "../src/edge/cli/cli-bench.ts";
+import { createApi, type Api, type ApiOptions } from "../src/server/server.ts";
+import { runAgainst, type Ran } from "../src/cli/cli-bench.ts";
 import { defined } from "../src/model/assert.ts";
 import type { Agent } from "../src/node/agent.ts";
 import { logDefaults } from "../src/node/log-options.ts";
 
-/** For tests that slow the runtime down. Tests of `src/edge` may not import adapters. */
+/** For tests that slow the runtime down. Tests of `src/cli` may not import adapters. */
 export { MemoryRuntime } from "../src/adapters/runtimes/memory-runtime.ts";
 
 export interface MemoryNodeOptions {

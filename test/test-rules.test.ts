@@ -1,4 +1,4 @@
-/** The rules that keep the tests quick and steady. docs/testing.md gives their reasons. */
+/** The rules that keep the tests quick and steady. docs/internals/testing.md gives their reasons. */
 import { expect, test } from "bun:test";
 import { labName } from "./e2e/binary.ts";
 import timings from "./timings.json";

@@ -58,10 +58,28 @@ const arrows: Readonly<Record<string, readonly string[]>> = {
   ports: ["model", "core"],
   "adapters/*": ["ports", "model", "linux", "wire", "core"],
   node: ["ports", "wire", "core", "core/*", "model"],
-  edge: ["node", "ports", "wire", "model"],
-  programs: ["model"],
-  lab: ["edge", "node", "model"],
-  main: ["edge"],
+  manifest: ["node", "wire", "model"],
+  server: ["manifest", "node", "ports", "wire", "model"],
+  client: ["server", "manifest", "node", "ports", "model"],
+  applying: ["client", "manifest", "wire", "model"],
+  addons: ["applying", "client", "model"],
+  backup: ["server", "client", "manifest", "node", "wire", "model"],
+  doctor: ["client", "manifest", "model"],
+  cli: [
+    "addons",
+    "applying",
+    "backup",
+    "doctor",
+    "server",
+    "client",
+    "manifest",
+    "node",
+    "ports",
+    "wire",
+    "model",
+  ],
+  lab: ["cli", "client", "manifest", "node", "model"],
+  main: ["cli", "backup"],
 };
 
 /** The places that reach further than their layer, and why. */
@@ -105,23 +123,23 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     why: "a process of its own composes itself",
   },
   {
-    from: "src/edge/cli/replicas/harmless-archive.ts",
+    from: "src/cli/replicas/harmless-archive.ts",
     to: "src/linux/tar-",
     why: "what a container made is looked at before the caller's machine has it",
   },
-  { from: "src/edge/", to: "src/linux/run-program.ts", why: "commands run the machine's tools, too" },
-  { from: "src/edge/api/people/", to: "src/linux/file-lock.ts", why: "one agent has the sockets of people" },
+  { from: "src/", to: "src/linux/run-program.ts", why: "commands run the machine's tools, too" },
+  { from: "src/server/people/", to: "src/linux/file-lock.ts", why: "one agent has the sockets of people" },
   {
-    from: "src/edge/cli/locks/",
+    from: "src/cli/locks/",
     to: "src/linux/",
     why: "a command under a lock is ended with all its processes",
   },
   { from: "src/lab/", to: "src/linux/run-program.ts", why: "so does the lab" },
-  { from: "src/edge/cli/version.ts", to: "package.json", why: "the version is written there, once" },
-  { from: "src/programs/", to: "src/edge/client/", why: "a program reaches the fleet as anybody does" },
-  { from: "src/programs/", to: "src/edge/applying/", why: "and changes it so" },
-  { from: "src/edge/cli/", to: "src/programs/", why: "a command hands a program its client" },
-  { from: "src/edge/cli/program.ts", to: "src/lab/", why: "the table of commands holds theirs" },
+  { from: "src/cli/version.ts", to: "package.json", why: "the version is written there, once" },
+  { from: "src/addons/", to: "src/client/", why: "a program reaches the fleet as anybody does" },
+  { from: "src/addons/", to: "src/applying/", why: "and changes it so" },
+  { from: "src/cli/", to: "src/addons/", why: "a command hands a program its client" },
+  { from: "src/cli/program.ts", to: "src/lab/", why: "the table of commands holds theirs" },
 ];
 
 const wildcard = (layer: string): string => layer.replace(/^(core|adapters)\/.*/, "$1/*");
@@ -147,11 +165,11 @@ test("imports follow the arrows", () => {
 });
 
 test("an add-on imports nothing of the agent, and a small one has 900 lines at most", () => {
-  const folderOf = (path: string): string | undefined => /^src\/programs\/([^/]+)\//.exec(path)?.[1];
-  const folders = importsOf("src/programs/table.ts").flatMap((path) => folderOf(path) ?? []);
+  const folderOf = (path: string): string | undefined => /^src\/addons\/([^/]+)\//.exec(path)?.[1];
+  const folders = importsOf("src/addons/table.ts").flatMap((path) => folderOf(path) ?? []);
   const breaches = folders.flatMap((folder) => {
     const files = code.filter((path) => folderOf(path) === folder && !isTest(path));
-    const allowed = /^src\/(model\/|edge\/(client|applying)\/|programs\/shipped\.ts$)/;
+    const allowed = /^src\/(model\/|(client|applying)\/|addons\/shipped\.ts$)/;
     const lines = files.reduce((sum, path) => sum + textOf(path).split("\n").length, 0);
     return [
       ...files.flatMap((path) =>
@@ -160,7 +178,7 @@ test("an add-on imports nothing of the agent, and a small one has 900 lines at m
           .map((target) => `${path} imports ${target}`),
       ),
       ...(lines > 900 && !["entrance", "ui"].includes(folder)
-        ? [`src/programs/${folder} has ${lines} lines`]
+        ? [`src/addons/${folder} has ${lines} lines`]
         : []),
     ];
   });
@@ -168,10 +186,10 @@ test("an add-on imports nothing of the agent, and a small one has 900 lines at m
 });
 
 test("applying knows no command line, and nothing of the agent", () => {
-  const room = code.filter((path) => path.startsWith("src/edge/applying/"));
+  const room = code.filter((path) => path.startsWith("src/applying/"));
   const imports = room.flatMap((path) =>
     importsOf(path)
-      .filter((target) => /^src\/(edge\/cli|edge\/api|node)\//.test(target))
+      .filter((target) => /^src\/(cli|server|node)\//.test(target))
       .map((target) => `${path} imports ${target}`),
   );
   const ofCommandLine =
@@ -180,7 +198,7 @@ test("applying knows no command line, and nothing of the agent", () => {
 });
 
 test("the picture of a fleet needs no package and no runtime, so that a browser can have it", () => {
-  const needed = new Set(code.filter((path) => path.startsWith("src/programs/ui/picture/") && !isTest(path)));
+  const needed = new Set(code.filter((path) => path.startsWith("src/addons/ui/picture/") && !isTest(path)));
   for (const path of needed) for (const next of importsOf(path)) needed.add(next);
   expect(linesWith([...needed], /^(import|\}).* from "[^.]|^[^*/]*\b(Bun|Buffer|process)\.\w/)).toEqual([]);
 });
@@ -280,7 +298,7 @@ test("every file is reached from the program, a test, a simulation, a benchmark 
   const entries = code.filter(
     (path) =>
       isTest(path) ||
-      path === "src/programs/ui/web/main.tsx" ||
+      path === "src/addons/ui/web/main.tsx" ||
       path === "test/preload.ts" ||
       /^(src\/main|sim\/main|bench\/[^/]+|examples\/[^/]+|scripts\/[^/]+)\.ts$/.test(path),
   );
@@ -366,7 +384,7 @@ test("the tree in ARCHITECTURE.md names every room, and no other", () => {
   });
   const folders = code.filter((path) => path.startsWith("src/")).map((path) => path.split("/").slice(1, -1));
   const rooms = folders
-    .filter(([top = ""]) => ["core", "node", "edge"].includes(top))
+    .filter(([top = ""]) => ["core", "node"].includes(top))
     .map((parts) => parts.slice(0, 2).join("/"));
   const there = new Set([...folders.map(([top = ""]) => top), ...rooms].filter((name) => name !== ""));
   expect(named.toSorted()).toEqual([...there].toSorted());
@@ -378,7 +396,7 @@ test("every document has one title", () => {
 });
 
 test("decisions are numbered, each number once", () => {
-  const names = list("docs/decisions/*").map((path) => basename(path));
+  const names = list("docs/internals/decisions/*").map((path) => basename(path));
   expect(names.filter((name) => !/^\d{4}-[a-z0-9-]+\.md$/.test(name))).toEqual([]);
   const numbers = names.map((name) => name.slice(0, 4));
   expect(numbers.filter((number, index) => numbers.indexOf(number) !== index)).toEqual([]);

@@ -5,8 +5,8 @@
  * `REWRITE=1` records anew. `LONG=1` simulates each fleet, and so shows whether the agent still agrees with the test.
  */
 import { gunzipSync, gzipSync } from "node:zlib";
-import { MusterClient } from "../src/edge/client/muster-client.ts";
-import { watchFleet } from "../src/edge/client/watch-fleet.ts";
+import { MusterClient } from "../src/client/muster-client.ts";
+import { watchFleet } from "../src/client/watch-fleet.ts";
 import type { WatchLine, WatchRequest } from "../src/model/watch.ts";
 import { createMemoryNode, type MemoryNode } from "./memory-node.ts";
 import { isLong } from "./rounds.ts";

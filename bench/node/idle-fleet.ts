@@ -1,6 +1,6 @@
 /** A lab with many deployments that have nothing to do. Replicas are programs of the machine that sleep. */
 import { readFileSync } from "node:fs";
-import { MusterClient } from "../../src/edge/client/muster-client.ts";
+import { MusterClient } from "../../src/client/muster-client.ts";
 import type { Lab } from "../../src/lab/lab.ts";
 import { singleContainer } from "../../src/model/template.ts";
 import { processesNaming, until } from "./measure.ts";

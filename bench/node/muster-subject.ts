@@ -1,7 +1,7 @@
 /** An agent under measurement, alone on its machine. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { MusterClient } from "../../src/edge/client/muster-client.ts";
+import { MusterClient } from "../../src/client/muster-client.ts";
 import { singleContainer } from "../../src/model/template.ts";
 import type { DeploymentView, StatusView } from "../../src/model/views.ts";
 import { processesNaming, run, until, volumeOf } from "./measure.ts";

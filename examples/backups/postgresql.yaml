@@ -1,4 +1,4 @@
-# PostgreSQL, a nightly backup with restic, and a store for the backups. docs/guide/nightly-copies.md has the steps.
+# PostgreSQL, a nightly backup with restic, and a store for the backups. docs/guides/nightly-backups.md has the steps.
 name: db
 namespace: shop
 image: shop-postgresql:1

@@ -1,4 +1,4 @@
-# SQLite, a nightly backup with restic, and a store for the backups. docs/guide/nightly-copies.md has the steps.
+# SQLite, a nightly backup with restic, and a store for the backups. docs/guides/nightly-backups.md has the steps.
 name: db
 namespace: shop
 image: shop-sqlite:1

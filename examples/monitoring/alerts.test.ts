@@ -4,9 +4,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Doubles } from "../../sim/world/world.ts";
-import { metricsText } from "../../src/edge/api/metrics-text.ts";
-import { MusterClient } from "../../src/edge/client/muster-client.ts";
-import { shippedPrograms } from "../../src/programs/table.ts";
+import { metricsText } from "../../src/server/metrics-text.ts";
+import { MusterClient } from "../../src/client/muster-client.ts";
+import { shippedPrograms } from "../../src/addons/table.ts";
 import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
 
 const rulesPath = join(import.meta.dir, "alerts.yml");

@@ -1,4 +1,4 @@
-/** Readers that go from node to node by their versions, held to W1 to W5 of docs/protocols/watch.md. */
+/** Readers that go from node to node by their versions, held to W1 to W5 of docs/internals/protocols/watch.md. */
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { lineageIn, parseVersion } from "../../src/core/watch/position.ts";

@@ -1,13 +1,13 @@
 /** `muster chaos`: breaks a lab's deployment again and again, and prints how long it was not whole. */
 import { Option } from "@commander-js/extra-typings";
-import type { CliContext } from "../edge/cli/terminal/console.ts";
-import { usageFailure } from "../edge/cli/terminal/failure.ts";
-import { CommandFailure } from "../edge/client/failures.ts";
-import { flag, parseCount } from "../edge/cli/terminal/flags.ts";
-import { parseSpan } from "../edge/manifest/quantity.ts";
-import type { Program } from "../edge/cli/root.ts";
-import { formatTable } from "../edge/cli/terminal/table.ts";
-import { deploymentTarget } from "../edge/cli/terminal/target.ts";
+import type { CliContext } from "../cli/terminal/console.ts";
+import { usageFailure } from "../cli/terminal/failure.ts";
+import { CommandFailure } from "../client/failures.ts";
+import { flag, parseCount } from "../cli/terminal/flags.ts";
+import { parseSpan } from "../manifest/quantity.ts";
+import type { Program } from "../cli/root.ts";
+import { formatTable } from "../cli/terminal/table.ts";
+import { deploymentTarget } from "../cli/terminal/target.ts";
 import { chaosRound, singleVictims, victims, waitRestored, type ChaosRound, type Victim } from "./chaos.ts";
 import { parseLabName, placeOf } from "./cli.ts";
 import { reportLabErrors } from "./failure.ts";

@@ -1,10 +1,10 @@
 /** `muster lab`: the commands around a fleet on one machine. */
 import { rmdirSync } from "node:fs";
 import { join, resolve } from "node:path";
-import type { CliContext } from "../edge/cli/terminal/console.ts";
-import { selfCommand } from "../edge/cli/machine/self-command.ts";
-import { usageFailure } from "../edge/cli/terminal/failure.ts";
-import { CommandFailure } from "../edge/client/failures.ts";
+import type { CliContext } from "../cli/terminal/console.ts";
+import { selfCommand } from "../cli/machine/self-command.ts";
+import { usageFailure } from "../cli/terminal/failure.ts";
+import { CommandFailure } from "../client/failures.ts";
 import {
   flag,
   flags,
@@ -13,9 +13,9 @@ import {
   parseListen,
   parseMirror,
   parseRegistry,
-} from "../edge/cli/terminal/flags.ts";
-import { show, type Program } from "../edge/cli/root.ts";
-import { formatTable } from "../edge/cli/terminal/table.ts";
+} from "../cli/terminal/flags.ts";
+import { show, type Program } from "../cli/root.ts";
+import { formatTable } from "../cli/terminal/table.ts";
 import { reportLabErrors } from "./failure.ts";
 import type { LabPlace } from "./lab-file.ts";
 import { Lab, machinesMax, switchName, type MachineStatus } from "./lab.ts";

@@ -1,5 +1,5 @@
 /** A lab's errors as the command line reports them. */
-import { CommandFailure, type ReportedProblem } from "../edge/client/failures.ts";
+import { CommandFailure, type ReportedProblem } from "../client/failures.ts";
 import { LabError, type LabErrorInfo } from "./errors.ts";
 
 const codes: Readonly<Record<LabErrorInfo["code"], ReportedProblem["code"]>> = {

@@ -1,6 +1,6 @@
 /** The agent of one machine: started, found and killed from outside of it. */
 import { openSync, closeSync, existsSync, readFileSync } from "node:fs";
-import { agentEnvironment } from "../edge/cli/machine/agent-environment.ts";
+import { agentEnvironment } from "../cli/machine/agent-environment.ts";
 import { LabError } from "./errors.ts";
 import { inMachine } from "./machine.ts";
 import { allPids, argumentsOf, isAlive, killProcess, pidNamespace } from "./processes.ts";

@@ -1,5 +1,5 @@
 /** What a lab shows of one deployment: by the answers of nodes that live, and by the processes that run. */
-import { MusterClient } from "../edge/client/muster-client.ts";
+import { MusterClient } from "../client/muster-client.ts";
 import { LabError } from "./errors.ts";
 import type { Lab } from "./lab.ts";
 import { isAlive } from "./processes.ts";

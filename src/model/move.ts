@@ -1,4 +1,4 @@
-/** The nouns of data that moves from one machine to another (docs/protocols/moving.md). */
+/** The nouns of data that moves from one machine to another (docs/internals/protocols/moving.md). */
 import type { DeploymentId, DeploymentName, NodeId } from "./ids.ts";
 import type { SharedVolume } from "./template.ts";
 import type { Told } from "./told.ts";

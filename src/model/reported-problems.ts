@@ -1,4 +1,4 @@
-/** Problems that a program reports about itself through its API socket. docs/guide/programs.md is the manual. */
+/** Problems that a program reports about itself through its API socket. docs/guides/programs.md is the manual. */
 import type { Trouble } from "./trouble.ts";
 import type { DeploymentName } from "./ids.ts";
 import type { ReplicaView } from "./views.ts";

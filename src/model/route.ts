@@ -1,4 +1,4 @@
-/** What a program that leads connections is told of the deployments that name it. docs/guide/watch.md has the rules. */
+/** What a program that leads connections is told of the deployments that name it. docs/reference/watch.md has the rules. */
 import type { DeploymentName } from "./ids.ts";
 import type { AddressFamily } from "./network/endpoints.ts";
 import type { Json } from "./programs.ts";

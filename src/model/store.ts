@@ -1,4 +1,4 @@
-/** Stores: small versioned values of a namespace. Each store is a cohort without replicas (docs/protocols/stores.md). */
+/** Stores: small versioned values of a namespace. Each store is a cohort without replicas (docs/internals/protocols/stores.md). */
 import type { Holding } from "./lock.ts";
 import type { Problem } from "./problem.ts";
 

@@ -1,6 +1,6 @@
 /**
  * One stream of all that changes in the fleet: what a reader asks for, and the lines that it gets.
- * A line replaces what the reader had of that name. docs/protocols/watch.md has the rules.
+ * A line replaces what the reader had of that name. docs/internals/protocols/watch.md has the rules.
  */
 import type { Programs } from "./programs.ts";
 import type { RouteLine } from "./route.ts";

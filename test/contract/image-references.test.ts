@@ -1,7 +1,7 @@
 /** What the edge lets through as an image, nodes take, and the other way round. */
 import { expect, test } from "bun:test";
 import { parseReference } from "../../src/adapters/images/oci/reference.ts";
-import { parseImage } from "../../src/edge/manifest/fields.ts";
+import { parseImage } from "../../src/manifest/fields.ts";
 
 const hosts = [
   "",

@@ -2,7 +2,7 @@
 import { afterAll, expect, test } from "bun:test";
 import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Task } from "../../src/programs/tasks/task.ts";
+import type { Task } from "../../src/addons/tasks/task.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { Fleet, registryHost } from "./fleet.ts";

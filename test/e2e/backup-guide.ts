@@ -10,7 +10,7 @@ import { bootstrapDebian } from "./debian-root.ts";
 import type { Fleet } from "./fleet.ts";
 
 const root = join(import.meta.dir, "../..");
-const page = readFileSync(join(root, "docs/guide/nightly-copies.md"), "utf8");
+const page = readFileSync(join(root, "docs/guides/nightly-backups.md"), "utf8");
 const blocks = [...page.matchAll(/^```sh\n(.*?)^```/gms)].map((block) => block[1]);
 const block = (index: number): string => defined(blocks[index], `block ${index} of the guide`);
 const nobody = 65534;

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { writeBackup } from "../../src/edge/backup/backup-file.ts";
+import { writeBackup } from "../../src/backup/backup-file.ts";
 import { containerResourcesDefault, singleContainer } from "../../src/model/template.ts";
 import type { DeploymentView, StatusView } from "../../src/model/views.ts";
 import { createFleet } from "../../src/node/identity/found.ts";

@@ -1,5 +1,5 @@
 /**
- * docs/guide/entrance.md is followed in a lab of two: its file and its commands are read from the page.
+ * docs/guides/ingress.md is followed in a lab of two: its file and its commands are read from the page.
  * The lab adds only what stands for the Internet: Pebble as the authority, its root for curl, and stand-ins for the two images.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
@@ -15,7 +15,7 @@ import { exampleImages, pushExampleImages } from "./example-images.ts";
 const missing = missingForEntrance();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
-const page = await Bun.file(join(import.meta.dir, "../../docs/guide/entrance.md")).text();
+const page = await Bun.file(join(import.meta.dir, "../../docs/guides/ingress.md")).text();
 const blocks = (language: string): readonly string[] =>
   [...page.matchAll(new RegExp(`^\`\`\`${language}\\n([^]*?)\\n\`\`\`$`, "gm"))].map(([, text = ""]) => text);
 const [add = "", apply = "", see = "", visit = "", recover = "", ...unused] = blocks("sh");

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { waitUntilGone } from "../../src/edge/client/waiting/wait.ts";
+import { waitUntilGone } from "../../src/client/waiting/wait.ts";
 import { killProcess } from "../../src/lab/processes.ts";
 import type { HistoryEvent } from "../../src/model/event.ts";
 import { defined } from "../../src/model/assert.ts";

@@ -111,7 +111,7 @@ describe.skipIf(isSkipped)("packages", () => {
     const packed = names
       .map((name) => name.replace("package/", ""))
       .filter((name) => name.startsWith("src/"));
-    const reached = new Set(["src/main.ts", "src/programs/ui/web/index.html"]);
+    const reached = new Set(["src/main.ts", "src/addons/ui/web/index.html"]);
     // A set takes what is added while it is walked.
     for (const path of reached) {
       const text = readFileSync(join(project, path), "utf8");

@@ -123,7 +123,7 @@ describe.skipIf(missing.length > 0)("programs", () => {
   });
 
   test("the guide's curl command reports a problem, which ps shows", async () => {
-    const guide = readFileSync(join(import.meta.dir, "../../docs/guide/programs.md"), "utf8");
+    const guide = readFileSync(join(import.meta.dir, "../../docs/guides/programs.md"), "utf8");
     const [command = "false"] = /^curl .*\/v1\/self\/problems[^`]+/m.exec(guide) ?? [];
     await start("payments");
     expect(await inside("payments", command)).toContain('{"isShown":true}');

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { readBackup } from "../../src/edge/backup/backup-file.ts";
+import { readBackup } from "../../src/backup/backup-file.ts";
 import { allPids, argumentsOf } from "../../src/lab/processes.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";

@@ -1,6 +1,6 @@
 /**
  * A fleet goes from the last release to this version machine by machine, under load: no request fails, no container is touched, nothing is lost,
- * and until the last one is upgraded each machine can go back (docs/protocols/upgrades.md).
+ * and until the last one is upgraded each machine can go back (docs/internals/protocols/upgrades.md).
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";

@@ -1,12 +1,12 @@
 /** A real HAProxy with the ingress controller's driver, for tests that declare sites and then send requests. */
 import type { Json } from "../../src/model/programs.ts";
-import { Driver } from "../../src/programs/entrance/haproxy/driver.ts";
-import { proxySettingsOf } from "../../src/programs/entrance/haproxy/settings.ts";
-import { listeningOf } from "../../src/programs/entrance/listening.ts";
+import { Driver } from "../../src/addons/entrance/haproxy/driver.ts";
+import { proxySettingsOf } from "../../src/addons/entrance/haproxy/settings.ts";
+import { listeningOf } from "../../src/addons/entrance/listening.ts";
 import { settle } from "../../src/model/entrance/owners.ts";
-import { selfSigned } from "../../src/programs/entrance/self-signed.ts";
-import { claimsOf, wantedOf, type Wanted } from "../../src/programs/entrance/wanted.ts";
-import type { Values } from "../../src/programs/shipped.ts";
+import { selfSigned } from "../../src/addons/entrance/self-signed.ts";
+import { claimsOf, wantedOf, type Wanted } from "../../src/addons/entrance/wanted.ts";
+import type { Values } from "../../src/addons/shipped.ts";
 import { freePorts } from "../contract/free-port.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { RealHaproxy, routeOf, visitAt, type Answer, type Visit } from "./real-haproxy.ts";

@@ -1,15 +1,15 @@
 /** The keeper of certificates against Pebble, over a real store. A small server answers challenges as the proxies do. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
-import { MusterClient } from "../../src/edge/client/muster-client.ts";
+import { MusterClient } from "../../src/client/muster-client.ts";
 import { defined } from "../../src/model/assert.ts";
-import { followCertificates } from "../../src/programs/entrance/certificates/follow.ts";
-import { Dns } from "../../src/programs/entrance/certificates/dns.ts";
-import { keepCertificates } from "../../src/programs/entrance/certificates/keep.ts";
-import { look } from "../../src/programs/entrance/certificates/look.ts";
-import { certificateId } from "../../src/programs/entrance/certificates/renewal-info.ts";
-import { nothingServed, pairFor } from "../../src/programs/entrance/certificates/served.ts";
-import { keyOf, type Kind } from "../../src/programs/entrance/certificates/stored.ts";
-import type { Values } from "../../src/programs/shipped.ts";
+import { followCertificates } from "../../src/addons/entrance/certificates/follow.ts";
+import { Dns } from "../../src/addons/entrance/certificates/dns.ts";
+import { keepCertificates } from "../../src/addons/entrance/certificates/keep.ts";
+import { look } from "../../src/addons/entrance/certificates/look.ts";
+import { certificateId } from "../../src/addons/entrance/certificates/renewal-info.ts";
+import { nothingServed, pairFor } from "../../src/addons/entrance/certificates/served.ts";
+import { keyOf, type Kind } from "../../src/addons/entrance/certificates/stored.ts";
+import type { Values } from "../../src/addons/shipped.ts";
 import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { acmeProblem, startAcmeFront } from "./acme-front.ts";

@@ -5,9 +5,9 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { textLines } from "../../src/edge/client/text-lines.ts";
-import { readCounters } from "../../src/programs/entrance/counters.ts";
-import { serveStatus } from "../../src/programs/entrance/status-port.ts";
+import { textLines } from "../../src/client/text-lines.ts";
+import { readCounters } from "../../src/addons/entrance/counters.ts";
+import { serveStatus } from "../../src/addons/entrance/status-port.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 

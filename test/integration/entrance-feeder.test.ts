@@ -1,11 +1,11 @@
 /** The feeder between an agent in memory and a real HAProxy. The replicas' addresses are made up, so the sites only redirect. */
 import { expect, test } from "bun:test";
 import { connect } from "node:tls";
-import { MusterClient } from "../../src/edge/client/muster-client.ts";
+import { MusterClient } from "../../src/client/muster-client.ts";
 import { entranceKey as self } from "../../src/model/entrance/status.ts";
-import { keyOf } from "../../src/programs/entrance/certificates/stored.ts";
-import { feed } from "../../src/programs/entrance/feeder.ts";
-import { selfSigned } from "../../src/programs/entrance/self-signed.ts";
+import { keyOf } from "../../src/addons/entrance/certificates/stored.ts";
+import { feed } from "../../src/addons/entrance/feeder.ts";
+import { selfSigned } from "../../src/addons/entrance/self-signed.ts";
 import { createMemoryNode } from "../memory-node.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";

@@ -25,7 +25,7 @@ function topmost(lines: readonly string[]): readonly string[] {
 
 test(`what version ${closed} lacks is named as version ${open}`, () => {
   const advice = `Version ${closed} is closed: its machines drop these, or stumble over them.
-Hold them back until all machines know version ${open}, list them in docs/protocols/upgrades.md (which says how),
+Hold them back until all machines know version ${open}, list them in docs/internals/protocols/upgrades.md (which says how),
 and name them in test/releases/open-version.txt. The end of a line names a field at all its places.`;
   expect(topmost(added.filter((line) => !named.some((name) => covers(name, line)))), advice).toEqual([]);
 });

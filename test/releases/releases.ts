@@ -1,4 +1,4 @@
-/** The releases that today's program is held to. docs/releasing.md says how one is added. */
+/** The releases that today's program is held to. docs/internals/releasing.md says how one is added. */
 import { join } from "node:path";
 
 export interface Release {

@@ -1,7 +1,7 @@
 /**
  * One deployment on one member of its cohort. Consensus is another core: its committed entries come
  * in as inputs, and what is to be written goes out as proposals. Every member applies; only the
- * steward acts. The invariants H1.. are in docs/protocols/cohort.md.
+ * steward acts. The invariants H1.. are in docs/internals/protocols/cohort.md.
  */
 import { noCalendar, type Calendar } from "../../model/jobs/job.ts";
 import { helpsField } from "../../model/advice.ts";

@@ -5,7 +5,7 @@
  *
  * One voter at a time is elected leader of a term; it alone appends to the log and its followers copy
  * it; what a majority holds is committed and never lost. The numbered invariants are in
- * docs/protocols/consensus.md.
+ * docs/internals/protocols/consensus.md.
  */
 import { findFault, followedAnother, knowsMore } from "./message-check.ts";
 import { answerVoteRequest, campaign, learnCommit, stepCandidate } from "./election.ts";

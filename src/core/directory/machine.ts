@@ -1,7 +1,7 @@
 /**
  * The directory: small records, each kept by the live nodes whose ids are nearest to its key. There is no quorum
  * anywhere: writes merge, so guardians may take them in any order. This file takes puts and gets and talks to the
- * guardians; replicator.ts keeps the copies equal. docs/protocols/directory.md has the invariants and limits.
+ * guardians; replicator.ts keeps the copies equal. docs/internals/protocols/directory.md has the invariants and limits.
  */
 import { assert, unreachable } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";

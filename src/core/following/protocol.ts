@@ -1,4 +1,4 @@
-/** What goes into the following machine and what comes out of it. The invariants N1.. are in docs/protocols/following.md. */
+/** What goes into the following machine and what comes out of it. The invariants N1.. are in docs/internals/protocols/endpoints.md. */
 import type { Lineage } from "../../model/charter.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../model/network/endpoints.ts";

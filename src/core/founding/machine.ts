@@ -3,7 +3,7 @@
  * the voters elected because their sponsor never said that the cohort exists. Both end in the same way: they claim,
  * publish, and let the cohort begin, or take it back. What a voter does with it is in voter.ts.
  *
- * The rules F1 to F10 are in docs/protocols/founding.md; here are F1 to F4, F6, F7 and F10.
+ * The rules F1 to F10 are in docs/internals/protocols/bootstrap.md; here are F1 to F4, F6, F7 and F10.
  */
 import { assert, defined, unreachable } from "../../model/assert.ts";
 import type { Charter } from "../../model/charter.ts";

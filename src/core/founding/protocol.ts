@@ -1,4 +1,4 @@
-/** What goes into the founding machine and what comes out of it. The rules F1.. are in docs/protocols/founding.md. */
+/** What goes into the founding machine and what comes out of it. The rules F1.. are in docs/internals/protocols/bootstrap.md. */
 import type { Ancestry, Charter, CharterDeclaration } from "../../model/charter.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Testimony } from "./witnesses.ts";

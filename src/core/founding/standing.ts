@@ -2,7 +2,7 @@
  * A member's standing: what it may do with its cohort once Raft has made it the leader. Raft knows nothing of other lineages, nor of a
  * sponsor that never finished.
  *
- * The rules F5, F6, R1 and R3 are in docs/protocols/founding.md.
+ * The rules F5, F6, R1 and R3 are in docs/internals/protocols/bootstrap.md.
  */
 import { unreachable } from "../../model/assert.ts";
 

@@ -3,7 +3,7 @@
  * taken back. What was just promised goes first, so a founding voter makes its member when somebody asks for it,
  * which the steward's first message and the first report do, or after a pause.
  *
- * The rules F1.. are in docs/protocols/founding.md; here are F1 and F8.
+ * The rules F1.. are in docs/internals/protocols/bootstrap.md; here are F1 and F8.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant, Machine } from "../machine.ts";

@@ -2,7 +2,7 @@
  * The keeper: one node's promise book, and the single next step for each promise in it. It knows
  * nothing of cohorts but whom to report to, and needs nobody to keep what was promised. Level-based:
  * after every input the next steps follow from the whole picture, not from the input.
- * docs/protocols/keeper.md has the picture and the invariants K1 to K9.
+ * docs/internals/protocols/supervisor.md has the picture and the invariants K1 to K9.
  */
 import { assert } from "../../model/assert.ts";
 import type { PromiseId } from "../../model/ids.ts";

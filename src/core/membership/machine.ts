@@ -2,7 +2,7 @@
  * Membership of the fleet: SWIM (Das, Gupta, Motivala 2002) with Lifeguard's local health awareness, suspicion
  * that shrinks with confirmations, and buddy system (Dadgar, Phillips, Currey 2018). Everybody probes somebody each
  * period, news rides on probes and on its own gossip, and full state is exchanged now and then, so each member knows
- * all others at a constant cost per member. docs/protocols/membership.md has the messages, invariants and departures.
+ * all others at a constant cost per member. docs/internals/protocols/membership.md has the messages, invariants and departures.
  */
 import { unreachable } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";

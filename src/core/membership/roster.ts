@@ -5,7 +5,7 @@
  * At one incarnation, dead and left override suspect, and suspect overrides alive;
  * a death heard of an alive one makes it suspect.
  * Only the member itself raises its incarnation, so only it can refute (SWIM 4.2).
- * The numbered invariants are in docs/protocols/membership.md.
+ * The numbered invariants are in docs/internals/protocols/membership.md.
  */
 import { assert } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";

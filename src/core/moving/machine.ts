@@ -1,6 +1,6 @@
 /**
  * One node's part in all moves of data, as source and as target. Each move has one step at work at a time.
- * docs/protocols/moving.md has the picture and the invariants M1 to M7.
+ * docs/internals/protocols/moving.md has the picture and the invariants M1 to M7.
  */
 import type { Cargo, Move } from "../../model/move.ts";
 import type { Instant, Machine } from "../machine.ts";

@@ -1,6 +1,6 @@
 /**
  * The node on which somebody watches: it takes the bulletins of stewards and the word of the directory, and decides what each
- * reader is told. docs/protocols/watch.md has the invariants.
+ * reader is told. docs/internals/protocols/watch.md has the invariants.
  */
 import { deploymentOf, type DeploymentId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { deploymentName } from "../../model/spec.ts";

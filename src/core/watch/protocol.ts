@@ -1,4 +1,4 @@
-/** What goes into the watch machine, and what comes out. docs/protocols/watch.md has the invariants. */
+/** What goes into the watch machine, and what comes out. docs/internals/protocols/watch.md has the invariants. */
 import type { DeploymentName, GroupId, NodeId } from "../../model/ids.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
 import type { UsageView } from "../../model/usage/usage.ts";

@@ -1,6 +1,6 @@
 /**
  * Ownership of host names. The first claim wins a host for its namespace and a path for its deployment, except that an operator's
- * deployment wins over all others. docs/protocols/entrance.md has the reasons.
+ * deployment wins over all others. docs/internals/protocols/ingress.md has the reasons.
  */
 import type { DeploymentName } from "../ids.ts";
 import { httpsPort, type Site } from "./site.ts";

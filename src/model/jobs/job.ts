@@ -1,4 +1,4 @@
-/** A job: a deployment whose replicas do a piece of work and end, once or on a schedule. docs/protocols/jobs.md has the rules. */
+/** A job: a deployment whose replicas do a piece of work and end, once or on a schedule. docs/internals/protocols/jobs.md has the rules. */
 import type { NodeId } from "../ids.ts";
 import type { Told } from "../told.ts";
 

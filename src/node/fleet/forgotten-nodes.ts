@@ -1,7 +1,7 @@
 /**
  * Machines that never come back. To forget one, a node makes new keys for the fleet, hands them to all others, and takes them into use last;
  * whoever was away finds in gossip that others have keys that it does not know, and asks for them.
- * docs/protocols/trust.md has the invariants.
+ * docs/internals/protocols/trust.md has the invariants.
  */
 import { advise } from "../../model/advice-words.ts";
 import type { NodeId } from "../../model/ids.ts";

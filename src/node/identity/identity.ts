@@ -35,7 +35,7 @@ export interface Identity {
   readonly keyPem: string;
   readonly certificatePem: string;
   readonly rootPem: string;
-  /** The key behind that root: every node can invite and admit (docs/decisions/0011-every-node-holds-the-issuing-key.md). */
+  /** The key behind that root: every node can invite and admit (docs/internals/decisions/0011-every-node-holds-the-issuing-key.md). */
   readonly issuingKeyPem: string;
   /** 32 bytes. */
   readonly datagramKey: Uint8Array;

@@ -1,5 +1,5 @@
 /**
- * The fleet's keys as this node has them now. They change when a machine is forgotten (docs/protocols/trust.md): a longer chain takes the
+ * The fleet's keys as this node has them now. They change when a machine is forgotten (docs/internals/protocols/trust.md): a longer chain takes the
  * place of this one when it says all that this one says. It is on disk before it is in force.
  */
 import type { NodeId } from "../../model/ids.ts";

@@ -1,6 +1,6 @@
 /**
  * A cohort that was founded anew has the promises of the one before it. But where a network was cut that one may live, and then a node stays
- * with it: the two have yet to meet (docs/protocols/founding.md).
+ * with it: the two have yet to meet (docs/internals/protocols/bootstrap.md).
  */
 import type { HeldInstance } from "../../model/ancestry.ts";
 import type { DeploymentId, GroupId, PromiseId } from "../../model/ids.ts";

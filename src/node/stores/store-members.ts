@@ -1,4 +1,4 @@
-/** What a member of a store's cohort answers other nodes, and its own. The rules V1.. are in docs/protocols/stores.md. */
+/** What a member of a store's cohort answers other nodes, and its own. The rules V1.. are in docs/internals/protocols/stores.md. */
 import type * as v from "valibot";
 import { requestsMax, type CohortState } from "../../core/cohort/state.ts";
 import { changeStore } from "../../core/cohort/store/change.ts";

@@ -1,5 +1,5 @@
 /**
- * How many replicas a load asks for (docs/protocols/cohort.md, L1 to L3). The rule works with the sum of all replicas, which more replicas do not change:
+ * How many replicas a load asks for (docs/internals/protocols/cohort.md, L1 to L3). The rule works with the sum of all replicas, which more replicas do not change:
  * so figures from before a step ask for the same number again, and never for a second step.
  */
 import { withinRange, type Scale } from "../../../model/scale.ts";

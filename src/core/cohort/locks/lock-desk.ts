@@ -1,6 +1,6 @@
 /**
  * What one steward knows of a store's locks in one term: who waits, and until when each holder may believe in its lock.
- * The rules K1.. are in docs/protocols/locks.md.
+ * The rules K1.. are in docs/internals/protocols/locks.md.
  */
 import { leaseWaitMs } from "../../../model/lease.ts";
 import { lockBeatMs, locksMax, waitersMax } from "../../../model/lock.ts";

@@ -1,4 +1,4 @@
-/** A move of data as a cohort hears of it. The two machines decide the move (docs/protocols/moving.md); the cohort follows. */
+/** A move of data as a cohort hears of it. The two machines decide the move (docs/internals/protocols/moving.md); the cohort follows. */
 import type { HistoryKind } from "../../../model/event.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { note, type Draft } from "../draft.ts";

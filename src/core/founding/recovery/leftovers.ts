@@ -3,7 +3,7 @@
  * deposed, deleted or never finished cohorts, and promises to them. Nobody tells a node of these, so it looks and
  * asks (leftover-looks.ts), and hears here what to do.
  *
- * The rules L1, L2, L4, F9 and A9 are in docs/protocols/founding.md.
+ * The rules L1, L2, L4, F9 and A9 are in docs/internals/protocols/bootstrap.md.
  */
 import {
   compareCharters,

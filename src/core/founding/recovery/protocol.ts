@@ -1,5 +1,5 @@
 /**
- * What goes into the recovery machine and what comes out of it. The rules A1.., R1.. and L1.. are in docs/protocols/founding.md.
+ * What goes into the recovery machine and what comes out of it. The rules A1.., R1.. and L1.. are in docs/internals/protocols/bootstrap.md.
  *
  * The machine keeps no copy of the node's members and promises. Each answer brings what the node has of the cohort at that moment, so no
  * decision rests on what was so before a wait.

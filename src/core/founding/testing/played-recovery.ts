@@ -1,6 +1,6 @@
 /**
  * Recovery machines as they ship, one on each node of an outline fleet, in virtual time. Questions are lost, arrive late or twice, and so do
- * their answers; nodes lose their power, and cuts part the fleet. What breaks a rule of docs/protocols/founding.md goes into `breaches`.
+ * their answers; nodes lose their power, and cuts part the fleet. What breaks a rule of docs/internals/protocols/bootstrap.md goes into `breaches`.
  */
 import { defined, unreachable } from "../../../model/assert.ts";
 import {

@@ -1,0 +1,123 @@
+/** A copy of the store's values about certificates. Reads and writes take turns, so a listing never undoes a later write. */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { StoreClient } from "../../../client/store-client.ts";
+import type { Holding } from "../../../model/lock.ts";
+import { ProblemError } from "../../../model/problem.ts";
+import type { StoreKey } from "../../../model/store.ts";
+import { keyOf, kindOf, readStored, type Kind, type Stored } from "./stored.ts";
+
+export type Values = Pick<StoreClient, "values" | "get" | "put" | "remove">;
+
+export class Mirror {
+  readonly #stores: Values;
+  readonly #store: StoreKey;
+  readonly #known = new Map<string, { readonly version: number; readonly value: Stored[Kind] | undefined }>();
+  #last: Promise<unknown> = Promise.resolve();
+  /** Grows with each change of the copy. */
+  changes = 0;
+  /** The last listing came from a member without a majority. */
+  isStale = false;
+  /** Of the whole store, by the last listing. */
+  used = { keys: 0, bytes: 0 };
+
+  constructor(stores: Values, store: StoreKey) {
+    this.#stores = stores;
+    this.#store = store;
+  }
+
+  get<K extends Kind>(kind: K, host?: string): Stored[K] | undefined {
+    return this.#known.get(keyOf(kind, host))?.value as Stored[K] | undefined;
+  }
+
+  all<K extends Kind>(kind: K): readonly Stored[K][] {
+    const prefix = `${keyOf(kind)}:`;
+    return [...this.#known].flatMap(([key, { value }]) =>
+      value !== undefined && key.startsWith(prefix) ? [value as Stored[K]] : [],
+    );
+  }
+
+  /** With `stale`, a member's word will do: the copy then only moves forward, and loses nothing. */
+  refresh(wanted: readonly Kind[], reading: { readonly stale?: boolean } = {}): Promise<void> {
+    return this.#inTurn(async () => {
+      const listing = await this.#stores.values(this.#store, reading).catch((error: unknown) => {
+        if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
+        throw error;
+      });
+      this.isStale = listing?.freshness.source === "member";
+      const values = listing?.values ?? [];
+      this.used = { keys: values.length, bytes: values.reduce((sum, { bytes }) => sum + bytes, 0) };
+      const listed = values.filter(({ key }) => wanted.some((one) => one === kindOf(key)));
+      for (const { key, version } of listed) {
+        const had = this.#known.get(key)?.version ?? -1;
+        if (version === had || (this.isStale && version < had)) continue;
+        const read = await this.#stores.get(this.#store, key, reading);
+        if (read === undefined || (read.isStale && read.version <= had)) continue;
+        this.#known.set(key, { version: read.version, value: readStored(key, read.bytes) });
+        this.changes += 1;
+      }
+      // Visitors must not lose their certificates because a store was deleted, or is not found.
+      if (this.isStale || (listing === undefined && reading.stale === true)) return;
+      const keys = new Set(listed.map(({ key }) => key));
+      for (const key of this.#known.keys()) if (!keys.has(key) && this.#known.delete(key)) this.changes += 1;
+    });
+  }
+
+  put<K extends Kind>(kind: K, value: Stored[K], ifHeld: Holding): Promise<void> {
+    const key = keyOf(kind, "host" in value ? String(value.host) : undefined);
+    const secret = kind !== "pace" && kind !== "notes";
+    return this.#inTurn(async () => {
+      const { version } = await this.#stores.put(this.#store, key, JSON.stringify(value), { secret, ifHeld });
+      this.#known.set(key, { version, value });
+    });
+  }
+
+  /** Changes a certificate's record, unless another writer such as `--renew` has changed it since the last refresh: then reads it. */
+  updateOrdered(
+    host: string,
+    change: (ordered: Stored["ordered"]) => Stored["ordered"],
+    ifHeld: Holding,
+  ): Promise<void> {
+    const key = keyOf("ordered", host);
+    return this.#inTurn(async () => {
+      const [ifVersion, before] = [this.#known.get(key)?.version, this.get("ordered", host)];
+      if (ifVersion === undefined || before === undefined) return;
+      const value = change(before);
+      try {
+        const conditions = { secret: true, ifHeld, ifVersion };
+        const { version } = await this.#stores.put(this.#store, key, JSON.stringify(value), conditions);
+        this.#known.set(key, { version, value });
+      } catch (error) {
+        if (!(error instanceof ProblemError && error.problem.code === "changed")) throw error;
+        const read = await this.#stores.get(this.#store, key);
+        if (read === undefined) this.#known.delete(key);
+        else this.#known.set(key, { version: read.version, value: readStored(key, read.bytes) });
+      }
+    });
+  }
+
+  remove(kind: Kind, host: string, ifHeld: Holding): Promise<void> {
+    return this.#inTurn(async () => {
+      await this.#stores.remove(this.#store, keyOf(kind, host), { ifHeld });
+      this.#known.delete(keyOf(kind, host));
+    });
+  }
+
+  #inTurn(work: () => Promise<void>): Promise<void> {
+    const done = this.#last.then(() => patiently(work));
+    this.#last = done.catch(() => {});
+    return done;
+  }
+}
+
+/** A queue of names passes the store's rate of writes now and then, and an order that is not written down is lost. */
+async function patiently(work: () => Promise<void>): Promise<void> {
+  for (let tries = 1; ; tries += 1) {
+    try {
+      return await work();
+    } catch (error) {
+      if (tries === 10 || !(error instanceof ProblemError && error.problem.code === "too-many-requests"))
+        throw error;
+      await sleep(200);
+    }
+  }
+}

@@ -1,0 +1,283 @@
+/** The feeder beside each proxy. Routes, certificates, the store and the proxy have a loop each, so none waits for another. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { watchFleet } from "../../client/watch-fleet.ts";
+import type { Site } from "../../model/entrance/site.ts";
+import type { FeederStatus, NameStatus } from "../../model/entrance/status.ts";
+import { ProblemError } from "../../model/problem.ts";
+import type { Running } from "../shipped.ts";
+import { backendFields, healthOf, type SiteHealth } from "./backend-health.ts";
+import { hostsNeedingCertificates } from "./certificates/challenges.ts";
+import { followCertificates } from "./certificates/follow.ts";
+import { CertificateHealth, certificateGauges } from "./certificates/health.ts";
+import { keepCertificates } from "./certificates/keep.ts";
+import { settingsOf } from "./certificates/parameters.ts";
+import { certificateStatus, nothingServed, type Served } from "./certificates/served.ts";
+import { readCounters } from "./counters.ts";
+import { Driver, wordsOf } from "./haproxy/driver.ts";
+import { proxySettingsOf } from "./haproxy/settings.ts";
+import { Knowledge } from "./knowledge.ts";
+import { listeningOf } from "./listening.ts";
+import { OwnersStore, ownersText } from "../../client/entrance/owners-store.ts";
+import { blockOf, has } from "../../model/entrance/owners.ts";
+import { ProxyProblems } from "./proxy-problems.ts";
+import { keepReporting, type Report } from "./reports.ts";
+import { serveStatus } from "./status-port.ts";
+import type { Wanted } from "./wanted.ts";
+
+export interface Place {
+  /** In memory, and the proxy's too. */
+  readonly directory: string;
+  readonly statusPort?: number;
+}
+
+/** How often the proxy is compared while nothing changes, and while something is not in force. */
+const restMs = 2_000;
+const againMs = 50;
+/** A new replica waits so long for a store that cannot be read, and then serves without it. */
+const patienceMs = 20_000;
+const rereadMs = 30_000;
+/** While a claim is blocked, an operator may release or transfer its host in the store. */
+const blockedRereadMs = 900;
+
+export async function feed(running: Running, place: Place): Promise<void> {
+  const failed = new AbortController();
+  const feeder = new Feeder({ ...running, signal: AbortSignal.any([running.signal, failed.signal]) }, place);
+  await feeder.run().finally(() => failed.abort());
+}
+
+class Feeder {
+  readonly #running: Running;
+  readonly #place: Place;
+  readonly #known: Knowledge;
+  readonly #driver: Driver;
+  readonly #store: OwnersStore;
+  readonly #certificateHealth: CertificateHealth;
+  readonly #proxyProblems = new ProxyProblems();
+  #served: Served = nothingServed;
+  #hasCertificates = false;
+  #isOrdering = false;
+  #wanted: Wanted | undefined;
+  #isStale = true;
+  /** The last line of the present stream, until `took` has answered it. */
+  #owed: { readonly n: number } | undefined;
+  #breaks = 0;
+  #wake = new AbortController();
+  /** By subject: the last line of the log, which is not repeated. */
+  readonly #said = new Map<string, string | undefined>();
+
+  constructor(running: Running, place: Place) {
+    this.#running = running;
+    this.#place = place;
+    this.#known = new Knowledge(
+      place.directory,
+      listeningOf(running.values),
+      proxySettingsOf(running.values),
+    );
+    this.#driver = new Driver(place.directory);
+    this.#store = new OwnersStore(running.client.stores, running.self);
+    this.#certificateHealth = new CertificateHealth(settingsOf(running.values));
+  }
+
+  async run(): Promise<void> {
+    const { signal } = this.#running;
+    const port = this.#place.statusPort;
+    await serveStatus(() => this.#status(), { signal, ...(port === undefined ? {} : { port }) });
+    await Promise.all([
+      this.#followRoutes(),
+      this.#keepOwners(),
+      this.#drive(),
+      keepReporting(this.#running, () => this.#report()),
+      followCertificates(this.#running, (served) => {
+        this.#served = served;
+        if (this.#known.hearServed(served)) this.#hasCertificates = true;
+        this.#changed();
+      }),
+      keepCertificates(this.#running, {
+        wanted: () =>
+          this.#known.isSynced && this.#store.owners !== undefined
+            ? hostsNeedingCertificates(this.#sites())
+            : undefined,
+        onOrdering: (isOrdering) => void (this.#isOrdering = isOrdering),
+      }),
+    ]);
+  }
+
+  #changed(): void {
+    this.#isStale = true;
+    this.#wake.abort();
+  }
+
+  /** Only notes each line, so that a reload holds up none. The driver says `took`. */
+  async #followRoutes(): Promise<void> {
+    const { client, self, signal } = this.#running;
+    const onBreak = (): void => {
+      this.#owed = undefined;
+      this.#breaks += 1;
+    };
+    const request = { kinds: ["route" as const], program: `${self.namespace}/${self.name}` };
+    for await (const line of watchFleet(client, request, { signal, onBreak })) {
+      if ("synced" in line) this.#known.hearSynced(line.unsure);
+      else if ("route" in line) {
+        this.#known.hearRoute(line.route, "is" in line ? line.is : undefined);
+        this.#owed = { n: line.n };
+      } else continue;
+      this.#changed();
+    }
+  }
+
+  async #drive(): Promise<void> {
+    const { signal } = this.#running;
+    const patientUntilMs = performance.now() + patienceMs;
+    while (!signal.aborted) {
+      this.#wake = new AbortController();
+      const hasStore = this.#hasCertificates && this.#store.owners !== undefined;
+      const isTold = this.#known.isSynced && (hasStore || performance.now() > patientUntilMs);
+      let isInForce = false;
+      if (isTold || this.#known.isInherited) {
+        const [owed, breaks] = [this.#owed, this.#breaks];
+        isInForce = await this.#driver.bring(this.#wantedNow());
+        this.#sayOnce("proxy", this.#driver.fault?.message, "HAProxy takes changes again");
+        if (isInForce && owed !== undefined && breaks === this.#breaks) {
+          if (this.#owed === owed) this.#owed = undefined;
+          void this.#answer(owed.n, breaks);
+        }
+      }
+      const pauseMs = isInForce ? restMs : this.#driver.fault === undefined ? againMs : 4 * againMs;
+      await pause(pauseMs, AbortSignal.any([signal, this.#wake.signal]));
+    }
+  }
+
+  async #answer(n: number, breaks: number): Promise<void> {
+    await this.#driver.drained();
+    // Where this fails the stream breaks too, and nobody waits for a reader that has left.
+    if (breaks === this.#breaks) await this.#running.client.took(n).catch(() => {});
+  }
+
+  #wantedNow(): Wanted {
+    if (this.#isStale || this.#wanted === undefined) {
+      this.#isStale = false;
+      this.#known.settle(this.#store.owners, Date.now());
+      this.#wanted = this.#known.wanted();
+    }
+    return this.#wanted;
+  }
+
+  /** Another feeder's write matters only where this one settles otherwise, and then its own write fails. So it reads seldom. */
+  async #keepOwners(): Promise<void> {
+    const { signal } = this.#running;
+    const textOf = (owners = this.#known.owners) => ownersText(owners);
+    for (let readMs = -Infinity; !signal.aborted; await pause(500, signal)) {
+      const [storedBefore, before] = [this.#store.owners, textOf()];
+      try {
+        const isBlocked = this.#known.claims.some((claim) => !has(this.#known.owners, claim));
+        if (performance.now() >= readMs + (isBlocked ? blockedRereadMs : rereadMs)) {
+          await this.#store.read();
+          readMs = performance.now();
+          if (this.#store.owners !== storedBefore) this.#changed();
+        }
+        if (!this.#known.isSynced) continue;
+        const owners = this.#known.settle(this.#store.owners, Date.now());
+        if (textOf(owners) !== before && this.#wanted !== undefined) this.#changed();
+        if (textOf(owners) !== textOf(this.#store.owners)) await this.#store.write(owners);
+        this.#sayOnce("store", undefined, "the store takes the owners of hosts again");
+      } catch (error) {
+        readMs = -Infinity;
+        if (signal.aborted || (error instanceof ProblemError && error.problem.code === "changed")) continue;
+        this.#sayOnce(
+          "store",
+          `new hosts are served, but their owners are not remembered: ${wordsOf(error)}`,
+        );
+        await pause(2_000, signal);
+      }
+    }
+  }
+
+  #sayOnce(subject: string, fault: string | undefined, mended = ""): void {
+    if (this.#said.get(subject) !== fault) this.#running.say(fault ?? mended);
+    this.#said.set(subject, fault);
+  }
+
+  /** Returns the sites whose claims hold. */
+  #sites(): readonly Site[] {
+    const { claims, owners } = this.#known;
+    return claims.filter((claim) => has(owners, claim)).map(({ site }) => site);
+  }
+
+  /** Returns all problems of this replica: each report replaces the one before. */
+  #report(): Report | undefined {
+    if (!this.#known.isSynced || this.#served === nothingServed) return undefined;
+    const sites = this.#sites();
+    const refused = this.#refusedHosts().map((host) => ({
+      id: `certificate:${host}`,
+      message: `HAProxy refuses the newest certificate of ${host}`,
+    }));
+    return {
+      problems: [
+        ...this.#certificateHealth.problems(this.#served, sites, Date.now()),
+        ...refused,
+        ...this.#proxyProblems.update(this.#health(), this.#driver, performance.now()),
+      ],
+      gauges: certificateGauges(this.#served, sites),
+    };
+  }
+
+  /** Returns the hosts whose newest certificate HAProxy does not load. */
+  #refusedHosts(): readonly string[] {
+    const { certificates = [] } = this.#wanted ?? {};
+    return certificates.flatMap(({ file, host = [] }) => (this.#driver.hasRefused(file) ? host : []));
+  }
+
+  #health(): readonly SiteHealth[] {
+    return healthOf(this.#wanted?.backends ?? [], this.#driver.homes, this.#driver.servers);
+  }
+
+  async #status(): Promise<FeederStatus> {
+    const counted = await readCounters(this.#driver.ask).catch(() => undefined);
+    const { claims, owners, invalid } = this.#known;
+    const { backends = [] } = this.#wanted ?? {};
+    const bySite = new Map(this.#health().map((health) => [health.backend.site, health]));
+    const names = claims.flatMap((claim): NameStatus[] => {
+      const { site, deployment } = claim;
+      if (site.kind === "closed") return [];
+      const health = bySite.get(site);
+      const backend = health?.backend;
+      const home = backend && this.#driver.homes.get(backend.name);
+      const counters = counted?.byBackend.get(home ?? "");
+      const path = site.kind === "tls" ? "/" : site.prefix.endsWith("/") ? site.path : `${site.path}*`;
+      return [
+        {
+          host: site.host,
+          path,
+          deployment,
+          ready: home === undefined ? 0 : (backend?.servers.length ?? 0),
+          ...(home === undefined ? {} : backendFields(health)),
+          ...(site.kind === "redirect" ? {} : { port: site.port }),
+          ...(site.kind === "tls" ? { listen: site.listen } : {}),
+          ...blockOf(owners, claim),
+          ...(counters === undefined ? {} : { counters }),
+        },
+      ];
+    });
+    const refusal = "HAProxy refuses it, and its log says why";
+    const refusedSites = backends
+      .filter(({ name }) => this.#driver.hasRefused(name))
+      .map(({ deployment, key }) => ({ deployment, fault: `${key}: ${refusal}` }));
+    const refusedHosts = new Set(this.#refusedHosts());
+    return {
+      names,
+      invalid: [...invalid, ...refusedSites],
+      certificates: [...hostsNeedingCertificates(this.#sites())].map((host) =>
+        refusedHosts.has(host)
+          ? { host, obstacle: { message: `the newest certificate is not served: ${refusal}` } }
+          : certificateStatus(this.#served, host, Date.now()),
+      ),
+      isOrdering: this.#isOrdering,
+      ...(this.#served.fault === undefined ? {} : { storeFault: this.#served.fault }),
+      ...(this.#driver.fault === undefined ? {} : { proxyFault: this.#driver.fault }),
+      ...(counted === undefined ? {} : { countedMs: counted.countedMs }),
+    };
+  }
+}
+
+const pause = (ms: number, signal: AbortSignal): Promise<void> =>
+  sleep(ms, undefined, { signal }).catch(() => {});

@@ -1,0 +1,124 @@
+/**
+ * The repository, by a second container with the real git: that speaks ssh and every server's dialect, and it alone has the
+ * credentials, so the container that parses the repository's files has none to lose.
+ * The two meet in a folder in memory. A request is a line in the pipe `ask`; its answer is a file of that name, and the files lie in `tree`.
+ * The file `patterns` selects them. The script is stored in the deployment, so each side may be of another release.
+ */
+import { constants } from "node:fs";
+import { open, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as pause } from "node:timers/promises";
+import { parentsOf } from "../../applying/needed-paths.ts";
+
+export const exchangeFolder = "/dev/shm/gitops";
+/** For the checkout, and again for git's packed copy. */
+export const checkoutMiBMax = 256;
+const fetchSecondsMax = 120;
+
+/**
+ * For any POSIX shell. Parameters come as variables, so none is read as code, and credentials as files in `$SECRETS`.
+ * Each commit is fetched into an empty repository: a force push is a commit like any other, and nothing grows.
+ * A server without filters sends the whole commit. One that refuses to send single files later is asked again without a filter.
+ */
+export const fetchScript = `umask 022
+export GIT_DIR="$HOME/repository" GIT_TERMINAL_PROMPT=0 GIT_LFS_SKIP_SMUDGE=1 LC_ALL=C
+export GIT_SSH_COMMAND='ssh -F none -o BatchMode=yes -o ConnectTimeout=10 -o IdentitiesOnly=yes -o StrictHostKeyChecking=yes -o HostKeyAlias=repository -o GlobalKnownHostsFile=none -o UserKnownHostsFile="$HOME/hosts" -i "$HOME/key"'
+printf '%s\\n' "$HOST_KEYS" >"$HOME/hosts"
+if [ -f "$SECRETS/key" ]; then (umask 077; { tr -d '\\r' <"$SECRETS/key"; echo; } >"$HOME/key"); fi
+if [ -n "$CA" ]; then printf '%s\\n' "$CA" >"$HOME/ca"; export GIT_SSL_CAINFO="$HOME/ca"; fi
+if [ -f "$SECRETS/token" ]; then
+  git config --global "credential.$ORIGIN.helper" '!tell() { printf "username=%s\\npassword=" "$ACCOUNT"; cat "$SECRETS/token"; echo; }; tell'
+fi
+git config --global http.lowSpeedLimit 1; git config --global http.lowSpeedTime 20
+download() {
+  rm -rf "$GIT_DIR" "$EXCHANGE/tree" && mkdir "$EXCHANGE/tree" && git init -q --bare --template= $format &&
+    mkdir "$GIT_DIR/info" && printf '%s\\n' "$patterns" >"$GIT_DIR/info/sparse-checkout" &&
+    git config core.sparseCheckout true && git config -- remote.origin.url "$REPOSITORY" &&
+    timeout ${fetchSecondsMax} git fetch -q --depth 1 --no-tags "$@" origin "$REF" &&
+    timeout ${fetchSecondsMax} git --work-tree="$EXCHANGE/tree" checkout -q -f FETCH_HEAD
+}
+fetch() {
+  heads=$(timeout 30 git ls-remote -- "$REPOSITORY" "$REF") || return
+  if [ -z "$heads" ]; then echo "the repository has no $REF" >&2; return 1; fi
+  head=\${heads%%[!0-9a-f]*} format=
+  if [ "$head" = "\${have%% *}" ]; then printf '%s\\n' "$have"; return; fi
+  if [ \${#head} = 64 ]; then format=--object-format=sha256; fi
+  errors=$(download --filter=blob:none 2>&1) || case $errors in
+    *"unadvertised object"*) errors=$(download 2>&1) ;;
+    *) false ;;
+  esac && git log -1 --format='%H %s' && rm -rf "$GIT_DIR" && return
+  rm -rf "$GIT_DIR"; printf '%s\\n' "$errors" >&2; return 1
+}
+have= patterns=
+mkdir -p "$EXCHANGE" && rm -f "$EXCHANGE/ask" && mkfifo "$EXCHANGE/ask" || exit
+while read -r asked <&3; do
+  before=$patterns patterns=$(cat "$EXCHANGE/patterns" 2>/dev/null || echo '/*')
+  if [ "$patterns" != "$before" ]; then have=; fi
+  if ! said=$(fetch 2>"$HOME/errors" </dev/null 3<&-); then
+    have=
+    rm -rf "$EXCHANGE/tree"
+    said="! $(tail -n 5 "$HOME/errors")"
+  else have=$said; fi
+  printf '%s\\n' "$said" >"$EXCHANGE/next" && mv "$EXCHANGE/next" "$EXCHANGE/$asked"
+done 3<>"$EXCHANGE/ask"
+`;
+
+export interface Checkout {
+  readonly commit: string;
+  readonly subject: string;
+  /** Stays as it is until the next request. */
+  readonly folder: string;
+}
+
+/** Returns the patterns of a sparse checkout. A parent of a path is included only where it is a link. */
+function patternsOf(paths: readonly string[]): string {
+  const escaped = paths.map((path) =>
+    path === "." ? "*" : path.replace(/[\\*?[ ]/g, "\\$&").replace(/[\r\n]/g, "?"),
+  );
+  const parents = [...new Set(escaped.flatMap(parentsOf))].map((parent) => `/${parent}\n!/${parent}/\n`);
+  return [...parents, ...escaped.map((path) => `/${path}\n`)].join("");
+}
+
+/** Returns `paths` of the branch's head at some moment after this call; none may lie below another. Rejects with git's error. */
+export async function checkOut(
+  exchange: string,
+  signal: AbortSignal,
+  paths: readonly string[] = ["."],
+): Promise<Checkout> {
+  const asked = crypto.randomUUID();
+  // Without a reader the pipe does not open.
+  const pipe = await soon(10, signal, () =>
+    open(join(exchange, "ask"), constants.O_WRONLY | constants.O_NONBLOCK),
+  );
+  try {
+    await writeFile(join(exchange, "patterns.next"), patternsOf(paths));
+    await rename(join(exchange, "patterns.next"), join(exchange, "patterns"));
+    await pipe.write(`${asked}\n`);
+  } finally {
+    await pipe.close();
+  }
+  const answer = await soon(4 * fetchSecondsMax + 40, signal, () => readFile(join(exchange, asked), "utf8"));
+  await rm(join(exchange, asked));
+  const [, commit, subject = ""] = /^([0-9a-f]{40,64}) (.*)/.exec(answer) ?? [];
+  if (commit !== undefined) return { commit, subject: subject.slice(0, 200), folder: join(exchange, "tree") };
+  if (/No space left on device|unable to write file/.test(answer))
+    throw new Error(
+      `the commit exceeds the limit of ${checkoutMiBMax} MiB: narrow path=, and enable uploadpack.allowFilter on the git server`,
+    );
+  const why =
+    answer
+      .slice(1)
+      .trim()
+      .replace(/\s*\n\s*/g, " ") || `git has exceeded its time limit (${fetchSecondsMax} s for a fetch)`;
+  // With the time that it took, the same failure would be news at each look.
+  throw new Error(`the repository cannot be fetched: ${why.replace(/ after \d+ ms/g, "")}`);
+}
+
+async function soon<T>(seconds: number, signal: AbortSignal, attempt: () => Promise<T>): Promise<T> {
+  for (const endMs = performance.now() + seconds * 1000; performance.now() < endMs;) {
+    const result = await attempt().catch(() => undefined);
+    if (result !== undefined) return result;
+    await pause(50, undefined, { signal });
+  }
+  throw new Error("the container git does not answer");
+}

@@ -1,0 +1,83 @@
+/** The deployments that a commit declares, and those that it no longer does. */
+import { normalize } from "node:path";
+import { withImagePort } from "../../applying/deployments/image-ports.ts";
+import { unusable } from "../../applying/failures.ts";
+import { readProjects, type Projects } from "../../applying/projects.ts";
+import { refuseUnreadPrune } from "../../applying/unread.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { deploymentName } from "../../model/spec.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import type { Running, Values } from "../shipped.ts";
+
+export const pathsOf = (values: Values): readonly string[] => (values["path"] ?? ".").split(",");
+
+/** A repository's address and a branch have no spaces. */
+export const sourceOf = (values: Values): string =>
+  [values["repository"], values["branch"], values["path"]].join(" ");
+
+/** All specs are parts of the application that has the add-on's name: that is what it owns. */
+export async function readCommit(
+  { self, values, signal }: Pick<Running, "self" | "values" | "signal">,
+  folder: string,
+  onAccess: (path: string) => void = () => {},
+): Promise<Projects> {
+  const farArchitecture = async (): Promise<string> => (process.arch === "x64" ? "amd64" : process.arch);
+  const where = { folder, within: folder, isCheckout: true, namespace: self.namespace };
+  const projects = await readProjects(pathsOf(values), { ...where, farArchitecture, onAccess, signal });
+  if (projects.specs.length === 0) throw unusable("the files declare no deployment");
+  const specs = projects.specs.map((spec) => {
+    if (spec.namespace !== self.namespace)
+      throw unusable(
+        `${deploymentName(spec)} is not in the namespace ${self.namespace}`,
+        "add gitops to each namespace",
+      );
+    if (spec.name === self.name)
+      throw unusable(`${deploymentName(spec)} is the name of this program`, "rename the deployment");
+    return { ...spec, application: self.name };
+  });
+  return { ...projects, specs };
+}
+
+/** Returns the projects with the ports that `apply` would give their hosts, so that these ports are no drift. */
+export async function withHostPorts(
+  client: MusterClient,
+  projects: Projects,
+  isNew: boolean,
+): Promise<Projects> {
+  const all = await Promise.all(
+    projects.specs.map((spec) =>
+      withImagePort(client, spec, {
+        isFromTraefik: projects.routed.includes(deploymentName(spec)),
+        keepsPort: !isNew,
+      }),
+    ),
+  );
+  const notes = all
+    .flatMap((one) => one.notes)
+    .flatMap((note) => (note.kind === "host-port" ? note.reason : []));
+  return { ...projects, specs: all.map(({ spec }) => spec), notes: [...projects.notes, ...notes] };
+}
+
+/**
+ * Returns the deployments to prune. Throws when one of them is missing for another reason than its removal from the repository.
+ * `sourceBefore` is the source of the last accepted commit.
+ */
+export function removedFrom(
+  { specs, off, coverage }: Projects,
+  owned: readonly DeploymentView[],
+  values: Values,
+  sourceBefore: string | undefined,
+): readonly DeploymentView[] {
+  if (values["prune"] === "false") return [];
+  const left = owned.filter(({ name }) => ![...specs, ...off].some((key) => key.name === name));
+  const paths = pathsOf(values).map((path) => normalize(`${path}/`));
+  const pathsBefore = sourceBefore?.split(" ").slice(2).join(" ").split(",") ?? [];
+  const isPathDropped = pathsBefore.some((path) => !paths.includes(normalize(`${path || "."}/`)));
+  if (sourceBefore !== sourceOf(values) && left.length > 0 && (isPathDropped || left.length === owned.length))
+    throw unusable(
+      `this repository, branch and path declare none of ${left.map(({ name }) => name).join(", ")}, which would be deleted`,
+      "correct the parameters, or delete these deployments by hand",
+    );
+  refuseUnreadPrune(coverage, left);
+  return left;
+}

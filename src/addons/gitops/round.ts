@@ -1,0 +1,213 @@
+/**
+ * One look at the store, the repository and the fleet, in this order, and the changes that follow. A change begins with a
+ * compare-and-set on the status that was read before the fetch: so of two instances the one with the older commit loses,
+ * and an instance without a majority does nothing. The fleet itself says what is left to do, so a round may die at any point.
+ */
+import { apply } from "../../applying/apply.ts";
+import { hostMovesOf, type HostMove } from "../../applying/deployments/host-moves.ts";
+import { isRunning, standingOf } from "../../applying/deployments/standing.ts";
+import { unusable } from "../../applying/failures.ts";
+import { CommandFailure } from "../../client/failures.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { isKnown } from "../../model/listed-deployment.ts";
+import type { Running } from "../shipped.ts";
+import type { Checkout } from "./checkout.ts";
+import { decide, type Wanted } from "./decide.ts";
+import { readCommit, removedFrom, sourceOf, withHostPorts } from "./declarations.ts";
+import { readPause } from "./pause.ts";
+import { managerOf, readStatus, statusKey, statusLines, type Status } from "./status.ts";
+
+/** So that the status fits into one value. */
+const [linesMax, lineLengthMax, putBackMax] = [50, 400, 10];
+
+/** Returns the new status. Rejects when the store does not answer, or takes no write. */
+export async function round(running: Running, checkOut: () => Promise<Checkout>): Promise<Status> {
+  const { client, self, say, signal } = running;
+  let { status, version } = await readStatus(client, self, false);
+  const save: Save = async (change, isFence = false) => {
+    const next = { ...status, trouble: undefined, pauseVersion: undefined, ...change };
+    if (!isFence && Bun.deepEquals(next, status)) return;
+    const bytes = Buffer.from(JSON.stringify(next));
+    const condition = version === undefined ? { ifAbsent: true } : { ifVersion: version };
+    ({ version } = await client.stores.put(self, statusKey, bytes, condition));
+    const said = new Set(
+      next.commit?.id === status.commit?.id ? statusLines({ ...status, putBack: [] }) : [],
+    );
+    const putBack = next.putBack.filter((one) => !status.putBack.includes(one));
+    for (const line of statusLines({ ...next, putBack })) if (!said.has(line)) say(line);
+    if (next.pauseVersion !== status.pauseVersion)
+      say(next.pauseVersion === undefined ? "resumed" : "paused");
+    status = next;
+  };
+  const pauseVersion = await readPause(running);
+  let checkout: Checkout | undefined;
+  if (pauseVersion !== undefined) return save({ pauseVersion }).then(() => status);
+  try {
+    checkout = await checkOut();
+    await follow(running, checkout, status, save);
+  } catch (error) {
+    if (signal.aborted) throw error;
+    await save({
+      trouble: {
+        sinceMs: status.trouble?.sinceMs ?? Date.now(),
+        why: linesOf(error).join("; "),
+        isOfFetch: checkout === undefined,
+      },
+    });
+  }
+  return status;
+}
+
+/** `isFence`: also when nothing changes. */
+type Save = (change: Partial<Status>, isFence?: boolean) => Promise<void>;
+
+async function follow(running: Running, checkout: Checkout, before: Status, save: Save): Promise<void> {
+  const { client, self, values, say } = running;
+  const source = sourceOf(values);
+  const known = before.commit?.id === checkout.commit ? before.commit : undefined;
+  const commit = known ?? { id: checkout.commit, subject: checkout.subject, seenMs: Date.now() };
+  const isNew =
+    known === undefined ||
+    before.source !== source ||
+    before.outcome === "applying" ||
+    before.outcome === "refused";
+  try {
+    const projects = await withHostPorts(client, await readCommit(running, checkout.folder), isNew);
+    const { specs, off, routed, coverage } = projects;
+    const views = (await client.deployments(self.namespace))
+      .filter(isKnown)
+      .filter(({ status }) => status === "active");
+    const owned = views.filter(({ name, spec }) => spec.application === self.name && name !== self.name);
+    const left = removedFrom(projects, owned, values, before.source);
+    const notes = [
+      ...projects.notes,
+      ...owned
+        .filter(({ name }) => off.some((key) => key.name === name))
+        .map(
+          ({ name }) => `${name} is switched off by its Compose profiles, and is neither changed nor deleted`,
+        ),
+    ]
+      .slice(0, linesMax)
+      .map((note) => note.slice(0, lineLengthMax));
+    const wanted: Wanted[] = [];
+    const moves = hostMovesOf({ specs, live: views, pruned: [], isOperator: false });
+    for (const spec of specs) wanted.push(await wantedOf(running, spec, views, moves));
+    const { differing, declared, failed: all, waiting } = decide(wanted, before.failed, isNew);
+    const failed = all.map((one) => ({ ...one, cause: one.cause.slice(0, 200) }));
+    const faults = [...waiting];
+    let { putBack } = before;
+    // A renamed deployment stays until a later round sees its successor run. `apply` deletes only what is in a successor's way at once.
+    const up = views.filter((view) => isRunning(view, commit.seenMs, Date.now())).map(({ name }) => name);
+    const starting = wanted
+      .filter(({ name, has }) => has !== "same" || !up.includes(name))
+      .map(({ name }) => name);
+    const prune = left.length > 0 && failed.length + waiting.length === 0;
+    const staying = new Set(left.map(({ name }) => name));
+    if (declared.length > 0 || (prune && starting.length === 0)) {
+      const isRetry = known !== undefined && before.outcome === "refused";
+      await save(isNew && !isRetry ? { commit, outcome: "applying", faults: [], failed, notes } : {}, true);
+      // `apply` moves host names without a gap only to deployments that it declares.
+      const movesHosts =
+        prune && starting.length === 0 && left.some(({ spec }) => spec.programs !== undefined);
+      const declarations = specs
+        .filter(({ name, programs }) => declared.includes(name) || (movesHosts && programs !== undefined))
+        .map((spec) => ({ kind: "deployment", spec }) as const);
+      const whole = new Set([deploymentName(self)]);
+      const { writes, refusals } = await apply(
+        client,
+        { declarations, whole, kept: [self, ...specs, ...off], routed, coverage },
+        { prune, areRunning: async () => starting.length === 0 },
+      );
+      const isUntouched = isNew && !writes.some(({ answer }) => answer.changed);
+      if (refusals.some((one) => isUntouched || !isFaultOfCommit(one))) throw new AggregateError(refusals);
+      faults.push(...refusals.flatMap(linesOf));
+      for (const { key, answer, end } of writes) {
+        const one = differing.find(({ name }) => name === key.name);
+        const wasDue = before.faults.some((fault) => fault.split(/[\s/:,]/).includes(key.name));
+        if (end !== undefined) staying.delete(key.name);
+        if (end !== undefined) say(`${key.name}: deleted`);
+        else if (one === undefined || !answer.changed) continue;
+        else if (isNew || wasDue) say(`${key.name}: ${one.has === "nothing" ? "created" : "changed"}`);
+        else putBack = [...putBack, { atMs: Date.now(), what: driftWords(one) }].slice(-putBackMax);
+      }
+    }
+    const isOnlyWaiting = staying.size > 0 && faults.length + failed.length === 0;
+    const once = isOnlyWaiting ? `these run: ${starting.join(", ")}` : "the rest is applied";
+    faults.push(...[...staying].map((name) => `${name} is deleted once ${once}`.slice(0, lineLengthMax)));
+    const outcome = faults.length + failed.length === 0 ? "applied" : "partly";
+    await save({
+      commit,
+      outcome,
+      faults: faults.slice(0, linesMax),
+      failed,
+      notes,
+      putBack,
+      source,
+      isOnlyWaiting,
+    });
+  } catch (error) {
+    if (!isNew || !isFaultOfCommit(error)) throw error;
+    await save({ commit, outcome: "refused", notes: [], faults: linesOf(error).slice(0, linesMax) });
+  }
+}
+
+async function wantedOf(
+  { client, self }: Running,
+  spec: DeploymentSpec,
+  views: readonly DeploymentView[],
+  moves: readonly HostMove[],
+): Promise<Wanted> {
+  const view = views.find(({ name }) => name === spec.name);
+  const owner = view && managerOf(view, views);
+  if (owner !== undefined && owner.name !== self.name)
+    throw unusable(`${spec.name} belongs to ${deploymentName(owner)}`, "declare it in one repository");
+  const after = Object.keys(spec.after ?? {}).map((name) => name.replace(`${self.namespace}/`, ""));
+  const heirs = moves.find(({ from }) => from.name === spec.name)?.to.map(({ name }) => name) ?? [];
+  const isDown = spec.replicas > 0 && view?.running === 0;
+  return { name: spec.name, after, heirs, isDown, ...(await standingOf(client, spec, view)) };
+}
+
+function driftWords({ name, has, fields }: Wanted): string {
+  return `${name}, ${has === "nothing" ? "which was deleted" : `changed in ${fields.join(", ")}`}`.slice(
+    0,
+    lineLengthMax,
+  );
+}
+
+const refusingCodes: readonly string[] = [
+  "invalid-spec",
+  "invalid-request",
+  "forbidden",
+  "over-quota",
+  "unplaceable",
+  "unsupported",
+  "not-found",
+  "conflict",
+];
+
+function isFaultOfCommit(error: unknown): boolean {
+  if (error instanceof AggregateError) return error.errors.every(isFaultOfCommit);
+  return (
+    error instanceof CommandFailure ||
+    (error instanceof ProblemError && refusingCodes.includes(error.problem.code))
+  );
+}
+
+export function linesOf(error: unknown): readonly string[] {
+  if (error instanceof AggregateError) return error.errors.flatMap(linesOf);
+  const {
+    message,
+    places = [],
+    next,
+  } = error instanceof ProblemError || error instanceof CommandFailure
+    ? error.problem
+    : { message: error instanceof Error ? error.message : String(error), places: [], next: undefined };
+  const placed = places.map(({ file, line, column, path, message: cause }) =>
+    [[file, line, column].filter(Boolean).join(":"), path, cause].filter(Boolean).join(": "),
+  );
+  return placed.length > 0
+    ? placed.map((line) => line.slice(0, lineLengthMax))
+    : [[message.slice(0, lineLengthMax), next].filter(Boolean).join("; ")];
+}

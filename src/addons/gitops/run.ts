@@ -1,0 +1,37 @@
+/** The main loop of the add-on: one round after the other. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { ProblemReporter } from "../../client/problem-reporter.ts";
+import type { Running } from "../shipped.ts";
+import type { Checkout } from "./checkout.ts";
+import { watchPause } from "./pause.ts";
+import { problemsOf } from "./problems.ts";
+import { linesOf, round } from "./round.ts";
+
+const retryMs = 10_000;
+
+export async function run(
+  running: Running,
+  checkOut: (signal: AbortSignal) => Promise<Checkout>,
+): Promise<void> {
+  const { client, self, values, say } = running;
+  const reporter = new ProblemReporter(client, { signal: running.signal, log: say });
+  const every = values["every"] ?? "";
+  const everyMs = Number.parseInt(every, 10) * (every.endsWith("m") ? 60_000 : 1000);
+  // A pause or resume ends a fetch and a sleep. An apply runs to its end.
+  let wake = new AbortController();
+  const watching = watchPause(running, () => wake.abort());
+  for (let logged = ""; !running.signal.aborted;) {
+    wake = new AbortController();
+    const signal = AbortSignal.any([running.signal, wake.signal]);
+    const { status, failure } = await round({ ...running, signal }, () => checkOut(signal)).then(
+      (result) => ({ status: result, failure: "" }),
+      (error: unknown) => ({ status: undefined, failure: `stands still: ${linesOf(error).join("; ")}` }),
+    );
+    if (signal.aborted) continue;
+    reporter.report(problemsOf(self, status, Date.now()));
+    if (failure !== logged) say(failure || "goes on");
+    logged = failure;
+    await sleep(failure ? Math.min(everyMs, retryMs) : everyMs, undefined, { signal }).catch(() => {});
+  }
+  await watching;
+}

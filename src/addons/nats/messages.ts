@@ -1,0 +1,73 @@
+/** The fleet's events as messages of NATS, and what a stream's last messages say of where to go on. Pure. */
+import { createHash } from "node:crypto";
+import type { NodeEvent } from "../../client/streams/node-news.ts";
+import type { NodeView } from "../../model/views.ts";
+import type { EventLine } from "../../model/watch.ts";
+
+export interface Message {
+  readonly subject: string;
+  /** The server drops a second message with the same one. */
+  readonly id: string;
+  readonly body: Body;
+}
+
+/** `bookmark` is the line's `version` in `watch`, and `machine` the state after the event. */
+type Body =
+  | { readonly deployment: string; readonly kind: string; readonly bookmark?: string }
+  | (NodeEvent & { readonly machine?: NodeView });
+
+/** A dot would divide a name, and `*`, `>` and blanks mean something too. */
+function subjectOf(prefix: string, ...names: readonly string[]): string {
+  const escape = (char: string): string =>
+    Buffer.from(char).toString("hex").toUpperCase().replace(/../g, "%$&");
+  return [prefix, ...names.map((name) => name.replace(/[^\w-]/gu, escape))].join(".");
+}
+
+function idOf(...parts: readonly unknown[]): string {
+  return createHash("sha256").update(JSON.stringify(parts)).digest("hex").slice(0, 32);
+}
+
+/** `bookmark`: where the stream stands in that history before this line. */
+export function ofDeployment(
+  prefix: string,
+  line: EventLine,
+  bookmark: string | undefined,
+): Message | undefined {
+  const deployment = line.event;
+  const message = (id: string, body: Body): Message => ({
+    subject: subjectOf(prefix, "deployment", ...deployment.split("/"), body.kind),
+    id,
+    body,
+  });
+  if ("is" in line) return message(idOf(deployment, line.version), { ...line.is, bookmark: line.version });
+  if ("version" in line) return undefined;
+  if ("gone" in line) return message(idOf(deployment, bookmark, "gone"), { deployment, kind: "gone" });
+  return message(idOf(deployment, bookmark, "missed"), {
+    deployment,
+    kind: "missed",
+    ...(bookmark === undefined ? {} : { bookmark }),
+  });
+}
+
+export function ofMachine(prefix: string, event: NodeEvent, machine: NodeView | undefined): Message {
+  const { node, nodeName, kind, atMs } = event;
+  const body = { ...event, ...(machine === undefined ? {} : { machine }) };
+  return { subject: subjectOf(prefix, "machine", nodeName, kind), id: idOf(node, kind, atMs), body };
+}
+
+/** Where a stream stands. */
+export class Standing {
+  readonly bookmarks = new Map<string, string>();
+  readonly machines = new Map<string, { readonly is: NodeView; readonly atMs: number }>();
+
+  /** In the order of the stream. What somebody else has published there is passed over. */
+  note(body: unknown): void {
+    if (typeof body !== "object" || body === null) return;
+    const known = body as Body;
+    if ("deployment" in known) {
+      if (typeof known.bookmark === "string") this.bookmarks.set(known.deployment, known.bookmark);
+      else this.bookmarks.delete(known.deployment);
+    } else if (known.machine?.id === undefined) this.machines.delete(known.node);
+    else this.machines.set(known.node, { is: known.machine, atMs: known.atMs });
+  }
+}

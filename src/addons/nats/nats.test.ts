@@ -1,0 +1,205 @@
+/** The whole program, between an agent in memory and a real nats-server on loopback. */
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { join } from "node:path";
+import { jetstreamManager } from "@nats-io/jetstream";
+import { connect, nanos } from "@nats-io/transport-node";
+import { freePort } from "../../../test/contract/free-port.ts";
+import { canRun } from "../../../test/integration/machine-needs.ts";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import type { NodeId } from "../../model/ids.ts";
+import type { Values } from "../shipped.ts";
+import { ofMachine } from "./messages.ts";
+import { nats } from "./nats.ts";
+
+test("a name is one token of a subject", () => {
+  const event = { node: "a" as NodeId, nodeName: "n1.example *>", kind: "dead", atMs: 0, cause: "" } as const;
+  expect(ofMachine("muster", event, undefined).subject).toBe("muster.machine.n1%2Eexample%20%2A%3E.dead");
+});
+
+test("credentials do not go into the address", () => {
+  const fault = nats.parameters.find(({ name }) => name === "server")?.fault;
+  expect(["a", "TLS://a:1, [::1]:2"].map((one) => fault?.(one))).toEqual([undefined, undefined]);
+  for (const one of ["nats://ann:pw@a", "http://a", "a:99999", "a,"]) expect(fault?.(one)).toBeString();
+});
+
+describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", () => {
+  let node: MemoryNode;
+  let server: Bun.Subprocess;
+  let port: number;
+  let said: string[];
+  const stops: (() => Promise<unknown>)[] = [];
+
+  beforeEach(async () => {
+    node = await createMemoryNode({ nodes: 3 });
+    said = [];
+    port = freePort();
+  });
+  afterEach(async () => {
+    await stop();
+    server.kill("SIGKILL");
+    await server.exited;
+    await node.close();
+  });
+
+  const reach = () => connect({ servers: `127.0.0.1:${port}`, token: "sesame" });
+  const stop = () => Promise.all(stops.splice(0).map((one) => one()));
+
+  async function serve(flags = ["--jetstream", "--store_dir", join(node.directory, "nats")]): Promise<void> {
+    const words = [
+      "nats-server",
+      "--addr",
+      "127.0.0.1",
+      "--port",
+      String(port),
+      "--auth",
+      "sesame",
+      ...flags,
+    ];
+    server = Bun.spawn(words, { stdio: ["ignore", "ignore", "ignore"] });
+    await (await waitFor("the server answers", () => reach().catch(() => undefined))).close();
+  }
+
+  function start(more: Values = {}): Promise<void> {
+    const over = new AbortController();
+    const values = {
+      server: `nats://127.0.0.1:${port}`,
+      stream: "MUSTER",
+      prefix: "muster",
+      token: "sesame",
+      ...more,
+    };
+    const [client, self] = [new MusterClient(node.socketPath), { namespace: "muster", name: "nats" }];
+    const running = nats.run({ client, self, values, signal: over.signal, say: (line) => said.push(line) });
+    stops.push(() => (over.abort(), running.catch(() => {})));
+    return running;
+  }
+
+  /** All that a late joiner finds, once the stream has this subject. */
+  async function stored(subject: string): Promise<readonly { subject: string; cause: string }[]> {
+    // nats-server 2.9.10 crashes when it is asked for a message of a stream that is just being made.
+    await waitFor("the stream is there", async () => said.find((line) => line.includes("tells the stream")));
+    const connection = await reach();
+    const { streams } = await jetstreamManager(connection);
+    await waitFor(subject, () =>
+      streams.getMessage("MUSTER", { last_by_subj: subject }).then(
+        (one) => one ?? undefined,
+        () => undefined,
+      ),
+    );
+    const all = [];
+    const { first_seq, last_seq } = (await streams.info("MUSTER")).state;
+    for (let seq = first_seq; seq <= last_seq; seq += 1) {
+      const one = await streams.getMessage("MUSTER", { seq });
+      if (one !== null) all.push({ subject: one.subject, cause: one.json<{ cause: string }>().cause });
+    }
+    await connection.close();
+    return all;
+  }
+
+  async function makeStream(subjects: string[]): Promise<void> {
+    const connection = await reach();
+    // The shortest window of ids, so that only the bookmarks keep a line from coming twice.
+    await (
+      await jetstreamManager(connection)
+    ).streams.add({ name: "MUSTER", subjects, duplicate_window: nanos(100) });
+    await connection.close();
+  }
+
+  test("each line comes once and in order, across a restart of the program and an absence of the server", async () => {
+    await serve();
+    await makeStream(["muster.>"]);
+    await node.muster("run web --name web --replicas 3");
+    void start();
+    await stored("muster.deployment.default.web.running");
+    await stored("muster.machine.n3.joined");
+    await stop();
+    node.world.powerOff(node.world.node(3));
+    void start();
+    await stored("muster.machine.n3.dead");
+
+    server.kill();
+    await server.exited;
+    await waitFor("it has noticed", async () => said.find((line) => line.includes("takes no events")));
+    await node.world.startAgent(node.world.node(3));
+    await node.muster("scale web 4 --wait");
+    await serve();
+    await stored("muster.machine.n3.back");
+    await node.muster("scale web 1 --wait");
+    const history = (await node.muster("events web --json")).out;
+    const causes = [...history.matchAll(/"cause": ?("(?:[^"\\]|\\.)*")/g)].map(([, text = ""]) =>
+      JSON.parse(text),
+    );
+    expect(causes.length).toBeGreaterThan(20);
+    const told = await waitFor("all lines are there", async () => {
+      const all = await stored("muster.deployment.default.web.scaled");
+      return all.filter(({ subject }) => subject.includes(".web.")).length >= causes.length ? all : undefined;
+    });
+    expect(
+      told
+        .filter(({ subject }) => subject.includes(".web."))
+        .map(({ cause }) => cause)
+        .slice(0, causes.length),
+    ).toEqual(causes);
+    expect(told.flatMap(({ subject }) => /\.n3\.(.*)/.exec(subject)?.[1] ?? [])).toEqual([
+      "joined",
+      "dead",
+      "back",
+    ]);
+  });
+
+  test("it makes the stream, keeps to its namespaces, and tells nothing again that the stream has dropped", async () => {
+    await serve();
+    await node.muster("run web --name web");
+    await node.muster("run web --name till -n shop");
+    void start({ namespaces: "Shop" });
+    expect(
+      (await stored("muster.deployment.shop.till.running")).filter(({ subject }) =>
+        subject.includes("default"),
+      ),
+    ).toEqual([]);
+    await stop();
+    const connection = await reach();
+    await (await jetstreamManager(connection)).streams.purge("MUSTER");
+    await connection.close();
+    void start();
+    expect(
+      (await stored("muster.machine.n1.joined")).filter(({ subject }) => subject.includes("declared")),
+    ).toEqual([]);
+  });
+
+  test("a server without JetStream is used once it routes to one that has it", async () => {
+    const [edge, hub, leafPort] = [
+      join(node.directory, "edge.conf"),
+      join(node.directory, "hub.conf"),
+      freePort(),
+    ];
+    // Without a default domain, a leaf connection does not carry JetStream's API.
+    await Bun.write(edge, `leafnodes { listen: "127.0.0.1:${leafPort}" }\ndefault_js_domain { "$G": hub }`);
+    await Bun.write(
+      hub,
+      `listen: "127.0.0.1:-1"
+      jetstream { domain: hub, store_dir: "${join(node.directory, "nats")}" }
+      leafnodes { remotes: [{ url: "nats://127.0.0.1:${leafPort}" }] }`,
+    );
+    await serve(["--config", edge]);
+    void start();
+    await waitFor("the log has the advice", async () => said.find((line) => line.includes("--jetstream")));
+    const behind = Bun.spawn(["nats-server", "--config", hub], { stdio: ["ignore", "ignore", "ignore"] });
+    stops.push(() => (behind.kill("SIGKILL"), behind.exited));
+    await stored("muster.machine.n1.joined");
+  });
+
+  test("wrong credentials end it with what helps", async () => {
+    await serve([]);
+    expect(await start({ token: "wrong" }).catch(String)).toContain("refuses the credentials");
+  });
+
+  test("a stream of other subjects is left alone", async () => {
+    await serve();
+    await makeStream(["orders.>"]);
+    expect(await start().catch(String)).toContain("does not take the subjects muster.>");
+    expect(await start({ stream: "OTHER", prefix: "orders" }).catch(String)).toContain("overlap");
+  });
+});

@@ -1,0 +1,132 @@
+/** The whole program, between an agent in memory and receivers on loopback. */
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
+import { personAt } from "../../../test/callers.ts";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import { defined } from "../../model/assert.ts";
+import { problemTtlMs } from "../../model/reported-problems.ts";
+import { programCaller } from "../../model/rights/program.ts";
+import { notify } from "./notify.ts";
+
+const self = { namespace: "muster", name: "notify" };
+let node: MemoryNode;
+let server: Bun.Server<undefined>;
+let taken: string[];
+let said: string[];
+let isBusy: boolean;
+let refusals: number;
+let stop: () => Promise<void>;
+
+beforeEach(async () => {
+  node = await createMemoryNode({ nodes: 3 });
+  [taken, said, isBusy, refusals] = [[], [], false, 0];
+  server = Bun.serve({
+    hostname: "127.0.0.1",
+    port: 0,
+    async fetch(request) {
+      if (request.url.includes("silent")) return new Promise<Response>(() => {});
+      if (refusals-- > 0) return new Response("", { status: 400 });
+      if (isBusy) return new Response(request.url, { status: 429, headers: { "retry-after": "2" } });
+      taken.push(((await request.json()) as { text: string }).text);
+      return new Response("ok");
+    },
+  });
+});
+afterEach(async () => {
+  await stop();
+  void server.stop(true);
+  await node.close();
+});
+
+function start(client = new MusterClient(node.socketPath)): void {
+  const over = new AbortController();
+  const values = {
+    json: `${server.url}secret`,
+    slack: `${server.url}secret-silent`,
+    gather: "1s",
+    patience: "1s",
+  };
+  const running = notify.run({ client, self, values, signal: over.signal, say: (line) => said.push(line) });
+  stop = () => (over.abort(), running);
+}
+
+const until = (lines: () => readonly string[], words: string) =>
+  waitFor(words, async () => lines().find((line) => line.includes(words)));
+
+test("a successor delivers what was owed and repeats nothing, beside a receiver that hangs", async () => {
+  start();
+  await until(() => taken, "Muster tells");
+  await waitFor("its store says that only Slack is owed the greeting", async () => {
+    const value = await new MusterClient(node.socketPath).stores.get(self, "told.1");
+    return /"to":\["slack-\w+"\]/.test(new TextDecoder().decode(value?.bytes)) || undefined;
+  });
+  isBusy = true;
+  node.world.powerOff(node.world.node(3));
+  await until(() => said, "json answers 429; next try in 2 s");
+  await stop();
+  isBusy = false;
+  start();
+  await until(() => taken, "n3 died");
+  await node.world.startAgent(node.world.node(3));
+  await until(() => taken, "n3 is back");
+  expect(taken.slice(1)).toEqual(["n3 died", "n3 is back"]);
+  expect(said.join("\n")).not.toContain("secret");
+});
+
+test("it tells when its store can be neither read nor written", async () => {
+  const client = new MusterClient(node.socketPath);
+  for (const verb of ["get", "put"] as const)
+    spyOn(client.stores, verb).mockRejectedValue(new Error("no majority"));
+  node.world.powerOff(node.world.node(3));
+  start(client);
+  await until(() => taken, "n3 died");
+  await until(() => said, "its store takes no writes");
+  expect(taken).toEqual([expect.stringContaining("Muster tells"), "n3 died"]);
+});
+
+test("a receiver that drops messages is a problem of the add-on until it takes one", async () => {
+  await node.muster("run web --name notify -n muster");
+  const [replica] = (await new MusterClient(node.socketPath).inspect(self)).replicas;
+  const agent = defined(node.world.nodes.find(({ id }) => id === replica?.node)?.agent, "its agent");
+  const program = personAt(
+    { ...node, agent },
+    programCaller({ deployment: "muster/notify", replica: 0, api: "read" }),
+  );
+  // The agent's time runs much faster than the add-on's renewals.
+  const client = new MusterClient(program.socketPath);
+  spyOn(client, "reportProblems").mockImplementation((body) =>
+    program.client.reportProblems({ ...body, ttlMs: problemTtlMs.max }),
+  );
+  refusals = 1;
+  start(client);
+  await until(() => taken, "muster/notify: problem: messages are not delivered: json answers 400");
+  await until(() => taken, "muster/notify is well again");
+  await program.close();
+});
+
+test("each reported problem is followed by its own advice", async () => {
+  await node.muster("run web --name pay --wait");
+  const key = { namespace: "default", name: "pay" };
+  const [replica] = (await new MusterClient(node.socketPath).inspect(key)).replicas;
+  const agent = defined(node.world.nodes.find(({ id }) => id === replica?.node)?.agent, "its agent");
+  const program = personAt(
+    { ...node, agent },
+    programCaller({ deployment: "default/pay", replica: 0, api: "self" }),
+  );
+  const problems = ["a", "b"].map((id) => ({ id, message: `${id} fails`, next: `repair ${id}` }));
+  start();
+  await until(() => taken, "Muster tells");
+  await program.client.reportProblems({ problems, ttlMs: problemTtlMs.max });
+  await until(() => taken, "problem: a fails\n  next: repair a\n  problem: b fails\n  next: repair b");
+  await program.close();
+});
+
+test("nobody to tell, and a token without its URL, are refused", () => {
+  const fault = (...secrets: string[]) => notify.fault?.({ self, values: {}, secrets });
+  expect([fault(), fault("slack", "ntfy-token"), fault("slack")]).toEqual([
+    expect.stringContaining("nobody"),
+    "ntfy-token needs the URL in ntfy",
+    undefined,
+  ]);
+});

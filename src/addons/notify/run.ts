@@ -1,0 +1,184 @@
+/** Watching, each receiver and the store have a loop of their own, so that none of them waits for another. */
+import { createHash } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import { ProblemReporter, type ProgramProblem } from "../../client/problem-reporter.ts";
+import { watchFleet } from "../../client/watch-fleet.ts";
+import type { Running } from "../shipped.ts";
+import { onlyFor, posted, settled, type Outbox } from "./outbox.ts";
+import { linesKept, Picture } from "./picture.ts";
+import { postOf, verdictOf, type Answer, type Post, type Receiver } from "./services.ts";
+import { Teller, type Ledger, type Pace } from "./teller.ts";
+
+export interface Settings extends Pace {
+  readonly receivers: readonly Receiver[];
+  readonly namespaces: readonly string[] | undefined;
+}
+
+interface Memory {
+  /** Absent: the store could not be read. */
+  readonly ledger?: Ledger;
+  readonly outbox: Outbox;
+}
+
+/** Another form of the memory takes another key. */
+const key = "told.1";
+const answerMs = 10_000;
+const lookMs = 100;
+/** A receiver that fails so often in a row is a problem of the add-on. The tries take 7 s or more. */
+const failuresReported = 4;
+/** Without its memory the program may repeat a death of this age, and misses none. */
+const forgottenMs = 600_000;
+
+export async function notify(running: Running, settings: Settings): Promise<void> {
+  const { client, self, say } = running;
+  const failed = new AbortController();
+  const signal = AbortSignal.any([running.signal, failed.signal]);
+  const pause = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {});
+  const receivers = new Map(settings.receivers.map((one) => [idOf(one), one]));
+  const ids = [...receivers.keys()];
+  const memory = await recall(running);
+  /** From the first beat on: the histories go by the fleet's clock. */
+  let teller: Teller | undefined;
+  let outbox = onlyFor(memory?.outbox ?? { letters: [], dropped: {} }, ids);
+
+  const reporter = new ProblemReporter(client, { signal, log: say });
+  const problems = new Map<string, ProgramProblem>();
+  /** Reports why a receiver gets no messages; undefined clears that. */
+  function reportReceiver({ service }: Receiver, cause: string | undefined): void {
+    const next = `check the receiver, and the parameter ${service} of this add-on`;
+    if (cause === undefined) problems.delete(service);
+    else
+      problems.set(service, {
+        id: service,
+        message: `messages are not delivered: ${service} ${cause}`,
+        next,
+      });
+    reporter.report([...problems.values()]);
+  }
+
+  async function watch(): Promise<void> {
+    const picture = new Picture(settings.namespaces);
+    const request = { kinds: ["deployment", "node", "event"], tail: linesKept } as const;
+    for await (const line of watchFleet(client, request, { signal })) {
+      picture.hear(line);
+      if (picture.unsure === undefined || !("beat" in line)) continue;
+      const isFirst = teller === undefined && memory === undefined;
+      teller ??= new Teller(
+        memory?.ledger ?? { sinceMs: line.beat - (isFirst ? 0 : forgottenMs), told: {} },
+        settings,
+      );
+      const strangers = ids.filter((id) => outbox.dropped[id] === undefined);
+      const message =
+        strangers.length > 0 ? teller.greeting(picture, line.beat, isFirst) : teller.step(picture, line.beat);
+      if (message === undefined) continue;
+      outbox = posted(outbox, message, strangers.length > 0 ? strangers : ids);
+      say(message.title);
+    }
+  }
+
+  async function deliver(id: string, receiver: Receiver): Promise<void> {
+    for (let failures = 0; !signal.aborted;) {
+      const { message } = outbox.letters.find(({ to }) => to.includes(id)) ?? {};
+      if (message === undefined) {
+        await pause(lookMs);
+        continue;
+      }
+      const dropped = outbox.dropped[id] ?? 0;
+      const answer = await send(postOf(receiver, message, dropped), signal);
+      const verdict = verdictOf(answer, failures, Date.now());
+      if (typeof verdict === "number") {
+        if (!signal.aborted)
+          say(`${receiver.service} ${answer.words}; next try in ${Math.ceil(verdict / 1_000)} s`);
+        failures += 1;
+        if (failures >= failuresReported) reportReceiver(receiver, answer.words);
+      } else {
+        if (verdict === "refused") say(`${receiver.service} ${answer.words}; the message is dropped`);
+        else if (failures > 0) say(`${receiver.service} takes messages again`);
+        reportReceiver(receiver, verdict === "refused" ? answer.words : undefined);
+        outbox = settled(outbox, id, message, verdict === "taken" ? -dropped : 1);
+        failures = 0;
+      }
+      // Slack takes one message a second.
+      await pause(typeof verdict === "number" ? verdict : 1_000);
+    }
+  }
+
+  let kept = JSON.stringify(memory);
+  let isRefused = false;
+  async function keep(): Promise<void> {
+    if (teller === undefined) return;
+    const text = JSON.stringify({ ledger: teller.ledger, outbox } satisfies Memory);
+    if (text === kept) return;
+    try {
+      await client.stores.put(self, key, text);
+      if (isRefused) say("its store takes writes again");
+      [kept, isRefused] = [text, false];
+    } catch (error) {
+      if (!isRefused) say(`its store takes no writes, so a successor may repeat messages: ${wordsOf(error)}`);
+      isRefused = true;
+    }
+  }
+  async function keepOn(): Promise<void> {
+    while (!signal.aborted) await keep().then(() => pause(isRefused ? 2_000 : lookMs));
+    await keep();
+  }
+
+  const keeping = keepOn();
+  try {
+    await Promise.all([watch(), ...[...receivers].map(([id, one]) => deliver(id, one))]);
+  } finally {
+    failed.abort();
+    await Promise.race([keeping, sleep(2_000, undefined, { ref: false })]);
+  }
+}
+
+/** Another URL is another receiver, and is greeted. */
+function idOf({ service, url }: Receiver): string {
+  return `${service}-${createHash("sha256").update(url).digest("hex").slice(0, 6)}`;
+}
+
+/** Undefined: this is the first start. The store's steward may have died with the predecessor, so any member's word will do. */
+async function recall({ client, self, say, signal }: Running): Promise<Memory | undefined> {
+  for (let tries = 1; ; tries += 1) {
+    try {
+      const value = await client.stores.get(self, key, { stale: true });
+      return value && (JSON.parse(Buffer.from(value.bytes).toString()) as Memory);
+    } catch (error) {
+      if (tries < 3 && !signal.aborted) await sleep(1_000);
+      else {
+        say(`its store cannot be read, so all that is wrong now is told: ${wordsOf(error)}`);
+        return { outbox: { letters: [], dropped: {} } };
+      }
+    }
+  }
+}
+
+/** The words have only a status or a code: an error's message and an answer's body may repeat the URL. */
+async function send(
+  { url, headers, body }: Post,
+  stop: AbortSignal,
+): Promise<Answer & { readonly words: string }> {
+  const late = AbortSignal.timeout(answerMs);
+  try {
+    // A redirection would take the token elsewhere, or make a GET of the message.
+    const response = await fetch(url, {
+      method: "POST",
+      headers,
+      body,
+      redirect: "manual",
+      signal: AbortSignal.any([stop, late]),
+    });
+    await response.body?.cancel().catch(() => {});
+    const { status } = response;
+    const advice = status >= 300 && status < 500 && status !== 429 ? ": check its URL and token" : "";
+    return { status, retryAfter: response.headers.get("retry-after"), words: `answers ${status}${advice}` };
+  } catch (error) {
+    const code = error instanceof Error && "code" in error ? String(error.code) : "";
+    const why = /^[A-Za-z_]+$/.test(code) ? ` (${code})` : "";
+    return { words: late.aborted ? `does not answer in ${answerMs / 1_000} s` : `cannot be reached${why}` };
+  }
+}
+
+function wordsOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}

@@ -1,0 +1,51 @@
+/**
+ * The rescheduling of tasks without a restart policy. Such a task is a deployment with `restart: never`, which the fleet leaves
+ * lost when its machine dies. In Orion the policy is only about the program's exit, so the add-on restarts the deployment.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { watchFleet } from "../../client/watch-fleet.ts";
+import type { Running } from "../shipped.ts";
+import { isInterrupted, taskIn } from "./task.ts";
+
+const retryMs = 1_000;
+
+/** Runs until the signal aborts. */
+export async function rescheduleTasks(running: Running): Promise<void> {
+  const { client, self, signal } = running;
+  /** The version of the watch line that calls a deployment interrupted, by its `NAMESPACE/NAME`. */
+  const pending = new Map<string, string>();
+  const watch = async (): Promise<void> => {
+    for await (const line of watchFleet(
+      client,
+      { kinds: ["deployment"], namespace: self.namespace },
+      { signal },
+    )) {
+      if (!("deployment" in line)) continue;
+      if ("is" in line && isInterrupted(line.is)) pending.set(line.deployment, line.version);
+      else pending.delete(line.deployment);
+    }
+  };
+  const work = async (): Promise<void> => {
+    while (!signal.aborted) {
+      for (const [deployment, version] of pending) {
+        const isDone = await reschedule(running, deployment.slice(self.namespace.length + 1)).catch(
+          () => false,
+        );
+        if (isDone && pending.get(deployment) === version) pending.delete(deployment);
+      }
+      await sleep(retryMs, undefined, { signal }).catch(() => {});
+    }
+  };
+  await Promise.all([watch(), work()]);
+}
+
+/** Returns false when the deployment has to be checked again. Only its leader knows whether the program has ended meanwhile. */
+async function reschedule({ client, self, say }: Running, name: string): Promise<boolean> {
+  const view = await client.inspect({ namespace: self.namespace, name });
+  if (view.freshness.source !== "steward") return false;
+  if (taskIn(view) === undefined || view.spec.template.restart !== "never") return true;
+  if (!isInterrupted(view)) return false;
+  await client.restart(view, view.pins);
+  say(`restarted ${name}: its machine was lost`);
+  return true;
+}

@@ -1,0 +1,150 @@
+/** The requests of the task API. Orion answers errors as a line of text, and an empty list of `/raft` as `null`. */
+import { createHash, timingSafeEqual } from "node:crypto";
+import { apply } from "../../applying/apply.ts";
+import { parseManifests } from "../../applying/manifests.ts";
+import { readAtMost } from "../../client/bounded-input.ts";
+import { ProblemError, type ProblemCode } from "../../model/problem.ts";
+import { isKnown } from "../../model/listed-deployment.ts";
+import type { Running } from "../shipped.ts";
+import { deploymentOf, invalid, manifestOf, readTask, taskIn, type Task } from "./task.ts";
+
+const bodyBytesMax = 64 * 1024;
+const waitingMax = 64;
+
+const statuses: Partial<Record<ProblemCode, number>> = {
+  "invalid-spec": 400,
+  "invalid-request": 400,
+  forbidden: 403,
+  "over-quota": 403,
+  "not-found": 404,
+  conflict: 409,
+  "already-exists": 409,
+  unplaceable: 409,
+  "too-many-requests": 429,
+};
+
+const line = (status: number, text: string): Response =>
+  new Response(`${text}\n`, {
+    status,
+    headers: { "content-type": "text/plain; charset=utf-8", "x-content-type-options": "nosniff" },
+  });
+
+const json = (status: number, value: unknown): Response =>
+  new Response(`${JSON.stringify(value)}\n`, { status, headers: { "content-type": "application/json" } });
+
+const digestOf = (text: string): Buffer => createHash("sha256").update(text).digest();
+
+export class TaskApi {
+  readonly #running: Running;
+  /** One is created at a time, so that the count holds. */
+  #turn: Promise<unknown> = Promise.resolve();
+  #waiting = 0;
+
+  constructor(running: Running) {
+    this.#running = running;
+  }
+
+  async answer(request: Request): Promise<Response> {
+    const { token } = this.#running.values;
+    // Any page that a browser of the machine shows could post here.
+    if (request.headers.has("origin")) return line(403, "web pages may not use this API");
+    const shown = request.headers.get("authorization")?.replace(/^bearer +/i, "") ?? "";
+    if (token !== undefined && !timingSafeEqual(digestOf(shown), digestOf(token)))
+      return line(401, "expected Authorization: Bearer TOKEN");
+    try {
+      return await this.#route(request);
+    } catch (error) {
+      if (!(error instanceof ProblemError))
+        return line(500, error instanceof Error ? error.message : String(error));
+      const { code, message, places = [] } = error.problem;
+      return line(statuses[code] ?? 500, places.map((place) => place.message).join("; ") || message);
+    }
+  }
+
+  async #route(request: Request): Promise<Response> {
+    const path = URL.parse(request.url, "http://tasks")?.pathname ?? "";
+    const { method } = request;
+    if (path === "/nodes") return json(200, await this.#nodes());
+    if (path === "/raft") {
+      const tasks = await this.#tasks();
+      // Every machine takes writes, and clients look for the one that does.
+      return json(200, {
+        state: "Leader",
+        taskCount: tasks.length,
+        tasks: tasks.length === 0 ? null : tasks,
+      });
+    }
+    const [isKnown, id] = /^\/tasks(?:\/([^/]+))?$/.exec(path) ?? [];
+    if (isKnown === undefined) return line(404, "404 page not found");
+    if (id === undefined && method === "POST") return this.#post(request);
+    if (id === undefined && method === "GET") return json(200, await this.#tasks());
+    if (id === undefined || (method !== "GET" && method !== "DELETE")) return line(405, "Method not allowed");
+    return this.#one(id.toLowerCase(), method);
+  }
+
+  async #nodes(): Promise<readonly object[]> {
+    const members = (await this.#running.client.nodes()).filter(
+      ({ status }) => status === "alive" || status === "suspect",
+    );
+    return members.map(({ name, addresses: [address = ""] }) => ({
+      ip: address.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1"),
+      name,
+      role: "worker",
+      status: "alive",
+    }));
+  }
+
+  async #tasks(): Promise<readonly Task[]> {
+    const { client, self } = this.#running;
+    const tasks = (await client.deployments(self.namespace))
+      .filter(isKnown)
+      .flatMap((view) => taskIn(view) ?? []);
+    return tasks.toSorted((a, b) => Date.parse(a.StartTime) - Date.parse(b.StartTime));
+  }
+
+  async #one(id: string, method: "GET" | "DELETE"): Promise<Response> {
+    const { client, self, say } = this.#running;
+    const key = { namespace: self.namespace, name: deploymentOf(id) };
+    const task = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/.test(id)
+      ? taskIn(await client.inspect(key))
+      : undefined;
+    if (task === undefined) return line(404, "there is no such task");
+    if (method === "DELETE") {
+      await client.delete(key);
+      say(`deleted ${key.name}`);
+    }
+    return json(200, task);
+  }
+
+  async #post({ body }: Request): Promise<Response> {
+    const bytes = await readAtMost(body ?? new Blob([]).stream(), bodyBytesMax, this.#running.signal);
+    if (bytes === undefined) return line(413, "a task has 64 KiB at most");
+    const task = readTask(parsed(bytes), crypto.randomUUID(), new Date().toISOString());
+    if (this.#waiting >= waitingMax) return line(429, `${waitingMax} tasks are being created; try again`);
+    this.#waiting += 1;
+    const created = this.#turn.then(() => this.#create(task)).finally(() => void (this.#waiting -= 1));
+    this.#turn = created.catch(() => undefined);
+    return created;
+  }
+
+  async #create(task: Task): Promise<Response> {
+    const { client, self, values, say } = this.#running;
+    const read = parseManifests([{ text: JSON.stringify(manifestOf(task)) }], self.namespace);
+    if (!read.ok) throw new ProblemError(read.error);
+    const most = Number(values["max-tasks"]);
+    if ((await this.#tasks()).length >= most)
+      return line(429, `the limit of ${most} tasks is reached; DELETE /tasks/ID makes room`);
+    const [refusal] = (await apply(client, { declarations: read.value })).refusals;
+    if (refusal !== undefined) throw refusal;
+    say(`created ${deploymentOf(task.ID)} of ${task.Image}`);
+    return json(201, task);
+  }
+}
+
+function parsed(bytes: Uint8Array): unknown {
+  try {
+    return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
+  } catch {
+    throw invalid("the body is not JSON in UTF-8");
+  }
+}

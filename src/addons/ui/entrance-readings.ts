@@ -1,0 +1,61 @@
+/** The watch does not tell what the entrance's feeders know. A view asks them, and only while it has the entrance or a name in sight. */
+import { Feeders } from "../../client/entrance/feeders.ts";
+import { readEntrance } from "../../client/entrance/reading.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { entranceName } from "../../model/entrance/status.ts";
+import type { DeploymentName } from "../../model/ids.ts";
+import type { WatchLine } from "../../model/watch.ts";
+import type { EntranceLine } from "./picture/picture.ts";
+
+const everyMs = 5_000;
+
+export class EntranceReadings {
+  readonly #client: MusterClient;
+  readonly #namespace: string | undefined;
+  readonly #tell: (line: EntranceLine) => void;
+  readonly #feeders: Feeders;
+  readonly #concerned = new Set<DeploymentName>();
+  #isSynced = false;
+  #wasNeeded = false;
+  #dueMs = 0;
+
+  constructor(
+    { client, namespace }: { readonly client: MusterClient; readonly namespace?: string | undefined },
+    tell: (line: EntranceLine) => void,
+  ) {
+    this.#client = client;
+    this.#namespace = namespace;
+    this.#tell = tell;
+    this.#feeders = new Feeders(client);
+  }
+
+  /** Each line of the watch. Its beats are the clock, so nothing is asked while no agent answers. */
+  take(line: WatchLine): void {
+    if ("deployment" in line) {
+      const { deployment } = line;
+      if ("is" in line && (deployment === entranceName || line.is.programs?.[entranceName] !== undefined))
+        this.#concerned.add(deployment);
+      else this.#concerned.delete(deployment);
+    }
+    this.#isSynced ||= "synced" in line;
+    const isTick = "beat" in line || "synced" in line;
+    if (isTick && this.#isSynced && performance.now() >= this.#dueMs) void this.#read();
+  }
+
+  [Symbol.dispose](): void {
+    this.#feeders.close();
+  }
+
+  async #read(): Promise<void> {
+    const isNeeded = this.#concerned.size > 0;
+    if (!isNeeded && this.#wasNeeded) this.#tell({ entrance: null });
+    this.#wasNeeded = isNeeded;
+    if (!isNeeded) return;
+    this.#dueMs = Infinity;
+    const entrance = await readEntrance(this.#client, this.#feeders, this.#namespace).catch(
+      () => ({ kind: "failed", message: "the agent did not answer" }) as const,
+    );
+    this.#tell({ entrance });
+    this.#dueMs = performance.now() + everyMs;
+  }
+}

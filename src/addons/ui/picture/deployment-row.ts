@@ -1,0 +1,304 @@
+/** One deployment as both views show it. All texts are harmless; `name` and `key` are for requests, and `label` is for people. */
+import { formatAge } from "../../../client/age.ts";
+import type { NameRow } from "../../../client/entrance/overview.ts";
+import type { EntranceTrouble } from "../../../client/entrance/troubles.ts";
+import { details, plainSymptomWords, statusWords, troubleWords } from "../../../client/trouble-words.ts";
+import { joined } from "../../../model/counting.ts";
+import type { DeploymentName, NodeId, PromiseId } from "../../../model/ids.ts";
+import {
+  needs,
+  troublesOfWatched,
+  type Circumstances,
+  type Help,
+  type Need,
+  type Trouble,
+} from "../../../model/trouble.ts";
+import { harmless } from "../../../model/unseen.ts";
+import type { ContainerRate } from "../../../model/usage/usage-rates.ts";
+import type { NodeView, ReplicaView } from "../../../model/views.ts";
+import type { WatchedDeployment } from "../../../model/watch.ts";
+import { publishedWords } from "../../../model/network/published-words.ts";
+import { jobRow, type JobRow } from "./job-row.ts";
+import type { Picture } from "./picture.ts";
+
+/** Undefined: not known. */
+export interface Use {
+  /** Thousandths of a core. */
+  readonly cpuMillis: number | undefined;
+  readonly memoryBytes: number | undefined;
+}
+
+export interface DeploymentRow extends Use {
+  readonly name: DeploymentName;
+  readonly key: { readonly namespace: string; readonly name: string };
+  /** `web`, `shop/mailer`. */
+  readonly label: string;
+  /** Undefined where no member of its cohort has ever answered. */
+  readonly is: WatchedDeployment | undefined;
+  /** All else in the row is the last that was heard. */
+  readonly isUnsure: boolean;
+  /** It has a trouble that is more than work under way. */
+  readonly needsYou: boolean;
+  /** Of its gravest trouble. */
+  readonly needs: Need | undefined;
+  /** `2/3`, or `job` between the runs of a job. */
+  readonly runs: string;
+  readonly job: JobRow | undefined;
+  /** The STATUS of `muster ps`, in plainer words. */
+  readonly status: string;
+  /** The first of each kind, and each reported problem; the gravest first. */
+  readonly troubles: readonly TroubleRow[];
+  readonly images: readonly string[];
+  /** The PORTS of `muster ps`. */
+  readonly ports: readonly string[];
+  /** At the entrance. */
+  readonly names: readonly NameRow[];
+  /** `tier=web`. */
+  readonly labels: readonly string[];
+  /** Names of the machines with a replica that is not lost. */
+  readonly on: readonly string[];
+  readonly leader: string | undefined;
+  readonly voters: readonly string[];
+  /** `n1 leads it, n1 n2 n3 vote; changes go on without one of them`. */
+  readonly leadWords: string;
+  /** Which machines it cannot do without, because they have its data. Undefined without data. */
+  readonly dataWords: string | undefined;
+  readonly replicas: readonly ReplicaRow[];
+  /** One for each of the sight's `machines`, in their order. */
+  readonly cells: readonly Cell[];
+}
+
+export interface TroubleRow {
+  readonly kind: Trouble["kind"] | `entrance-${EntranceTrouble["kind"]}`;
+  /** Of a problem that a program reports. */
+  readonly id?: string;
+  readonly needs: Need;
+  readonly what: string;
+  /** What helps; empty where there is nothing to do. */
+  readonly next: string;
+  /** The same as data, for keys and buttons. */
+  readonly helps: readonly Help[];
+  /** The entrance's troubles have no `helps`: this is the command within `next`. */
+  readonly command?: string;
+}
+
+/** A replica, which is a machine's promise. */
+export interface ReplicaRow extends Use {
+  readonly deployment: DeploymentName;
+  readonly label: string;
+  readonly replica: number;
+  readonly promise: PromiseId;
+  readonly node: NodeId;
+  readonly nodeName: string;
+  /** How it is drawn. */
+  readonly mark: "runs" | "starts" | "fails" | "ends";
+  /** `running`, `not ready`, `restarting`, `lost`. */
+  readonly phase: string;
+  /** As `muster promises` has it. */
+  readonly assessment: "kept" | "late" | "broken";
+  /** How long it has been in that phase: `6m`. */
+  readonly age: string;
+  readonly restarts: number;
+  /** What its machine says; may be empty. */
+  readonly message: string;
+  /** Names, init containers first. */
+  readonly containers: readonly string[];
+}
+
+/** A deployment on a machine. */
+export interface Cell {
+  readonly nodeName: string;
+  readonly replicas: readonly ReplicaRow[];
+  readonly votes: boolean;
+  readonly leads: boolean;
+  /** Replicas wait for data that is on this machine. */
+  readonly hasAwaitedData: boolean;
+  /** All of that, for a screen reader: `replica 0 running, leads`. Empty where there is nothing. */
+  readonly words: string;
+}
+
+export interface Surroundings extends Circumstances {
+  readonly picture: Picture;
+  readonly machines: readonly NodeView[];
+  /** Of this deployment. */
+  readonly rates: readonly ContainerRate[];
+}
+
+export function deploymentRow(name: DeploymentName, around: Surroundings): DeploymentRow {
+  const { picture } = around;
+  const is = picture.deployments.get(name);
+  const [namespace = "", own = ""] = name.split("/");
+  const key = { namespace, name: own };
+  const label = harmless(namespace === "default" ? own : name);
+  const isUnsure = picture.unsure.has(name);
+  const troubles: readonly Trouble[] =
+    is === undefined
+      ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
+      : troublesOfWatched(is, isUnsure ? "member" : "steward", around);
+  const need = needs.findLast((one) => troubles.some((trouble) => trouble.needs === one));
+  const replicas = (is?.replicas ?? []).map((one) =>
+    replicaRow(one, { deployment: name, label }, troubles, around),
+  );
+  const steward = isUnsure ? undefined : is?.steward;
+  const nameOf = (node: NodeId): string => harmless(picture.nodeName(node));
+  const leader = steward === undefined ? undefined : nameOf(steward);
+  const voters = (is?.voters ?? []).map(nameOf).toSorted(byName);
+  const away = around.machines.filter(({ id, status }) => status === "dead" && is?.voters?.includes(id));
+  const held = Map.groupBy(replicas, ({ node }) => node);
+  return {
+    name,
+    key,
+    label,
+    is,
+    isUnsure,
+    needsYou: need !== undefined && need !== "time",
+    needs: need,
+    runs: formatRuns(is),
+    job: is?.job === undefined ? undefined : jobRow(is.job, around.nowMs),
+    status: harmless(
+      statusWords(is ?? { ...key, desired: 0, running: 0 }, troubles, around.nowMs, plainSymptomWords),
+    ),
+    troubles: details(troubles, plainSymptomWords).map(({ trouble, what }) => ({
+      ...(trouble.kind === "reported" ? { id: trouble.id } : {}),
+      kind: trouble.kind,
+      needs: trouble.needs,
+      what: harmless(what),
+      next: harmless(troubleWords(key, trouble).next),
+      helps: trouble.helps,
+    })),
+    images: (is?.images ?? []).map(harmless),
+    ports: is === undefined ? [] : publishedWords(is.ports, is.replicas).map(harmless),
+    names: [],
+    labels: Object.entries(is?.labels ?? {}).map((pair) => pair.map(harmless).join("=")),
+    on: [...new Set(replicas.flatMap((one) => (one.assessment === "broken" ? [] : one.nodeName)))].toSorted(
+      byName,
+    ),
+    leader,
+    voters,
+    leadWords: leadWords(
+      leader,
+      voters,
+      is?.tolerates,
+      away.map(({ id }) => nameOf(id)),
+    ),
+    dataWords: is === undefined ? undefined : formatData(is),
+    replicas,
+    cells: around.machines.map((machine) => cellOf(machine, held.get(machine.id) ?? [], is, steward)),
+    ...useOf(around.rates, picture),
+  };
+}
+
+/** `n2` before `n10`. A collator would add its tables to the program. */
+export function byName(a: string, b: string): number {
+  const [first = "", second = ""] = [a, b].map((name) =>
+    name.replace(/\d+/g, (digits) => digits.padStart(20, "0")),
+  );
+  return Number(first > second) - Number(first < second);
+}
+
+function leadWords(
+  leader: string | undefined,
+  voters: readonly string[],
+  tolerates: number | undefined,
+  away: readonly string[],
+): string {
+  const leads = `${leader ?? "nobody"} leads it`;
+  if (voters.length === 0) return leads;
+  const who = `${leads}, ${voters.join(" ")} ${voters.length === 1 ? "votes" : "vote"}`;
+  const dead = away.length === 0 ? "" : `${joined(away)} ${away.length === 1 ? "is" : "are"} dead`;
+  if (leader === undefined || tolerates === undefined) return dead === "" ? who : `${who}; ${dead}`;
+  const count = ["one", "two"][tolerates - 1] ?? tolerates;
+  if (dead === "")
+    return `${who}; ${tolerates > 0 ? `changes go on without ${count} of them` : `changes pause without ${voters.length === 1 ? leader : "one of them"}`}`;
+  return `${who}; ${dead}, and ${tolerates > 0 ? `changes go on without ${count} more` : "one more loss pauses changes"}`;
+}
+
+function formatRuns(is: WatchedDeployment | undefined): string {
+  if (is === undefined) return "?";
+  return is.job !== undefined && is.desired === 0 ? "job" : `${is.running}/${is.desired}`;
+}
+
+function formatData({ homes = [], replicas }: WatchedDeployment): string | undefined {
+  // A slot keeps its data after a scaling down, and nothing depends on that data.
+  const used = homes.filter((home) => replicas.some(({ replica }) => replica === home.replica));
+  const names = (used.length > 0 ? used : homes).map(({ nodeName }) => harmless(nodeName));
+  const [first, ...others] = [...new Set(names)].toSorted(byName);
+  if (first === undefined) return undefined;
+  return others.length === 0
+    ? `its data is only on ${first}, so it cannot run without ${first}`
+    : `its replicas have their data on ${joined([first, ...others])}, and each replica is down while its machine is`;
+}
+
+const failures: ReadonlySet<Trouble["kind"]> = new Set(["cannot-start", "failed", "backoff"]);
+
+function replicaRow(
+  view: ReplicaView,
+  of: Pick<ReplicaRow, "deployment" | "label">,
+  troubles: readonly Trouble[],
+  { picture, rates, nowMs }: Surroundings,
+): ReplicaRow {
+  const { replica, promise, node, nodeName, ready, restarts } = view;
+  // A deployment without a steward has nobody to say so.
+  const isLost = view.phase === "broken" || picture.nodes.get(nodeName)?.status === "dead";
+  const isEnding = ["releasing", "stopping", "stopped", "completed"].includes(view.phase);
+  const hasFailed = troubles.some(
+    (one) =>
+      failures.has(one.kind) && "replica" in one && one.replica === replica && one.nodeName === nodeName,
+  );
+  return {
+    ...of,
+    replica,
+    promise,
+    node,
+    nodeName: harmless(nodeName),
+    mark: isLost || hasFailed ? "fails" : ready ? "runs" : isEnding ? "ends" : "starts",
+    phase: isLost ? "lost" : phaseWords(view, hasFailed),
+    assessment: isLost ? "broken" : ready || isEnding ? "kept" : "late",
+    age: formatAge(nowMs - view.sinceMs),
+    restarts,
+    message: harmless(view.message ?? ""),
+    containers: view.containers.map(({ name }) => harmless(name)),
+    ...useOf(
+      rates.filter((one) => one.replica === replica && one.node === nodeName),
+      picture,
+    ),
+  };
+}
+
+function phaseWords({ phase, ready }: ReplicaView, hasFailed: boolean): string {
+  if (phase === "completed" && hasFailed) return "failed";
+  if (phase === "backoff") return "restarting";
+  return phase === "running" && !ready ? "not ready" : harmless(phase);
+}
+
+function cellOf(
+  { id, name }: NodeView,
+  replicas: readonly ReplicaRow[],
+  is: WatchedDeployment | undefined,
+  steward: NodeId | undefined,
+): Cell {
+  const votes = is?.voters?.includes(id) === true;
+  const leads = steward === id;
+  const hasAwaitedData =
+    is?.obstacles?.some(
+      (one) => (one.kind === "data-away" || one.kind === "data-refused") && one.nodeName === name,
+    ) === true;
+  const cell = { nodeName: harmless(name), replicas, votes, leads, hasAwaitedData, words: "" };
+  // Nearly all cells of a large fleet.
+  if (replicas.length === 0 && !votes && !leads && !hasAwaitedData) return cell;
+  const words = [
+    ...replicas.map(({ replica, phase }) => `replica ${replica} ${phase}`),
+    ...(hasAwaitedData ? ["has the data"] : []),
+    ...(leads ? ["leads"] : votes ? ["votes"] : []),
+  ];
+  return { ...cell, words: words.join(", ") };
+}
+
+function useOf(rates: readonly ContainerRate[], { measured }: Picture): Use {
+  if (rates.length === 0) return { cpuMillis: undefined, memoryBytes: undefined };
+  const isMeasured = rates.every(({ node }) => measured.has(node));
+  return {
+    cpuMillis: isMeasured ? rates.reduce((sum, one) => sum + one.cpuMillis, 0) : undefined,
+    memoryBytes: rates.reduce((sum, one) => sum + one.memoryBytes, 0),
+  };
+}

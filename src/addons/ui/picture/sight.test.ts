@@ -1,0 +1,140 @@
+import { expect, test } from "bun:test";
+import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
+import { MusterClient } from "../../../client/muster-client.ts";
+import { statusWords } from "../../../client/trouble-words.ts";
+import { watchFleet } from "../../../client/watch-fleet.ts";
+import { troublesOf } from "../../../model/trouble.ts";
+import { bytesWords, cpuWords } from "./figures.ts";
+import { eventsKeptMax, Picture } from "./picture.ts";
+import { sightOf, type Sight } from "./sight.ts";
+
+test("nothing is called well before all has been told, and a name without a state needs somebody", () => {
+  const picture = new Picture();
+  expect(sightOf(picture, 0).headline).toBe("Asking the fleet…");
+  picture.take({ synced: true, unsure: [] });
+  expect(sightOf(picture, 0).headline).toBe("Nothing is deployed yet.");
+  picture.take({ synced: true, unsure: ["shop/db"] });
+  expect(sightOf(picture, 0)).toMatchObject({
+    headline: "One deployment needs you.",
+    rows: [{ label: "shop/db", runs: "?", status: "no member of its cohort answers" }],
+  });
+});
+
+test("figures", () => {
+  expect([undefined, 0, 839_680, 1_363_149, 2 ** 30].map(bytesWords)).toEqual([
+    "",
+    "0 B",
+    "820 KiB",
+    "1.3 MiB",
+    "1 GiB",
+  ]);
+  expect([undefined, 4, 1300].map(cpuWords)).toEqual(["", "0.4 %", "130 %"]);
+});
+
+test("a fleet that loses a machine is seen with the judgement of ps, and without its secrets", async () => {
+  const node = await createMemoryNode({ nodes: 3 });
+  const client = new MusterClient(node.socketPath);
+  const picture = new Picture();
+  const end = new AbortController();
+  const reading = (async () => {
+    for await (const line of watchFleet(
+      client,
+      { kinds: ["deployment", "node", "event"] },
+      { signal: end.signal },
+    ))
+      picture.take(line);
+  })().catch((error: unknown) => {
+    if (!end.signal.aborted) throw error;
+  });
+  const seen = (what: string, isSo: (sight: Sight) => boolean): Promise<Sight> =>
+    waitFor(what, async () => [sightOf(picture, 0)].find(isSo));
+  try {
+    await node.muster("run web --name web --replicas 3 --env WORD=hunter2 --wait -- /web hunter2");
+    await node.muster("run web --name db -n shop --replicas 3 --volume data:/data --wait");
+    const well = await seen(
+      "all run",
+      ({ headline, promises }) => headline === "All is well." && promises.length === 6,
+    );
+    expect(well).toMatchObject({ answering: "n1", runWords: "6 replicas run on 3 machines", awayWords: "" });
+    expect(well.rows[1]?.leadWords).toBe("n1 leads it, n1 n2 n3 vote; changes go on without one of them");
+    expect(well.rows.map(({ dataWords }) => dataWords)).toEqual([
+      "its replicas have their data on n1, n2 and n3, and each replica is down while its machine is",
+      undefined,
+    ]);
+    expect(JSON.stringify([...picture.deployments])).not.toContain("hunter2");
+
+    node.world.powerOff(node.world.node(3));
+    const hurt = await seen(
+      "the failover",
+      ({ rows: [db, web] }) =>
+        db?.troubles[0]?.kind === "data-away" && web?.status === "ok" && web.on.length === 2,
+    );
+    expect(hurt).toMatchObject({
+      headline: "One of two deployments needs you.",
+      awayWords: "n3 does not answer",
+      needing: 1,
+    });
+    const [db, web] = hurt.rows;
+    const view = await client.inspect({ namespace: "shop", name: "db" });
+    expect(db?.status).toBe(statusWords(view, troublesOf(view, { nowMs: hurt.nowMs })));
+    expect(db?.status).toContain("(volume data); start n3 again");
+    expect(db?.cells.map(({ words }) => words.replace(/replica \d /, ""))).toEqual([
+      "running, leads",
+      "running, votes",
+      "lost, has the data, votes",
+    ]);
+    expect(web?.leadWords).toBe("n1 leads it, n1 n2 n3 vote; n3 is dead, and one more loss pauses changes");
+    expect(hurt.promises[0]).toMatchObject({ label: "shop/db", assessment: "broken", mark: "fails" });
+    await seen(
+      "its story",
+      () => picture.story("default/web")[0]?.headline.includes("n3 died: 1 replica moved") === true,
+    );
+
+    picture.take({ synced: true, unsure: ["default/web"] });
+    expect(sightOf(picture, 0).rows[1]).toMatchObject({
+      needsYou: true,
+      leader: undefined,
+      status: "no steward answers; last known: well",
+    });
+  } finally {
+    end.abort();
+    await reading;
+    await node.close();
+  }
+});
+
+test("a history is bounded, and ends with its deployment", () => {
+  const picture = new Picture();
+  const event = "default/web";
+  for (let index = 0; index < eventsKeptMax + 9; index++) {
+    const is = {
+      deployment: event,
+      index,
+      epoch: 1,
+      atMs: index * 60_000,
+      kind: "scaled",
+      actor: "user",
+      cause: `${index}`,
+    };
+    picture.take({ event, version: "", is });
+  }
+  picture.take({ event, missed: true });
+  expect([picture.story(event).length, picture.story(event).at(-1)?.headline, picture.hasGap(event)]).toEqual(
+    [eventsKeptMax, "scaled: 9", true],
+  );
+  picture.take({ event, gone: true });
+  expect(picture.story(event)).toEqual([]);
+});
+
+test("processor time is unknown until a machine has two readings, and again after its reboot", () => {
+  const picture = new Picture();
+  const measured = [1_000, 3_000, 500].map((atMs) => {
+    const machine = { cpuMicros: atMs * 250, cpuCount: 1, memoryBytes: 1, memoryTotalBytes: 2 };
+    picture.take({
+      usage: { nodes: [{ node: "a", nodeName: "n1", atMs, machine, containers: [] }], unreachable: [] },
+    });
+    return picture.measured.has("n1") ? picture.rates?.nodes[0]?.cpuMillis : undefined;
+  });
+  expect(measured).toEqual([undefined, 250, undefined]);
+});

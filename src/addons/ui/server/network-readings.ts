@@ -1,0 +1,38 @@
+/** The watch does not tell of the network. The server asks for it once for all pages, and only while it can show a trouble. */
+import type { MusterClient } from "../../../client/muster-client.ts";
+import type { NetworkView } from "../../../model/network/network-views.ts";
+import type { WatchLine } from "../../../model/watch.ts";
+import { networkEveryMs, Picture, type NetworkLine } from "../picture/picture.ts";
+
+/** It replaces an earlier reading, which an absent value would not do in JSON. */
+const unknown: NetworkView = { nodes: [], unreachable: [] };
+
+export class NetworkReadings {
+  readonly #client: MusterClient;
+  readonly #tell: (line: NetworkLine) => void;
+  readonly #picture = new Picture();
+  #dueMs = 0;
+  #wasNeeded = false;
+
+  constructor(client: MusterClient, tell: (line: NetworkLine) => void) {
+    this.#client = client;
+    this.#tell = tell;
+  }
+
+  /** Each line of the watch. Its beats are the clock, so nothing is asked while no agent answers. */
+  take(line: WatchLine): void {
+    if ("deployment" in line || "node" in line || "synced" in line) this.#picture.take(line);
+    const isTick = "beat" in line || "synced" in line;
+    if (isTick && this.#picture.isSynced && performance.now() >= this.#dueMs) void this.#read();
+  }
+
+  async #read(): Promise<void> {
+    const { needsNetwork } = this.#picture;
+    if (!needsNetwork && this.#wasNeeded) this.#tell({ network: unknown });
+    this.#wasNeeded = needsNetwork;
+    if (!needsNetwork) return;
+    this.#dueMs = Infinity;
+    this.#tell({ network: await this.#client.network("fleet").catch(() => unknown) });
+    this.#dueMs = performance.now() + networkEveryMs;
+  }
+}

@@ -1,0 +1,153 @@
+/** The fleet without a screen: each change is a line. For screen readers, and for output that is no terminal. */
+import { tookWords } from "../../../model/story/episode.ts";
+import { dayWords, leadsToWords } from "../../../client/entrance/cells.ts";
+import type { NameRow } from "../../../client/entrance/overview.ts";
+import { resultWords } from "../../../client/run-words.ts";
+import { hasFailed } from "../../../model/jobs/job-trouble.ts";
+import type { JobView } from "../../../model/jobs/job.ts";
+import { harmless } from "../../../model/unseen.ts";
+import type { DeploymentRow } from "../picture/deployment-row.ts";
+import { clockWords } from "./clock-words.ts";
+import type { Fleet } from "./state.ts";
+import { Watching, type Subject } from "./watching.ts";
+
+export interface LinesOptions extends Subject {
+  readonly signal: AbortSignal;
+  readonly write: (text: string) => Promise<void>;
+}
+
+/** Until the signal aborts. A reader that is slow gets the newest state, and not those in between. */
+export async function showLines(options: LinesOptions): Promise<void> {
+  const watching = new Watching(options);
+  const teller = new Teller();
+  const failed = Promise.withResolvers<never>();
+  const over = new AbortController();
+  let isWriting = false;
+  const look = (): void => {
+    const lines = isWriting ? [] : teller.news(watching.fleet());
+    if (lines.length === 0) return;
+    isWriting = true;
+    const time = clockWords(Date.now());
+    options
+      .write(lines.map((line) => `${time} ${line}\n`).join(""))
+      .then(() => (isWriting = false), failed.reject);
+  };
+  try {
+    const signal = AbortSignal.any([options.signal, over.signal]);
+    await Promise.race([watching.run(["deployment", "node", "event"], signal, look), failed.promise]);
+  } finally {
+    over.abort();
+  }
+}
+
+/** `gist` is what has to change for the words to be said again: ages and counts of restarts are no news. */
+interface Fact {
+  readonly gist: string;
+  readonly words: string;
+  /** Said when the subject is there no more. */
+  readonly goodbye?: string;
+}
+
+/** Compares each sight with the one before it. Pure. */
+export class Teller {
+  #told: ReadonlyMap<string, Fact> | undefined;
+  #isSilent = false;
+
+  news(fleet: Fleet): readonly string[] {
+    const wasSilent = this.#isSilent;
+    this.#isSilent = fleet.silence !== undefined;
+    if (fleet.silence !== undefined)
+      return wasSilent ? [] : [harmless(`Nobody answers: ${fleet.silence.reason}. Trying again.`)];
+    if (!fleet.sight.isSynced) return [];
+    const told = this.#told;
+    const facts = factsOf(fleet);
+    this.#told = facts;
+    const isNews = (subject: string, { gist }: Fact): boolean =>
+      told === undefined
+        ? !subject.startsWith("episode ")
+        : told.get(subject)?.gist !== gist || (wasSilent && subject === "answering");
+    return [
+      ...[...facts].flatMap(([subject, fact]) => (isNews(subject, fact) ? [fact.words] : [])),
+      ...[...(told ?? [])].flatMap(([subject, { goodbye }]) => (facts.has(subject) ? [] : (goodbye ?? []))),
+    ];
+  }
+}
+
+function factsOf({ sight, stories, aimed }: Fleet): ReadonlyMap<string, Fact> {
+  const plain = (words: string): Fact => ({ gist: words, words });
+  const facts = new Map([
+    ["headline", plain(sight.headline)],
+    ["answering", plain(`${sight.answering} answers.`)],
+  ]);
+  for (const { id, name, status } of sight.machines)
+    facts.set(`machine ${id}`, {
+      ...plain(`Machine ${name} is ${status}.`),
+      goodbye: `Machine ${name} has left.`,
+    });
+  for (const row of sight.rows) {
+    facts.set(`deployment ${row.name}`, deploymentFact(row, aimed));
+    const [episode] = stories.story(row.name);
+    if (episode === undefined) continue;
+    const took = episode.tookMs === undefined ? "" : `, in ${tookWords(episode.tookMs)}`;
+    const gist = `${episode.key} ${episode.times > 1 ? "again" : `${episode.headline}${took}`}`;
+    facts.set(`episode ${row.name}`, { gist, words: `${row.label}: ${episode.headline}${took}.` });
+  }
+  for (const row of sight.entrance?.names ?? [])
+    facts.set(`name ${row.name} ${row.deployment}`, nameFact(row));
+  const untold = sight.entrance?.troubles.filter(
+    (one) => !sight.rows.some(({ name }) => name === one.deployment),
+  );
+  for (const { kind, what, next } of untold ?? [])
+    facts.set(`entrance ${kind}`, {
+      gist: kind,
+      words: `The entrance needs you: ${what}. Next: ${aimed(next)}.`,
+      goodbye: "A trouble of the entrance is over.",
+    });
+  return facts;
+}
+
+/** Without figures, which would be news at each reading. */
+function nameFact(row: NameRow): Fact {
+  const { name, deployment, certificate } = row;
+  const endMs = certificate?.served?.notAfterMs;
+  const secured =
+    endMs === undefined ? "; it waits for its certificate" : `; its certificate ends on ${dayWords(endMs)}`;
+  const where = leadsToWords(row);
+  const words = `${name} leads ${where.startsWith("nowhere ") ? "" : "to "}${where}${certificate === undefined ? "" : secured}.`;
+  return { gist: words, words, goodbye: `${name} is no name of ${deployment} any more.` };
+}
+
+function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
+  const { label, is, job, on, needsYou, troubles, dataWords } = row;
+  const leadWords = dataWords === undefined ? row.leadWords : `${dataWords}; ${row.leadWords}`;
+  const goodbye = `${label} is deleted.`;
+  const where = is === undefined || is.running === 0 ? "" : ` on ${on.join(", ")}`;
+  const runs =
+    is === undefined
+      ? []
+      : is.job === undefined
+        ? [`${is.running} of ${is.desired} run${where}`]
+        : [...jobFacts(is.job, where), ...(job?.schedule === undefined ? [] : [`schedule ${job.schedule}`])];
+  if (!needsYou) {
+    const words = `${label}: ${[...runs, leadWords].join("; ")}.`;
+    return { gist: words, words, goodbye };
+  }
+  const wrong = troubles.filter(({ needs }) => needs !== "time");
+  const reasons = wrong.map(({ what, next }) => (next === "" ? what : `${what}. Next: ${aimed(next)}`));
+  // A program that ends again and again goes through these in turn.
+  const kinds = new Set(
+    wrong.map(({ kind, id = "" }) =>
+      kind === "restarted" || kind === "not-ready" ? "backoff" : `${kind}${id}`,
+    ),
+  );
+  const gist = `${[...kinds].join()} ${kinds.has("backoff") ? is?.desired : row.runs} ${is?.job?.last?.number} ${is?.job?.unmet?.number} ${leadWords}`;
+  return { gist, words: `${label} needs you: ${[...reasons, ...runs, leadWords].join(". ")}.`, goodbye };
+}
+
+/** Without ages, which would be news each second. A run that has failed is told as a trouble. */
+function jobFacts({ working, last, isStopped }: JobView, where: string): readonly string[] {
+  if (working !== undefined) return [`run ${working.number} is at work${where}`];
+  if (isStopped === true) return ["a stopped job"];
+  if (last === undefined) return ["a job without a run yet"];
+  return hasFailed(last) ? [] : [`run ${last.number} ${harmless(resultWords(last))}`];
+}

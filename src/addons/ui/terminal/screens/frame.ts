@@ -1,0 +1,206 @@
+/** The whole screen: a sentence about the fleet, a page, and the last line. */
+import { formatAge } from "../../../../client/age.ts";
+import { counted } from "../../../../model/counting.ts";
+import { apart, bad, bold, dim, paragraph, span, styled, widthOf, type Line } from "../line.ts";
+import { logPage } from "../logs/log-page.ts";
+import type { Frame, Size } from "../screen.ts";
+import { chosenRow, type Change, type State } from "../state.ts";
+import { deploymentBrief, deploymentInFull } from "./deployment.ts";
+import { fleetTable } from "./fleet-table.ts";
+import { entranceSheet, keysSheet, machinesSheet, promisesSheet, type Sheet } from "./sheets.ts";
+
+/** A small screen has no empty lines to spare, and a tiny one no first line. */
+function rowsAbove({ rows }: Size): number {
+  return rows >= 12 ? 2 : rows >= 4 ? 1 : 0;
+}
+
+export function bodySize(size: Size): Size {
+  return {
+    columns: size.columns,
+    rows: Math.max(1, size.rows - rowsAbove(size) - (size.rows >= 12 ? 2 : 1)),
+  };
+}
+
+export function frameOf(state: State, size: Size): Frame {
+  const above = rowsAbove(size);
+  const room = bodySize(size);
+  const body = bodyOf(state, room);
+  const shown = body.lines
+    .slice(0, room.rows)
+    .map((line) => (state.fleet.silence === undefined ? line : faded(line)));
+  const all = [...[headOf(state, size.columns), []].slice(0, above), ...shown];
+  const foot = footOf(state, size.columns, body.hasMore === true).slice(-size.rows);
+  const lines = [...Array.from({ length: size.rows - foot.length }, (_, row) => all[row] ?? []), ...foot];
+  const cursor =
+    state.prompt === undefined
+      ? { ...body.cursor, row: above + body.cursor.row }
+      : { row: size.rows - 1, column: widthOf(foot.at(-1) ?? []) };
+  return { lines, cursor };
+}
+
+function faded(line: Line): Line {
+  return styled(line, "dim");
+}
+
+function headOf({ fleet: { sight, silence, self, namespace } }: State, columns: number): Line {
+  if (silence !== undefined)
+    return apart(
+      [
+        bad(`! Nobody has answered for ${formatAge(silence.forMs)}.`),
+        span(" This is the last that was heard."),
+      ],
+      [dim("trying again")],
+      columns,
+    );
+  const { headline, awayWords, runWords, needing } = sight;
+  const who = [
+    ...(namespace === undefined ? [] : [`-n ${namespace}`]),
+    ...(self.role === "operator" ? [] : [self.role]),
+    `${sight.answering ?? self.node} answers`,
+  ];
+  const right = [dim(who.join(", "))];
+  const isAwayTold = awayWords === "" || headline.includes(awayWords);
+  const left = [
+    needing > 0 || awayWords !== "" ? bad(headline) : bold(headline),
+    ...(isAwayTold ? [] : [bad(` ${awayWords}.`)]),
+  ];
+  const more = [...left, dim(`  ${runWords}`)];
+  const fits = (line: Line): boolean => widthOf(line) + widthOf(right) + 2 <= columns;
+  if (sight.rows.length > 0 && sight.isSynced && fits(more)) return apart(more, right, columns);
+  return fits(left) || columns >= 60 ? apart(left, right, columns) : left;
+}
+
+export function sheetOf(state: State, { columns }: Size): Sheet {
+  if (state.page === "keys") return keysSheet(columns);
+  if (state.page === "machines") return machinesSheet(state, columns);
+  if (state.page === "promises") return promisesSheet(state);
+  if (state.page === "entrance") return entranceSheet(state, columns);
+  const row = chosenRow(state);
+  const lines = row === undefined ? [] : deploymentInFull(state, row, columns);
+  return { head: lines.slice(0, 1), lines: lines.slice(1) };
+}
+
+function bodyOf(state: State, size: Size): Frame & { readonly hasMore?: boolean } {
+  const { page, logs } = state;
+  const cursor = { row: 0, column: 0 };
+  if (logs !== undefined && page !== "keys") return logPage(logs, size);
+  if (page !== "fleet" && page !== "matrix") {
+    const { head, lines } = sheetOf(state, size);
+    const room = Math.max(1, size.rows - head.length);
+    const from = Math.max(0, Math.min(state.firstLine, lines.length - room));
+    return {
+      lines: [...head, ...lines.slice(from, from + room)],
+      cursor,
+      hasMore: from + room < lines.length,
+    };
+  }
+  if (!state.fleet.sight.isSynced) return { lines: [], cursor };
+  const row = chosenRow(state);
+  if (row === undefined) return { lines: emptyLines(state, size.columns), cursor };
+  const table = fleetTable(state, size);
+  if (size.rows < 2) return { lines: table.lines.slice(1), cursor };
+  if (page === "matrix") return table;
+  const top = size.rows >= 24 ? [...table.lines, []] : table.lines;
+  return {
+    ...table,
+    lines: [...top, ...deploymentBrief(state, row, { ...size, rows: size.rows - top.length })],
+  };
+}
+
+function emptyLines({ fleet, find }: State, columns: number): readonly Line[] {
+  if (find !== "")
+    return paragraph(
+      [],
+      [span(`No deployment has "${find}" in its name, images, labels or machines.`)],
+      columns,
+    );
+  const where = fleet.namespace === undefined ? "" : ` -n ${fleet.namespace}`;
+  return [
+    [
+      span(
+        `The fleet has ${counted(fleet.sight.machines.length, "machine")}; n shows them. A first deployment:`,
+      ),
+    ],
+    [],
+    [span(`  ${fleet.aimed(`muster run nginx --name web --replicas 2${where}`)}`)],
+    [span(`  ${fleet.aimed(`muster apply -f compose.yaml${where}`)}`)],
+  ];
+}
+
+/** A long notice takes lines from the page: its end says what to do. */
+function footOf(state: State, columns: number, hasMore: boolean): readonly Line[] {
+  const { prompt, notice, logs, find, fleet } = state;
+  if (prompt?.kind === "scale" || prompt?.kind === "restart") {
+    const lines = paragraph([], questionOf(prompt), columns - 1);
+    return [...lines.slice(0, -1), [...(lines.at(-1) ?? []), span(" ")]];
+  }
+  if (prompt !== undefined) return [[span(`/${prompt.kind === "find" ? find : logs?.search}`)]];
+  if (notice !== undefined)
+    return (
+      notice.isBad
+        ? paragraph([bad("! ")], [bad(notice.text)], columns)
+        : paragraph([], [span(notice.text)], columns)
+    ).slice(0, 4);
+  const hints = hintsOf(state, hasMore);
+  const last = ["? keys", "q quit"];
+  const lineOf = (count: number): Line => [dim([...hints.slice(0, count), ...last].join("   "))];
+  const count = hints.findLastIndex((_, at) => widthOf(lineOf(at + 1)) <= columns) + 1;
+  const reason =
+    fleet.silence?.reason ?? (logs !== undefined && logs.entries.length > 0 ? logs.problem : undefined);
+  return [...(reason === undefined ? [] : [[span(reason)]]), lineOf(count)];
+}
+
+function questionOf(change: Change): Line {
+  if (change.kind === "restart") return [bold(`Restart ${change.label}, replica by replica?`), span(" y/n")];
+  const { label, from, to } = change;
+  const question =
+    to === 0
+      ? `Scale ${label} from ${from} to 0, so that nothing of it runs?`
+      : `Scale ${label} from ${from} to ${counted(to, "replica")}?`;
+  return [bold(question), dim(" (+ and - go on)"), span(" y/n")];
+}
+
+/** The most useful first: the last ones go where the line is short. */
+function hintsOf({ page, logs, find, fleet }: State, hasMore: boolean): readonly string[] {
+  const deeds = fleet.self.role === "viewer" ? [] : ["r restart", "s shell", "+- scale"];
+  const scrolling = hasMore ? ["↓ more"] : [];
+  if (page === "keys" || page === "machines" || page === "entrance") return ["esc back", ...scrolling];
+  if (logs !== undefined) {
+    const following = logs.top === undefined ? [] : ["G follow"];
+    if (logs.search !== "")
+      return [
+        "esc ends the search",
+        "n N next",
+        logs.isFiltered ? "f all lines" : "f only these",
+        ...following,
+      ];
+    const containers = logs.containers.length > 1 ? ["c container"] : [];
+    return [
+      "esc back",
+      ...following,
+      "/ search",
+      ...deeds.slice(0, 1),
+      logs.source.isEnded ? "e now" : "e failed run",
+      ...containers,
+      "↑↓ scroll",
+    ];
+  }
+  const finding = find === "" ? [] : [`/${find}`];
+  if (page === "promises") return [...finding, "esc back", ...scrolling, "/ find"];
+  if (page === "deployment") return ["esc back", ...scrolling, "l logs", ...deeds];
+  if (page === "matrix") return [...finding, "esc back", "↑↓ choose", "enter story", "l logs", "/ find"];
+  if (fleet.sight.rows.length === 0) return ["n machines"];
+  const first = find === "" ? ["↑↓ choose"] : [...finding, "esc all"];
+  const entrance = fleet.sight.entrance === undefined ? [] : ["e entrance"];
+  return [
+    ...first,
+    "l logs",
+    ...deeds,
+    "/ find",
+    "enter story",
+    ...entrance,
+    "m matrix",
+    "n machines",
+    "p promises",
+  ];
+}

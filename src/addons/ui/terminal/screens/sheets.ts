@@ -1,0 +1,174 @@
+/** The pages that are only read: machines, promises, the entrance and keys. */
+import { namesTable } from "../../../../client/entrance/cells.ts";
+import { addingHelp } from "../../../../client/entrance/troubles.ts";
+import { bytesWords } from "../../picture/figures.ts";
+import type { Share } from "../../picture/sight.ts";
+import { bad, bold, dim, paragraph, span, table, widthOf, type Line } from "../line.ts";
+import { listedRows, type State } from "../state.ts";
+
+/** The head stays while the lines scroll. */
+export interface Sheet {
+  readonly head: readonly Line[];
+  readonly lines: readonly Line[];
+}
+
+function tableSheet(titles: readonly string[], rows: readonly (readonly Line[])[]): Sheet {
+  const all = table([titles.map((title) => [dim(title)]), ...rows]);
+  return { head: all.slice(0, 1), lines: all.slice(1) };
+}
+
+function named(name: string, isWrong: boolean): Line {
+  return [isWrong ? bad("! ") : span("  "), span(name)];
+}
+
+export function machinesSheet({ fleet: { sight } }: State, columns: number): Sheet {
+  const barWidth = columns < 100 ? 5 : 10;
+  const bar = ({ used }: Share): Line => {
+    if (used === undefined) return [];
+    const full = Math.round(used * barWidth);
+    return [
+      span("━".repeat(full)),
+      dim("─".repeat(barWidth - full)),
+      span(`${Math.round(used * 100)} %`.padStart(6)),
+    ];
+  };
+  const isWide = columns >= 120;
+  return tableSheet(
+    [
+      "  MACHINE",
+      "STATUS",
+      "CPU",
+      "MEMORY",
+      "REPLICAS",
+      "VOTES",
+      "LEADS",
+      ...(isWide ? ["MEMORY PROMISED", "VERSION"] : []),
+      "",
+    ],
+    sight.machines.map((one) => [
+      named(one.name, one.isAway),
+      [span(one.status, one.isAway ? "bad" : undefined)],
+      one.note === "" ? bar(one.cpuShare) : [dim(one.note)],
+      bar(one.memoryShare),
+      ...[one.replicas, one.votes, one.leads].map((count) => [span(`${count}`)]),
+      ...(isWide
+        ? [
+            [span(`${bytesWords(one.promised.memoryBytes)} of ${bytesWords(one.capacity.memoryBytes)}`)],
+            [span(one.version)],
+          ]
+        : []),
+      [dim([one.zone, ...one.labels].join(" ").trim())],
+    ]),
+  );
+}
+
+export function promisesSheet(state: State): Sheet {
+  const listed = new Set(listedRows(state).map(({ name }) => name));
+  const promises = state.fleet.sight.promises.filter(({ deployment }) => listed.has(deployment));
+  if (promises.length === 0) return { head: [], lines: [[span("No machine has promised a replica.")]] };
+  return tableSheet(
+    ["  MACHINE", "PROMISED", "PROMISE", "PHASE", "FOR", "RESTARTS", ""],
+    promises.map((one) => [
+      named(one.nodeName, one.mark === "fails"),
+      [span(`${one.label}/${one.replica}`)],
+      [span(one.assessment, one.mark === "fails" ? "bad" : undefined)],
+      [span(one.phase)],
+      [span(one.age)],
+      [span(`${one.restarts}`)],
+      [dim(one.message)],
+    ]),
+  );
+}
+
+export function entranceSheet({ fleet: { sight, aimed } }: State, columns: number): Sheet {
+  const { entrance, nowMs } = sight;
+  const how = "No deployment has a name. A manifest gives one with hosts: [shop.example.org]";
+  if (entrance === undefined)
+    return {
+      head: [],
+      lines: paragraph(
+        [],
+        [span(`${how}. Where the fleet has no entrance, ${aimed(addingHelp.next)}`)],
+        columns,
+      ),
+    };
+  const troubles = entrance.troubles.flatMap(({ what, next }) => [
+    ...paragraph([bad("! ")], [bad(what)], columns),
+    ...paragraph([span("→ ")], [span(aimed(next))], columns),
+  ]);
+  if (entrance.names.length === 0)
+    return { head: [], lines: [...paragraph([], [span(`${how}.`)], columns), [], ...troubles] };
+  const { titles, figureTitles, rows } = namesTable(entrance.names, nowMs);
+  const troubled = new Set(entrance.troubles.map(({ deployment, host }) => `${deployment} ${host}`));
+  const sheetOf = (
+    heads: readonly string[],
+    cellsOf: (one: (typeof rows)[number]) => readonly string[],
+  ): Sheet =>
+    tableSheet(
+      ["  NAME", ...heads.map((title) => title.toUpperCase())],
+      rows.map((one) => [
+        named(
+          one.row.name,
+          one.row.kind === "closed" || troubled.has(`${one.row.deployment} ${one.row.host}`),
+        ),
+        ...cellsOf(one).map((cell) => [span(cell)]),
+      ]),
+    );
+  const below = [[], ...entrance.notes.flatMap((note) => paragraph([], [dim(note)], columns)), ...troubles];
+  const whole = sheetOf([...titles.slice(1), ...figureTitles], (one) => [
+    ...one.words.slice(1),
+    ...one.figures,
+  ]);
+  if (figureTitles.length === 0 || whole.head.every((line) => widthOf(line) <= columns))
+    return { ...whole, lines: [...whole.lines, ...below] };
+  // A narrow screen has the figures in a table of their own.
+  const parts = [
+    sheetOf(titles.slice(1), ({ words }) => words.slice(1)),
+    sheetOf(figureTitles, ({ figures }) => figures),
+  ];
+  return {
+    head: [],
+    lines: [...parts.flatMap(({ head, lines }) => [[], ...head, ...lines]).slice(1), ...below],
+  };
+}
+
+const keys: readonly (readonly [title: string, keys: readonly (readonly [key: string, words: string])[]])[] =
+  [
+    [
+      "Deployments",
+      [
+        ["↑ ↓  j k", "choose one; PgUp, PgDn, g and G go further"],
+        ["enter", "all about it, with its whole story"],
+        ["l", "the logs of all its replicas"],
+        ["s", "a shell in the replica with the ›; ← and → choose another one"],
+        ["+ -  r", "more or fewer replicas, a restart; each asks first"],
+        ["/", "find by name, image, label, machine or host"],
+      ],
+    ],
+    [
+      "The fleet",
+      [
+        ["m", "the matrix: ● runs  ○ starts  × fails  · ends  ◆ awaited data"],
+        ["", "[ ] the machine votes  * the machine leads"],
+        ["n  p  e", "machines, promises, the names of the entrance"],
+      ],
+    ],
+    [
+      "Logs",
+      [
+        ["/  n N  f", "search; the older and the newer find; only the lines found"],
+        ["↑ ↓  G", "scroll, follow again"],
+        ["e  c", "the run that failed last, the next container"],
+      ],
+    ],
+    ["Everywhere", [["esc  q", "back, quit"]]],
+  ];
+
+export function keysSheet(columns: number): Sheet {
+  const lines = keys.flatMap(([title, rows], at) => [
+    ...(at === 0 ? [] : [[]]),
+    [bold(title)],
+    ...rows.flatMap(([key, words]) => paragraph([span(`  ${key.padEnd(11)}`)], [span(words)], columns)),
+  ]);
+  return { head: [], lines };
+}

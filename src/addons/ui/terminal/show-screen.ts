@@ -1,0 +1,170 @@
+/** The terminal view at work: joins the fleet, the terminal and the process to the pure state. */
+import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
+import { Interrupted } from "../../../client/failures.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { counted } from "../../../model/counting.ts";
+import { failureWords } from "./failure-words.ts";
+import { followLog } from "./logs/follow.ts";
+import { withNews } from "./logs/log-keys.ts";
+import { frameOf } from "./screens/frame.ts";
+import { runShell } from "./shell.ts";
+import { firstState, withFleet, type Change, type Effect, type State } from "./state.ts";
+import { step } from "./step.ts";
+import { Tty, type Device } from "./tty.ts";
+import { Watching, type Subject } from "./watching.ts";
+
+export interface ScreenOptions extends Subject {
+  readonly device: Device;
+  readonly hasColour: boolean;
+  readonly signal: AbortSignal;
+}
+
+/** Then the keys have the last line again. A failure stays until a key is pressed. */
+const noticeMs = 5_000;
+
+/** However it ends, the terminal is as it was before. */
+export async function showScreen(options: ScreenOptions): Promise<void> {
+  await new View(options).run();
+}
+
+class View {
+  readonly #options: ScreenOptions;
+  readonly #watching: Watching;
+  readonly #tty: Tty;
+  readonly #over = new AbortController();
+  readonly #ended = Promise.withResolvers<void>();
+  #state: State;
+  #reading: AbortController | undefined;
+
+  constructor(options: ScreenOptions) {
+    const { device } = options;
+    this.#options = options;
+    this.#watching = new Watching(options);
+    this.#state = firstState(this.#watching.fleet());
+    this.#tty = new Tty(
+      device,
+      {
+        frame: (size) => frameOf(this.#state, size),
+        take: (input) => {
+          const { state, effect } = step(this.#state, input, device.size());
+          this.#become(state);
+          if (effect !== undefined) this.#carryOut(effect).catch(this.#end);
+        },
+        end: this.#end,
+      },
+      options,
+    );
+  }
+
+  readonly #end = (error?: unknown): void => {
+    this.#over.abort();
+    if (error === undefined || error instanceof Interrupted) this.#ended.resolve();
+    else this.#ended.reject(error);
+  };
+
+  async run(): Promise<void> {
+    const { signal } = this.#options;
+    if (signal.aborted) return;
+    const quit = (): void => this.#end();
+    // A crash ends the view as any failure does, so that its trace is printed on the first screen, and stays.
+    const listeners = Object.entries({
+      SIGHUP: quit,
+      SIGQUIT: quit,
+      SIGTSTP: this.#suspend,
+      SIGCONT: () => this.#tty.redraw(),
+      uncaughtException: this.#end,
+      unhandledRejection: this.#end,
+    });
+    for (const [event, listener] of listeners) process.on(event, listener);
+    signal.addEventListener("abort", quit);
+    const close = this.#tty.open();
+    this.#watching
+      .run(["deployment", "node", "event", "usage"], this.#over.signal, () =>
+        this.#show(withFleet(this.#state, this.#watching.fleet())),
+      )
+      .catch(this.#end);
+    try {
+      await this.#ended.promise;
+    } finally {
+      await close();
+      signal.removeEventListener("abort", quit);
+      for (const [event, listener] of listeners) process.off(event, listener);
+    }
+  }
+
+  /** The whole job stops, as at Ctrl-Z in any program; `kill` returns when it goes on. */
+  readonly #suspend = (): void => {
+    const stop = (): void => {
+      process.off("SIGTSTP", this.#suspend);
+      process.kill(0, "SIGTSTP");
+      process.on("SIGTSTP", this.#suspend);
+    };
+    this.#tty.suspend(stop).catch(this.#end);
+  };
+
+  #show(state: State): void {
+    this.#become(state);
+    this.#tty.draw();
+  }
+
+  /** The log that is read follows from the state. */
+  #become(state: State): void {
+    const before = this.#state;
+    this.#state = state;
+    const { notice } = state;
+    if (notice !== before.notice && notice?.isBad === false)
+      setTimeout(
+        () => this.#state.notice === notice && this.#show({ ...this.#state, notice: undefined }),
+        noticeMs,
+      ).unref();
+    const source = state.logs?.source;
+    if (source === before.logs?.source) return;
+    this.#reading?.abort();
+    if (source === undefined) return;
+    this.#reading = new AbortController();
+    followLog(this.#options.client, source, {
+      signal: AbortSignal.any([this.#over.signal, this.#reading.signal]),
+      tell: (news) =>
+        this.#show({ ...this.#state, logs: this.#state.logs && withNews(this.#state.logs, news) }),
+    }).catch(this.#end);
+  }
+
+  async #carryOut(effect: Effect): Promise<void> {
+    const { client, device, aimed } = this.#options;
+    const tell = (text: string, isBad = false): void =>
+      this.#show({ ...this.#state, notice: { text, isBad } });
+    try {
+      switch (effect.kind) {
+        case "quit":
+          return this.#end();
+        case "suspend":
+          return this.#suspend();
+        case "redraw":
+          return this.#tty.redraw();
+        case "shell": {
+          const code = await runShell({ client, device, tty: this.#tty, signal: this.#over.signal }, effect);
+          return tell(
+            code === undefined || code === 0 ? "The shell has ended." : `The shell has ended with ${code}.`,
+          );
+        }
+        case "scale":
+        case "restart":
+          return tell(aimed(await change(client, effect)));
+      }
+    } catch (error) {
+      tell(aimed(failureWords(error)), true);
+    }
+  }
+}
+
+/** As `muster scale` and `muster restart` do it. Resolves with the words for it. */
+async function change(client: MusterClient, wanted: Change): Promise<string> {
+  const { key, label } = wanted;
+  if (wanted.kind === "scale") {
+    const { desired, notes } = await client.scale(key, wanted.to);
+    return [`${label} is scaled to ${counted(desired, "replica")}.`, ...notes].join(" ");
+  }
+  const { pins } = await tagsOfRestart(client, key, {});
+  const { notes } = await client.restart(key, pins);
+  return [`${label} is being restarted.`, ...notes].join(" ");
+}

@@ -1,0 +1,113 @@
+/** Keeps a picture of the fleet up to date, for the screen and for lines. */
+import { setTimeout as pause } from "node:timers/promises";
+import { watchFleet } from "../../../client/watch-fleet.ts";
+import type { SelfView } from "../../../model/rights/caller.ts";
+import type { WatchKind } from "../../../model/watch.ts";
+import type { Asking } from "../asking.ts";
+import { EntranceReadings } from "../entrance-readings.ts";
+import { eventsKeptMax, networkEveryMs, Picture } from "../picture/picture.ts";
+import { sightOf } from "../picture/sight.ts";
+import type { Fleet } from "./state.ts";
+
+export interface Subject extends Asking {
+  readonly self: SelfView;
+}
+
+const gatherMs = 50;
+/** The pause after a look is so many times what the look took: a large fleet must not heat the machine. */
+const restFactor = 20;
+
+export class Watching {
+  readonly #subject: Subject;
+  readonly #picture = new Picture();
+  #self: SelfView;
+  #silence: { readonly sinceMs: number; readonly reason: string } | undefined;
+  #heardMs = Date.now();
+
+  constructor(subject: Subject) {
+    this.#subject = subject;
+    this.#self = subject.self;
+  }
+
+  fleet(): Fleet {
+    const { namespace, aimed } = this.#subject;
+    const nowMs = Date.now();
+    const silence = this.#silence && {
+      forMs: nowMs - this.#silence.sinceMs,
+      reason: aimed(this.#silence.reason),
+    };
+    return {
+      sight: sightOf(this.#picture, nowMs),
+      stories: this.#picture,
+      self: this.#self,
+      namespace,
+      silence,
+      aimed,
+    };
+  }
+
+  /** Calls `look` soon after each change, and about once a second. Rejects with a refusal that will stay, or with what `look` throws. */
+  async run(kinds: readonly WatchKind[], given: AbortSignal, look: () => void): Promise<void> {
+    const { client, namespace } = this.#subject;
+    const over = new AbortController();
+    const signal = AbortSignal.any([given, over.signal]);
+    let timer: Timer | undefined;
+    let restMs = gatherMs;
+    const changed = (): void => {
+      timer ??= setTimeout(() => {
+        timer = undefined;
+        const beganMs = performance.now();
+        try {
+          look();
+        } catch (error) {
+          over.abort(error);
+        }
+        restMs = Math.min(2_000, Math.max(gatherMs, restFactor * (performance.now() - beganMs)));
+      }, restMs);
+    };
+    const ticks = setInterval(() => this.#silence !== undefined && changed(), 1_000);
+    const lines = watchFleet(
+      client,
+      { kinds, tail: eventsKeptMax, ...(namespace === undefined ? {} : { namespace }) },
+      {
+        signal,
+        onBreak: ({ problem }) => {
+          this.#silence = { sinceMs: this.#heardMs, reason: this.#subject.explained(problem).message };
+          changed();
+        },
+        onHeard: () => {
+          // The next machine may know the caller as somebody else.
+          if (this.#silence !== undefined)
+            client.self().then(
+              (self) => (this.#self = self),
+              () => {},
+            );
+          this.#silence = undefined;
+        },
+      },
+    );
+    void this.#readNetwork(signal);
+    using entrance = new EntranceReadings(this.#subject, (line) => this.#picture.take(line));
+    try {
+      for await (const line of lines) {
+        this.#picture.take(line);
+        entrance.take(line);
+        this.#heardMs = Date.now();
+        changed();
+      }
+      over.signal.throwIfAborted();
+    } finally {
+      over.abort();
+      clearTimeout(timer);
+      clearInterval(ticks);
+    }
+  }
+
+  async #readNetwork(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      if (this.#silence === undefined)
+        this.#picture.take({ network: await this.#subject.client.network("fleet").catch(() => undefined) });
+      await pause(networkEveryMs, undefined, { signal }).catch(() => {});
+    }
+  }
+}

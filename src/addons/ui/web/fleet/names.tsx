@@ -1,0 +1,86 @@
+/** The entrance: its table on the first page, and a deployment's names on its own. */
+import { useState } from "preact/hooks";
+import { leadsToWords, namesTable } from "../../../../client/entrance/cells.ts";
+import type { NameRow } from "../../../../client/entrance/overview.ts";
+import type { Sight } from "../../picture/sight.ts";
+import { hrefOf } from "../route.ts";
+import { sentence } from "../sentences.ts";
+import { Next } from "../trouble.tsx";
+import { More } from "../words.tsx";
+
+/** A name that leads elsewhere, or nowhere, is no link. */
+export function Name({ row: { url, name, kind, takenBy } }: { readonly row: NameRow }) {
+  if (url === undefined || kind === "closed" || takenBy !== undefined) return <>{name}</>;
+  return (
+    <a class="site" href={url} target="_blank" rel="noopener noreferrer">
+      {name}
+    </a>
+  );
+}
+
+const namesFew = 20;
+
+export function Names({ sight: { entrance, rows: deployments, nowMs } }: { readonly sight: Sight }) {
+  const [isAll, setAll] = useState(false);
+  if (entrance === undefined) return null;
+  const { titles, figureTitles, rows } = namesTable(entrance.names, nowMs);
+  const troubled = new Set(entrance.troubles.map(({ deployment, host }) => `${deployment} ${host}`));
+  // With one namespace in sight, the entrance has no row that could tell them.
+  const untold = entrance.troubles.filter((one) => !deployments.some(({ name }) => name === one.deployment));
+  return (
+    <section class="names">
+      <h2 id="names">Entrance</h2>
+      {rows.length === 0 ? (
+        <p class="muted">
+          No deployment has a name yet. A manifest gives one with <code>hosts: [shop.example.org]</code>.
+        </p>
+      ) : (
+        <div class="scrolls">
+          <table class="plain" aria-labelledby="names">
+            <thead>
+              <tr>
+                {[...titles, ...figureTitles].map((title, at) => (
+                  <th key={title} scope="col" class={at < titles.length ? undefined : "figure"}>
+                    {title}
+                  </th>
+                ))}
+              </tr>
+            </thead>
+            <tbody>
+              {rows.slice(0, isAll ? undefined : namesFew).map(({ row, words, figures }) => (
+                <tr key={`${row.name} ${row.deployment}`}>
+                  <th scope="row">
+                    {(row.kind === "closed" || troubled.has(`${row.deployment} ${row.host}`)) && (
+                      <i class="dot fails" role="img" aria-label="Has a trouble:" />
+                    )}
+                    <Name row={row} />
+                  </th>
+                  <td class="whole">
+                    <a href={hrefOf(row.deployment)}>{leadsToWords(row)}</a>
+                  </td>
+                  {words.slice(2).map((cell, at) => (
+                    <td key={titles[at + 2]} class="whole">
+                      {cell}
+                    </td>
+                  ))}
+                  {figures.map((cell, at) => (
+                    <td key={figureTitles[at]} class="figure">
+                      {cell}
+                    </td>
+                  ))}
+                </tr>
+              ))}
+            </tbody>
+          </table>
+        </div>
+      )}
+      <More count={rows.length} few={namesFew} isAll={isAll} onChange={setAll} />
+      {untold.map((trouble) => (
+        <p key={trouble.kind}>
+          <span class="bad">{sentence(trouble.what)}</span> <Next {...trouble} />
+        </p>
+      ))}
+      {rows.length > 0 && <small>{entrance.notes.map(sentence).join(" ")}</small>}
+    </section>
+  );
+}

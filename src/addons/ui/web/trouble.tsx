@@ -1,0 +1,97 @@
+/** What is wrong, and beneath it what helps: a button where the page can do it, else the words with the command to copy. */
+import type { ComponentChildren } from "preact";
+import { helpWords } from "../../../client/trouble-words.ts";
+import { adviceCommands, commandOf } from "../../../model/advice-words.ts";
+import type { Advice } from "../../../model/advice.ts";
+import type { Help } from "../../../model/trouble.ts";
+import { harmless } from "../../../model/unseen.ts";
+import type { DeploymentRow, TroubleRow } from "../picture/deployment-row.ts";
+import { usePropose } from "./changes.tsx";
+import { hrefOf } from "./route.ts";
+import { capital, sentence } from "./sentences.ts";
+import { Command, useAimed } from "./words.tsx";
+
+export function Trouble({ row, trouble }: { readonly row: DeploymentRow; readonly trouble: TroubleRow }) {
+  const helps = trouble.needs === "time" ? [] : trouble.helps;
+  return (
+    <>
+      <p>{sentence(trouble.what)}</p>
+      {helps.length > 0 && (
+        <p class="helps">
+          {helps.map((help) => (
+            <Helping key={help.kind} row={row} help={help} />
+          ))}
+        </p>
+      )}
+      {trouble.kind.startsWith("entrance-") && (
+        <p class="helps">
+          <Next {...trouble} />
+        </p>
+      )}
+    </>
+  );
+}
+
+/** What helps, where it comes in words. */
+export function Next({ next, command }: Pick<TroubleRow, "next" | "command">) {
+  const aimed = useAimed();
+  return <Worded words={aimed(next)} commands={command === undefined ? [] : [aimed(command)]} />;
+}
+
+function Worded({ words, commands }: { readonly words: string; readonly commands: readonly string[] }) {
+  const isOpenEnded = commands.some((command) => words.endsWith(command));
+  return <span>{withCommands(isOpenEnded ? capital(words) : sentence(words), commands)} </span>;
+}
+
+function Helping({ row, help }: { readonly row: DeploymentRow; readonly help: Help }) {
+  const propose = usePropose();
+  const aimed = useAimed();
+  const of = <span class="unseen"> ({row.label})</span>;
+  if (help.kind === "read-logs")
+    return (
+      <a class="button offer" href={hrefOf(help.deployment, "logs", help)}>
+        Read its log{of}
+      </a>
+    );
+  if (help.kind === "read-events")
+    return (
+      <a class="button offer" href={hrefOf(row.name)} onClick={showStory}>
+        See what happened{of}
+      </a>
+    );
+  if (help.kind === "restart" && propose !== undefined)
+    return (
+      <button type="button" class="offer" onClick={() => propose({ kind: "restart", deployment: row.name })}>
+        Restart it{of}
+      </button>
+    );
+  return (
+    <Worded words={aimed(harmless(helpWords(row.key, help)))} commands={commandsOf(row, help).map(aimed)} />
+  );
+}
+
+/** Where the story is on the page already, the link alone would do nothing. */
+function showStory(): void {
+  document.querySelector<HTMLElement>(".story summary")?.focus();
+}
+
+const isAdvice = (help: Help): help is Advice => help.kind in adviceCommands;
+
+function commandsOf(row: DeploymentRow, help: Help): readonly string[] {
+  if (!isAdvice(help)) return [];
+  const before: readonly Advice[] =
+    help.kind === "recover" ? [{ kind: "show-cohort", deployment: row.name }] : [];
+  return [...before, help].map((advice) => harmless(commandOf(advice)));
+}
+
+function withCommands(words: string, [command, ...later]: readonly string[]): ComponentChildren {
+  const at = command === undefined ? -1 : words.indexOf(command);
+  if (command === undefined || at < 0) return <>{words}</>;
+  return (
+    <>
+      {words.slice(0, at)}
+      <Command text={command} />
+      {withCommands(words.slice(at + command.length), later)}
+    </>
+  );
+}

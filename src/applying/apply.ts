@@ -1,0 +1,67 @@
+/** Makes the fleet have what is declared. What is refused for one declaration does not keep it from the others, but a quota judges all of them first. */
+import type { MusterClient } from "../client/muster-client.ts";
+import { refuseBlindPrune, type Declared } from "./declared.ts";
+import type { ApplyOptions, AreRunning, Key, Write } from "./kind.ts";
+import { kinds } from "./kinds.ts";
+import { joined, nothingWritten, writeEach, type SeveralWrites } from "./several-writes.ts";
+import { refuseUnreadPrune } from "./unread.ts";
+import { waitForAll } from "./waiting.ts";
+import { deploymentName } from "../model/spec.ts";
+
+const pruneWaitMs = 60_000;
+
+export interface Applied extends SeveralWrites {
+  /** Left over, and not pruned. */
+  readonly left: readonly Key[];
+}
+
+/** Throws only before the first write. Unless it has to prune, it resolves once the writes are accepted: `waitForAll` waits for more. */
+export async function apply(
+  client: MusterClient,
+  declared: Declared,
+  options: ApplyOptions = {},
+): Promise<Applied> {
+  if (options.prune === true) refuseBlindPrune(declared);
+  const works = await Promise.all(kinds.map((kind) => kind.work(client, declared, options)));
+  if (options.prune === true)
+    refuseUnreadPrune(
+      declared.coverage,
+      works.flatMap((work) => work.left),
+    );
+  const refusals = works.flatMap((work) => work.refusals);
+  if (refusals.length > 0) return { ...nothingWritten, refusals, left: works.flatMap((work) => work.left) };
+  const steps = works.flatMap((work) => work.steps);
+  let written = await writeEach(steps, (step) => step.write());
+  for (const work of works) if (!written.isCutOff) written = await work.finish(written);
+  const told = works.flatMap((work) => work.told ?? work.steps);
+  const places = new Map(told.map((key, at) => [deploymentName(key), at]));
+  const placeOf = ({ key }: Write): number => places.get(deploymentName(key)) ?? 0;
+  let done: SeveralWrites = {
+    ...written,
+    writes: written.writes.toSorted((a, b) => placeOf(a) - placeOf(b)),
+  };
+  const failures: unknown[] = [];
+  const waitUntilRunning: AreRunning = async (writes) => {
+    const { missed } = await waitForAll(client, writes, {
+      timeoutMs: pruneWaitMs,
+      signal: new AbortController().signal,
+    });
+    failures.push(...missed.map(({ failure }) => failure));
+    return missed.length === 0;
+  };
+  const areRunning: AreRunning = (more) =>
+    (options.areRunning ?? waitUntilRunning)(
+      [...done.writes, ...more].filter(({ end }) => end === undefined),
+    );
+  for (const work of works.toReversed()) {
+    // A renamed deployment stays until its successor runs.
+    const mayPrune = options.prune === true && done.refusals.length === 0;
+    const pruned = mayPrune ? await work.prune(areRunning) : { ...nothingWritten, refusals: work.heldUp };
+    done = joined(done, pruned);
+  }
+  const deleted = new Set(
+    done.writes.flatMap(({ key, end }) => (end === "deleted" ? deploymentName(key) : [])),
+  );
+  const left = works.flatMap((work) => work.left).filter((key) => !deleted.has(deploymentName(key)));
+  return { ...done, refusals: [...done.refusals, ...failures], left };
+}

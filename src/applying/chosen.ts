@@ -1,0 +1,46 @@
+/** A part of what the files declare, chosen by names. */
+import type { Declaration } from "../model/declaration.ts";
+import { deploymentName } from "../model/spec.ts";
+import type { Declared } from "./declared.ts";
+import { unusable } from "./failures.ts";
+
+/** Most names that a refusal lists. */
+const namedMax = 12;
+
+/**
+ * The named declarations, and unless `only` all that they wait for. A part says nothing of what is left over.
+ * Throws CommandFailure for a name that means none or several.
+ */
+export function chosen(
+  { declarations, composed }: Declared,
+  names: readonly string[],
+  { only = false }: { readonly only?: boolean } = {},
+): Declared {
+  const byName = new Map(declarations.map((one) => [deploymentName(one.spec), one]));
+  const taken = new Set(names.map((name) => named(declarations, name)));
+  // A set's loop comes to what is added meanwhile.
+  for (const { spec } of only ? [] : taken)
+    for (const other of Object.keys(spec.after ?? {}).flatMap((name) => byName.get(name) ?? []))
+      taken.add(other);
+  return {
+    declarations: declarations.filter((one) => taken.has(one)),
+    ...(composed === undefined ? {} : { composed }),
+  };
+}
+
+/** A Compose service whose name is none for a deployment has it as an alias. */
+function named(declarations: readonly Declaration[], name: string): Declaration {
+  const own = declarations.filter(({ spec }) => spec.name === name || deploymentName(spec) === name);
+  const found =
+    own.length > 0 ? own : declarations.filter(({ spec }) => spec.aliases?.includes(name) === true);
+  const [first, second] = found;
+  if (first !== undefined && second === undefined) return first;
+  if (first !== undefined) throw unusable(`${name} may be any of ${namesOf(found)}`, "name one of these");
+  throw unusable(`the files declare no ${JSON.stringify(name)}`, `name one of ${namesOf(declarations)}`);
+}
+
+function namesOf(declarations: readonly Declaration[]): string {
+  const names = declarations.slice(0, namedMax).map(({ spec }) => deploymentName(spec));
+  const more = declarations.length - names.length;
+  return `${names.join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+}

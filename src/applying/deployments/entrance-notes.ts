@@ -1,0 +1,94 @@
+/** Notes on host names that would lead nowhere: the fleet has no ingress, or somebody else has the name. */
+import { claimsOfSpec } from "../../model/entrance/claims.ts";
+import { blockOf, namespaceOf, settle, type Owners } from "../../model/entrance/owners.ts";
+import { entranceProgram } from "../../model/entrance/site.ts";
+import { entranceKey } from "../../model/entrance/status.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { isKnown } from "../../model/listed-deployment.ts";
+import { OwnersStore } from "../../client/entrance/owners-store.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { Note } from "../note.ts";
+import { hostMovesOf, type MoveFacts } from "./host-moves.ts";
+
+export interface HostSurvey extends Pick<MoveFacts, "live" | "isOperator"> {
+  readonly notesOf: (spec: DeploymentSpec) => readonly Note[];
+}
+
+const nothing: HostSurvey = { live: [], isOperator: false, notesOf: () => [] };
+
+/** A caller who cannot see the namespace `muster` only gets notes on conflicts within the namespaces of `specs`. */
+export async function surveyHosts(
+  client: MusterClient,
+  specs: readonly DeploymentSpec[],
+  pruned: readonly DeploymentView[] = [],
+): Promise<HostSurvey> {
+  const first = specs.find(({ programs }) => programs?.[entranceProgram] !== undefined);
+  if (first === undefined) return nothing;
+  const isDeclared = specs.some((spec) => deploymentName(spec) === entranceProgram);
+  if (!isDeclared && (await lacksIngress(client)))
+    return {
+      ...nothing,
+      notesOf: (spec) => (deploymentName(spec) === deploymentName(first) ? [{ kind: "no-entrance" }] : []),
+    };
+  const namespaces = [...new Set(specs.map(({ namespace }) => namespace))];
+  const store = new OwnersStore(client.stores, entranceKey);
+  const [{ role }, views] = await Promise.all([
+    client.self(),
+    Promise.all(namespaces.map((namespace) => client.deployments(namespace).catch(undefinedIfRefused))),
+    store.read().catch(undefinedIfRefused),
+  ]);
+  const live = views
+    .flatMap((some) => some ?? [])
+    .filter(isKnown)
+    .filter(({ status }) => status === "active");
+  const facts = { specs, live, pruned, isOperator: role === "operator" };
+  return { ...facts, notesOf: blockedNotes(facts, store.owners) };
+}
+
+function lacksIngress(client: MusterClient): Promise<boolean> {
+  return client.inspect(entranceKey).then(
+    ({ status }) => status !== "active",
+    (error: unknown) => {
+      if (error instanceof ProblemError) return error.problem.code === "not-found";
+      throw error;
+    },
+  );
+}
+
+function undefinedIfRefused(error: unknown): undefined {
+  if (error instanceof ProblemError) return undefined;
+  throw error;
+}
+
+/** Predicts the owners as the ingress will settle them. `stored` is undefined if the caller cannot read them. */
+function blockedNotes(facts: MoveFacts, stored: Owners | undefined): HostSurvey["notesOf"] {
+  const { specs, live, pruned } = facts;
+  const namespaces = new Set(specs.map(({ namespace }) => namespace));
+  const holders = [...(stored?.values() ?? [])].flatMap(({ places }) => Object.values(places));
+  const unheard = new Set(holders.filter((name) => !namespaces.has(namespaceOf(name))));
+  const settled = (owners: Owners, all: readonly DeploymentSpec[]): Owners =>
+    settle({ stored: owners, before: owners, claims: all.flatMap(claimsOfSpec), unheard, nowMs: Date.now() });
+  const before = live.map(({ spec }) => spec);
+  const owners = new Map(settled(stored ?? new Map(), before));
+  for (const { from, transfers } of hostMovesOf(facts))
+    for (const [host, namespace] of transfers)
+      if (owners.get(host)?.namespace === from.namespace) owners.set(host, { namespace, places: {} });
+  const replaced = new Set([...specs, ...pruned].map(deploymentName));
+  const after = settled(owners, [...before.filter((spec) => !replaced.has(deploymentName(spec))), ...specs]);
+  // Without the stored owners, nobody knows which of two old claims came first.
+  const doubtful = new Set(
+    stored === undefined
+      ? before.flatMap(claimsOfSpec).map((one) => `${one.deployment} ${one.site.host}`)
+      : [],
+  );
+  return (spec) =>
+    claimsOfSpec(spec).flatMap((claim): readonly Note[] => {
+      const { site, deployment } = claim;
+      const { takenBy, ...why } = blockOf(after, claim);
+      if (takenBy === undefined || doubtful.has(`${deployment} ${site.host}`)) return [];
+      const place = site.kind === "tls" ? `:${site.listen}` : site.path.replace(/^\/$/, "");
+      return [{ kind: "host-taken", host: site.host, name: `${site.host}${place}`, takenBy, ...why }];
+    });
+}

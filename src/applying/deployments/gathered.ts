@@ -1,0 +1,57 @@
+/** A shared volume is on one machine, and so is whoever mounts it, and whoever shares another volume with one of these. */
+import { isEverywhere } from "../../model/place.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { sharedVolumesOf } from "../../model/template.ts";
+import type { Key } from "../kind.ts";
+import type { Note } from "../note.ts";
+import type { ThereAlready } from "./there-already.ts";
+
+/** By the names of deployments: each gathering is told once, with the first of `specs` that is in it. */
+export function gatherings(
+  specs: readonly DeploymentSpec[],
+  there: ThereAlready,
+  going: readonly Key[],
+): ReadonlyMap<string, readonly Note[]> {
+  const applied = new Set([...specs, ...going].map(deploymentName));
+  const others = [...there.values()].filter((spec) => !applied.has(deploymentName(spec)));
+  const running = [...specs, ...others].filter(
+    ({ replicas, template }) => replicas > 0 && template.oneOff === undefined,
+  );
+  const mounts = running.flatMap((spec) => sharedVolumesOf(spec).map((volume) => ({ spec, volume })));
+  const byVolume = Map.groupBy(mounts, ({ volume }) => volume);
+  const told = new Set<DeploymentSpec>();
+  const notes = new Map<string, readonly Note[]>();
+  for (const first of specs) {
+    if (told.has(first) || first.replicas === 0 || sharedVolumesOf(first).length === 0) continue;
+    const members = new Set([first]);
+    const binding = new Set<string>();
+    // A set's loop comes to what is added meanwhile.
+    for (const member of members) {
+      told.add(member);
+      for (const volume of sharedVolumesOf(member)) {
+        const sharers = byVolume.get(volume) ?? [];
+        if (sharers.length > 1) binding.add(volume);
+        for (const { spec } of sharers) members.add(spec);
+      }
+    }
+    const note = noteOf(first, [...members], members.size > 1 ? [...binding] : sharedVolumesOf(first));
+    if (note !== undefined) notes.set(deploymentName(first), [note]);
+  }
+  return notes;
+}
+
+function noteOf(
+  first: DeploymentSpec,
+  members: readonly DeploymentSpec[],
+  shared: readonly string[],
+): Note | undefined {
+  const volumes = shared.map((volume) => volume.slice(first.namespace.length + 1));
+  if (members.length > 1) {
+    // A deployment that runs everywhere has one replica on that machine.
+    const counts = members.map(({ place, replicas }) => (isEverywhere(place) ? 1 : replicas));
+    const names = members.map(({ name }) => name);
+    return { kind: "gathered", names, volumes, replicas: counts.reduce((sum, count) => sum + count) };
+  }
+  const replicas = isEverywhere(first.place) ? "everywhere" : first.replicas;
+  return replicas === 1 ? undefined : { kind: "replicas-gathered", replicas, volumes };
+}

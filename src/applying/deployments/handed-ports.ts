@@ -1,0 +1,176 @@
+/**
+ * Deployments that cannot run beside one that is pruned, because they take over its published port, its volume or its quota.
+ * A new one is declared without replicas, the old one is deleted, and then the new one gets its replicas.
+ */
+import { tagsToAsk } from "../../model/images/pin.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { allVolumeMountsOf, imagesOf } from "../../model/template.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { allKnown } from "../../model/listed-deployment.ts";
+import { readAll } from "../../client/known-views.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { OpenQuestion } from "../failures.ts";
+import { nothingWritten, writeEach, type SeveralWrites } from "../several-writes.ts";
+import { portsInTheWay } from "./taken-ports.ts";
+import { withoutRoom } from "./within-quota.ts";
+import { deletion, type DeploymentWrite } from "./writes.ts";
+
+type Declare = (spec: DeploymentSpec) => Promise<DeploymentWrite>;
+
+export interface Handover {
+  /** Left over, and deleted before their successors start. */
+  readonly blockers: readonly DeploymentView[];
+  /** New deployments that need the port or the volume of a blocker. */
+  readonly successors: readonly DeploymentSpec[];
+  /** Other deployments that need the port or the quota of a blocker. */
+  readonly last: readonly DeploymentSpec[];
+}
+
+interface Facts {
+  readonly specs: readonly DeploymentSpec[];
+  readonly left: readonly DeploymentView[];
+  /** These need the quota of what is pruned. */
+  readonly afterDeletions: readonly DeploymentSpec[];
+  readonly isPruning: boolean;
+}
+
+/** Without pruning, only a new deployment with a blocker's port is held back. */
+export async function handoverOf(
+  client: MusterClient,
+  { specs, left, afterDeletions, isPruning }: Facts,
+): Promise<Handover> {
+  const holders = left.filter(({ desired, replicas }) => desired > 0 || replicas.length > 0);
+  const blockersOf = (spec: DeploymentSpec, before?: DeploymentView): readonly DeploymentView[] =>
+    holders.filter(
+      (holder) =>
+        portsInTheWay(spec, before, [holder]).length > 0 ||
+        (isPruning &&
+          before === undefined &&
+          writtenBy(spec).some((volume) => writtenBy(holder.spec).includes(volume))),
+    );
+  const candidates = specs.filter((spec) => spec.replicas > 0 && blockersOf(spec).length > 0);
+  const names = new Set(candidates.map(deploymentName));
+  const read = async () =>
+    (await client.deployments(undefined)).filter((one) => names.has(deploymentName(one)));
+  const views =
+    names.size === 0
+      ? []
+      : allKnown(await readAll(read), "it is not known whether it replaces another deployment");
+  const viewOf = (spec: DeploymentSpec) =>
+    views.find((view) => deploymentName(view) === deploymentName(spec));
+  const blocked = candidates.filter((spec) => blockersOf(spec, viewOf(spec)).length > 0);
+  const successors = blocked.filter((spec) => viewOf(spec) === undefined);
+  const inTheWay = new Set(blocked.flatMap((spec) => blockersOf(spec, viewOf(spec))));
+  return {
+    blockers: left.filter(
+      (view) => inTheWay.has(view) || afterDeletions.some(({ namespace }) => namespace === view.namespace),
+    ),
+    successors,
+    last: [...new Set([...afterDeletions, ...(isPruning ? blocked : [])])].filter(
+      (spec) => !successors.includes(spec),
+    ),
+  };
+}
+
+/** Returns the shared volumes that a service writes. Two database servers must not run on one. */
+function writtenBy({ namespace, template, job }: DeploymentSpec): readonly string[] {
+  const mounts = job === undefined ? allVolumeMountsOf(template) : [];
+  return mounts.flatMap(({ shared, readOnly, volume }) =>
+    shared === true && !readOnly ? `${namespace}/${volume}` : [],
+  );
+}
+
+async function newAmong(
+  client: MusterClient,
+  specs: readonly DeploymentSpec[],
+): Promise<readonly DeploymentSpec[]> {
+  if (specs.length === 0) return [];
+  const there = new Set((await client.deployments(undefined)).map(deploymentName));
+  return specs.filter((spec) => !there.has(deploymentName(spec)));
+}
+
+/**
+ * Returns the refusals of the deployments that are not tried, because their blockers stay. The fleet would take one that waits for
+ * another deployment or for data before it looks for room, and that one would wait for good.
+ */
+export function heldUp(
+  { blockers, successors, last }: Handover,
+  { afterDeletions, isPruning }: Facts,
+): readonly Error[] {
+  return [...successors, ...last].map((spec) => {
+    const name = deploymentName(spec);
+    const [taken] = portsInTheWay(spec, undefined, blockers);
+    if (taken === undefined && afterDeletions.includes(spec)) return withoutRoom(spec);
+    if (taken !== undefined && !isPruning) return new OpenQuestion({ kind: "may-give-way", name, ...taken });
+    const cause =
+      taken === undefined
+        ? "it writes a volume of a deployment that stays"
+        : `port ${taken.port} is that of ${taken.holder}, which stays`;
+    return new ProblemError({
+      code: "unplaceable",
+      message: `${name} was not ${successors.includes(spec) ? "created" : "changed"}: ${cause}`,
+      next: "correct what was refused, then apply again",
+    });
+  });
+}
+
+/** A successor cannot be tried beside its blocker. So at least its image has to exist before the blocker is deleted. */
+async function missingImages(
+  client: MusterClient,
+  { blockers, successors, last }: Handover,
+): Promise<readonly Error[]> {
+  const known = new Set(blockers.flatMap(({ spec }) => imagesOf(spec.template)));
+  const staying = blockers.map(deploymentName).join(", ");
+  const refusals: Error[] = [];
+  for (const spec of [...successors, ...last]) {
+    const tags = tagsToAsk(spec.template, false).filter((tag) => !known.has(tag));
+    for (const { image, digest, message = "its registry does not answer" } of tags.length === 0
+      ? []
+      : await client.tags(tags)) {
+      if (
+        digest !== undefined ||
+        (await client.image(image).then(
+          () => true,
+          () => false,
+        ))
+      )
+        continue;
+      refusals.push(
+        new ProblemError({
+          code: "not-found",
+          message: `${deploymentName(spec)} was not declared in place of ${staying}: the image ${image} was not found: ${message}`,
+          next: `correct the image; if only the machines have it, first delete ${staying} with muster delete`,
+        }),
+      );
+    }
+  }
+  return refusals;
+}
+
+/** Deletes the blockers, and then starts their successors. While one of them is refused, all stays as it was. */
+export async function handOver(
+  client: MusterClient,
+  handover: Handover,
+  declare: Declare,
+): Promise<SeveralWrites> {
+  const { blockers, successors, last } = handover;
+  const refusals = await missingImages(client, handover).catch((error: unknown) => [error]);
+  if (refusals.length > 0) return { ...nothingWritten, refusals };
+  const fresh = [...successors, ...(await newAmong(client, last))];
+  const waiting = await writeEach(fresh, (spec) => declare({ ...spec, replicas: 0 }));
+  if (waiting.refusals.length > 0) {
+    const made = waiting.writes.map(({ key }) => key);
+    const undone = waiting.isCutOff ? nothingWritten : await writeEach(made, (key) => deletion(client, key));
+    return { ...waiting, writes: [], refusals: [...waiting.refusals, ...undone.refusals] };
+  }
+  const deleted = await writeEach(blockers, (view) => deletion(client, view));
+  if (deleted.isCutOff) return deleted;
+  const started = await writeEach([...successors, ...last], declare);
+  return {
+    writes: [...started.writes, ...deleted.writes],
+    refusals: [...deleted.refusals, ...started.refusals],
+    isCutOff: started.isCutOff,
+    untried: started.untried,
+  };
+}

@@ -1,0 +1,239 @@
+/**
+ * Host names that move between deployments in one apply. The old deployment keeps a name until the new one has a ready replica.
+ * Both claim the name meanwhile, so the ingress switches in one step when the old claim ends.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { claimsOfSpec, hostItemsOf, withHosts } from "../../model/entrance/claims.ts";
+import { namespaceOf, placeOf, wildcardOver, type Claim } from "../../model/entrance/owners.ts";
+import { readSites } from "../../model/entrance/site.ts";
+import { entranceKey } from "../../model/entrance/status.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { programsBytesMax } from "../../model/programs.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { portsOf } from "../../model/template.ts";
+import { troublesOf } from "../../model/trouble.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { OwnersStore } from "../../client/entrance/owners-store.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { writeEach, type SeveralWrites } from "../several-writes.ts";
+import type { DeploymentWrite } from "./writes.ts";
+
+const readyWithinMs = 300_000;
+const pollMs = 250;
+/** A problem that depends on other machines may lag behind a change, so it must last this many polls. */
+const stuckPollsMax = 4;
+/** Time for every ingress replica to receive a change and to reload HAProxy, which it does once a second at most. */
+const propagationMs = 2_000;
+
+/** The names that one deployment hands over. */
+export interface HostMove {
+  /** The old deployment as it is declared at the end. A pruned one has no hosts here. */
+  readonly from: DeploymentSpec;
+  /** The same with the names that it hands over. */
+  readonly interim: DeploymentSpec;
+  readonly to: readonly DeploymentSpec[];
+  readonly hosts: readonly string[];
+  /** The hosts that leave the namespace altogether, each with its new namespace. */
+  readonly transfers: ReadonlyMap<string, string>;
+}
+
+export interface MoveFacts {
+  /** The specs that can start before anything is pruned. */
+  readonly specs: readonly DeploymentSpec[];
+  /** The active deployments of their namespaces. */
+  readonly live: readonly DeploymentView[];
+  readonly pruned: readonly DeploymentView[];
+  /** Only an operator can give a host to another namespace. */
+  readonly isOperator: boolean;
+  /** These must shrink before a quota admits the others. */
+  readonly shrinking?: readonly DeploymentSpec[];
+}
+
+const keyOf = ({ deployment, site }: Claim): string => `${deployment} ${site.host}${placeOf(site)}`;
+
+export function hostMovesOf({
+  specs,
+  live,
+  pruned,
+  isOperator,
+  shrinking = [],
+}: MoveFacts): readonly HostMove[] {
+  const finals = new Map(
+    [...live.map(({ spec }) => spec), ...pruned.map(({ spec }) => withHosts(spec, [])), ...specs].map(
+      (spec) => [deploymentName(spec), spec],
+    ),
+  );
+  const before = new Set(live.flatMap(({ spec }) => claimsOfSpec(spec)).map(keyOf));
+  const after = [...finals.values()].flatMap(claimsOfSpec);
+  const staying = new Set(after.map(keyOf));
+  // A claim that an interrupted apply has left waiting is not new, but has the very place that is given up.
+  const heirsOf = (lost: Claim): readonly DeploymentSpec[] => {
+    const { host } = lost.site;
+    const namespace = namespaceOf(lost.deployment);
+    const related = after.filter(({ site }) => site.host === host || site.host === wildcardOver(host));
+    const near = related.filter(({ deployment }) => namespaceOf(deployment) === namespace);
+    const heirs = (near.length > 0 || !isOperator ? near : related).filter(
+      (one) =>
+        !before.has(keyOf(one)) || (one.site.host === host && placeOf(one.site) === placeOf(lost.site)),
+    );
+    return specs.filter((spec) =>
+      heirs.some(({ deployment }) => deployment === deploymentName(spec) && deployment !== lost.deployment),
+    );
+  };
+  return live.flatMap((view): readonly HostMove[] => {
+    const from = finals.get(deploymentName(view));
+    if (from === undefined || from === view.spec) return [];
+    const handed = hostItemsOf(view.spec).flatMap((item) => {
+      const [claim] = claimsOfSpec(withHosts(view.spec, [item]));
+      if (claim === undefined || staying.has(keyOf(claim))) return [];
+      const { site } = claim;
+      const isServed = site.kind === "redirect" || (site.kind !== "closed" && view.running > 0);
+      const heirs = isServed ? heirsOf(claim) : [];
+      // The new template may have other ports.
+      const kept = "port" in site ? { ...item, port: site.port } : item;
+      return heirs.length === 0 ? [] : [{ item: kept, host: site.host, heirs }];
+    });
+    const to = [...new Set(handed.flatMap(({ heirs }) => heirs))];
+    const items = [...hostItemsOf(from), ...handed.map(({ item }) => item)];
+    const replicas = shrinking.includes(from) ? from.replicas : interimReplicas(from, view, to);
+    const interim = { ...withHosts(from, items), replicas };
+    const isValid =
+      readSites(items, portsOf(from.template)).faults.length === 0 &&
+      Buffer.byteLength(JSON.stringify(interim.programs)) <= programsBytesMax;
+    if (to.length === 0 || !isValid) return [];
+    const transfers = handed.flatMap(({ host, heirs: [heir] }) =>
+      heir === undefined || heir.namespace === from.namespace ? [] : [[host, heir.namespace] as const],
+    );
+    const hosts = [...new Set(handed.map(({ host }) => host))];
+    return [{ from, interim, to, hosts, transfers: new Map(transfers) }];
+  });
+}
+
+/** A deployment that is to stop serves until the move, unless a successor may need its published ports. */
+function interimReplicas(from: DeploymentSpec, view: DeploymentView, to: readonly DeploymentSpec[]): number {
+  const publishes = ({ template }: DeploymentSpec): boolean =>
+    portsOf(template).some(({ published }) => published !== undefined);
+  return from.replicas > 0 || (publishes(view.spec) && to.some(publishes))
+    ? from.replicas
+    : view.spec.replicas;
+}
+
+type Declare = (spec: DeploymentSpec) => Promise<DeploymentWrite>;
+
+/** Carries out the moves of one apply. The names of a move whose successor does not get ready stay where they are. */
+export class HostMoves {
+  readonly #client: MusterClient;
+  readonly #pending: Map<string, HostMove>;
+
+  constructor(client: MusterClient, moves: readonly HostMove[]) {
+    this.#client = client;
+    this.#pending = new Map(moves.map((move) => [deploymentName(move.from), move]));
+  }
+
+  /** Returns the spec to declare now in place of `spec`. */
+  current(spec: DeploymentSpec): DeploymentSpec {
+    return this.#pending.get(deploymentName(spec))?.interim ?? spec;
+  }
+
+  /** Completes the moves from the deployments in `written`, and returns `written` with their last responses. */
+  async complete(written: SeveralWrites, declare: Declare): Promise<SeveralWrites> {
+    const accepted = new Set(written.writes.map(({ key }) => deploymentName(key)));
+    const moves = [...this.#pending.values()].filter(({ from, to }) =>
+      [from, ...to].every((spec) => accepted.has(deploymentName(spec))),
+    );
+    const { ready, refusals } = await this.#switch(moves, declare);
+    const last = await writeEach(
+      ready.map(({ from }) => from),
+      declare,
+    );
+    const answers = new Map(last.writes.map(({ key, answer }) => [deploymentName(key), answer]));
+    const writes = written.writes.map((write) => {
+      const answer = answers.get(deploymentName(write.key));
+      return answer === undefined ? write : { ...write, answer: { ...answer, changed: true } };
+    });
+    return { ...last, writes, refusals: [...written.refusals, ...refusals, ...last.refusals] };
+  }
+
+  /** Completes the moves from deployments that are about to be deleted. Returns the reasons why they must stay. */
+  async beforePruning(): Promise<readonly unknown[]> {
+    const { refusals } = await this.#switch([...this.#pending.values()], async (spec) => ({
+      kind: "deployment",
+      key: spec,
+      answer: await this.#client.declare(spec, { createOnly: false }),
+    }));
+    return refusals;
+  }
+
+  async #switch(
+    moves: readonly HostMove[],
+    declare: Declare,
+  ): Promise<{ readonly ready: readonly HostMove[]; readonly refusals: readonly unknown[] }> {
+    const deadlineMs = performance.now() + readyWithinMs;
+    const ready: HostMove[] = [];
+    const refusals: unknown[] = [];
+    for (const move of moves)
+      try {
+        for (const heir of move.to) await untilServing(this.#client, move, heir, deadlineMs);
+        await transfer(this.#client, move);
+        ready.push(move);
+      } catch (error) {
+        refusals.push(error);
+        if (!(error instanceof ProblemError)) return { ready: [], refusals };
+      }
+    if (ready.length === 0) return { ready, refusals };
+    await sleep(propagationMs);
+    for (const { from } of ready) this.#pending.delete(deploymentName(from));
+    // An empty list of hosts keeps the replicas open to the ingress until every proxy has switched.
+    // A refusal of this write is left to the next one, which declares or deletes the deployment.
+    await writeEach(
+      ready.map(({ from, interim }) => ({
+        ...withHosts(from, hostItemsOf(from)),
+        replicas: interim.replicas,
+      })),
+      declare,
+    );
+    await sleep(propagationMs);
+    return { ready, refusals };
+  }
+}
+
+async function untilServing(
+  client: MusterClient,
+  { from, hosts }: HostMove,
+  heir: DeploymentSpec,
+  deadlineMs: number,
+): Promise<void> {
+  const wanted = claimsOfSpec(heir);
+  const name = deploymentName(heir);
+  const staying = (cause: string): ProblemError =>
+    new ProblemError({
+      code: "conflict",
+      message: `${deploymentName(from)} keeps ${hosts.join(", ")}, because ${name} ${cause}`,
+      next: `muster inspect ${name} shows its state; apply again once it runs`,
+    });
+  const needsReplica = heir.replicas > 0 && wanted.some(({ site }) => site.kind !== "redirect");
+  for (let stuckPolls = 0; stuckPolls < stuckPollsMax; await sleep(pollMs)) {
+    if (performance.now() > deadlineMs) throw staying(`is not ready after ${readyWithinMs / 60_000} minutes`);
+    const view = await client.inspect(heir).catch((error: unknown) => {
+      if (!(error instanceof ProblemError)) throw error;
+      if (error.problem.code === "not-found") throw staying("was deleted");
+    });
+    if (view === undefined) continue;
+    const claimed = new Set(claimsOfSpec(view.spec).map(keyOf));
+    if (wanted.every((claim) => claimed.has(keyOf(claim))) && (!needsReplica || view.running > 0)) return;
+    const isStuck = troublesOf(view, { nowMs: Date.now() }).some(({ needs }) => needs === "person");
+    stuckPolls = isStuck ? stuckPolls + 1 : 0;
+  }
+  throw staying("cannot start");
+}
+
+/** Skips the time for which a namespace keeps a dropped name. */
+async function transfer(client: MusterClient, { from, transfers }: HostMove): Promise<void> {
+  if (transfers.size === 0) return;
+  await new OwnersStore(client.stores, entranceKey).update((owners) => {
+    const next = new Map(owners);
+    for (const [host, namespace] of transfers)
+      if (owners.get(host)?.namespace === from.namespace) next.set(host, { namespace, places: {} });
+    return next;
+  });
+}

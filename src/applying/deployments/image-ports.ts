@@ -1,0 +1,89 @@
+/** The port of a host that names none, in a deployment without TCP ports: the one that its image exposes. */
+import { claimsOfSpec, hostItemsOf, lacksPort, withHosts } from "../../model/entrance/claims.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { portsOf } from "../../model/template.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { Note } from "../note.ts";
+
+export interface PortsFromImage {
+  readonly spec: DeploymentSpec;
+  readonly notes: readonly Note[];
+}
+
+export interface ImagePortOptions {
+  /** The lowest of several ports counts, as in Traefik, and a missing port is only a note. */
+  readonly isFromTraefik?: boolean;
+  /** The files are unchanged, so a host keeps its port even if the tag means another image now. */
+  readonly keepsPort?: boolean;
+}
+
+/** Returns the spec with a port in each host. Throws `invalid-spec` unless the image exposes exactly one. */
+export async function withImagePort(
+  client: MusterClient,
+  spec: DeploymentSpec,
+  { isFromTraefik = false, keepsPort = false }: ImagePortOptions = {},
+): Promise<PortsFromImage> {
+  const items = hostItemsOf(spec);
+  const lacking = items.find(lacksPort);
+  if (lacking === undefined || portsOf(spec.template).some(({ protocol }) => protocol === "tcp"))
+    return { spec, notes: [] };
+  const host = String(lacking["host"]);
+  const kept = keepsPort ? await declaredPort(client, spec, host) : undefined;
+  const exposed =
+    kept ??
+    (await exposedPorts(client, spec).catch(async (error: unknown) => {
+      if (!(error instanceof ProblemError)) throw error;
+      return (await declaredPort(client, spec, host)) ?? error;
+    }));
+  const [port, second] = exposed instanceof ProblemError ? [] : exposed;
+  if (port !== undefined && (second === undefined || isFromTraefik)) {
+    const resolved = withHosts(
+      spec,
+      items.map((item) => (lacksPort(item) ? { ...item, port } : item)),
+    );
+    const reason = `${host} gets the port ${port}, the lowest that the image exposes`;
+    return { spec: resolved, notes: second === undefined ? [] : [{ kind: "host-port", reason }] };
+  }
+  const cause =
+    exposed instanceof ProblemError
+      ? `the image's ports cannot be read: ${exposed.problem.message}`
+      : `the image exposes ${port === undefined ? "no TCP port" : `the ports ${exposed.join(", ")}`}`;
+  if (isFromTraefik) {
+    const reason = `${host} leads nowhere: its router names no port, and ${cause}; add the label loadbalancer.server.port`;
+    return { spec, notes: [{ kind: "host-port", reason }] };
+  }
+  throw new ProblemError({
+    code: "invalid-spec",
+    message: `${deploymentName(spec)}: ${host} needs a port: the deployment names none, and ${cause}`,
+    next: `say where the program listens, as in {host: ${host}, port: ${port ?? 80}}`,
+  });
+}
+
+/** Returns the TCP ports of the containers' images, in ascending order. */
+async function exposedPorts(client: MusterClient, { template }: DeploymentSpec): Promise<readonly number[]> {
+  const answers = await Promise.all(template.containers.map(({ image }) => client.imagePorts(image)));
+  const ports = answers
+    .flatMap((answer) => answer.exposedPorts)
+    .map((text) => Number(/^(\d{1,5})(?:\/tcp)?$/i.exec(text)?.[1]))
+    .filter((port) => port >= 1 && port <= 65_535);
+  return [...new Set(ports)].toSorted((a, b) => a - b);
+}
+
+/** Returns the port that the host has now with the same images, so that an unreachable registry does not stop an apply. */
+async function declaredPort(
+  client: MusterClient,
+  spec: DeploymentSpec,
+  host: string,
+): Promise<readonly number[] | undefined> {
+  const view = await client.inspect(spec).catch((error: unknown) => {
+    if (!(error instanceof ProblemError)) throw error;
+  });
+  const imagesOf = ({ template }: DeploymentSpec): string =>
+    template.containers.map(({ image }) => image).join();
+  if (view?.status !== "active" || imagesOf(view.spec) !== imagesOf(spec)) return undefined;
+  const ports = claimsOfSpec(view.spec).flatMap(({ site }) =>
+    site.host === host && "port" in site ? site.port : [],
+  );
+  return new Set(ports).size === 1 ? ports.slice(0, 1) : undefined;
+}

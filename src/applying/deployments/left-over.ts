@@ -1,0 +1,28 @@
+/** What an application had, and has no more: the deployments that its files named once. */
+import { deploymentsIn } from "../../model/declaration.ts";
+import { deploymentName } from "../../model/spec.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { allKnown, isKnown } from "../../model/listed-deployment.ts";
+import { readAll } from "../../client/known-views.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { Declared } from "../declared.ts";
+
+/** Of applications that the files are all of. What somebody has declared by other means carries another name, or none, and is never among them. */
+export async function leftOver(
+  client: MusterClient,
+  { declarations, composed, kept = [], whole = new Set() }: Declared,
+  isToPrune: boolean,
+): Promise<readonly DeploymentView[]> {
+  const named = new Set(
+    [...deploymentsIn(declarations), ...kept, ...(composed?.off ?? [])].map(deploymentName),
+  );
+  const namespaces = [...new Set([...whole].map((name) => name.slice(0, name.indexOf("/"))))];
+  const read = async () => {
+    const listed = await Promise.all(namespaces.map((namespace) => client.deployments(namespace)));
+    return listed.flat().filter((one) => one.status === "active" && !named.has(deploymentName(one)));
+  };
+  const others = isToPrune
+    ? allKnown(await readAll(read), "it is not known whether it is to be pruned")
+    : (await read()).filter(isKnown);
+  return others.filter((view) => whole.has(`${view.namespace}/${view.spec.application}`));
+}

@@ -1,0 +1,132 @@
+/** Tags that mean another image than the one that runs: what is said of them, and which of them a change brings. */
+import {
+  pinFor,
+  shortDigest,
+  tagsAskedMax,
+  tagsToAsk,
+  type Pin,
+  type TagAnswer,
+} from "../../model/images/pin.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { ApplyOptions, Key } from "../kind.ts";
+import type { MovedTag, Note } from "../note.ts";
+
+type PullOptions = Pick<ApplyOptions, "pull">;
+
+export interface MovedTags {
+  /** What goes along with the change. */
+  readonly pins: readonly Pin[];
+  /** Those of them that are other images than the wanted version has. */
+  readonly moved: readonly MovedTag[];
+  readonly notes: readonly Note[];
+}
+
+/** For planning and applying. */
+export async function tagsOfSpecs(
+  client: MusterClient,
+  specs: readonly DeploymentSpec[],
+  options: PullOptions,
+): Promise<(spec: DeploymentSpec) => MovedTags> {
+  const tagged = specs.filter(({ template }) => tagsToAsk(template, false).length > 0);
+  const views = await Promise.all(tagged.map((spec) => client.inspect(spec).catch(unlessRefused)));
+  const held = new Map(
+    views.flatMap((view) =>
+      view?.status === "active" ? [[deploymentName(view), view.pins ?? []] as const] : [],
+    ),
+  );
+  const heldBy = (spec: DeploymentSpec): readonly Pin[] => held.get(deploymentName(spec)) ?? [];
+  // No registry hears of an image that came from an archive.
+  const running = (spec: DeploymentSpec): readonly string[] =>
+    tagsToAsk(spec.template, false).filter((tag) => (pinFor(heldBy(spec), tag)?.origin ?? "node") !== "node");
+  const asked = (spec: DeploymentSpec): readonly string[] => [...wantedOf(spec, options), ...running(spec)];
+  const answers = await ask(client, tagged.flatMap(asked), options);
+  return (spec) => {
+    const own = answers.filter(({ image }) => asked(spec).includes(image));
+    return judged(own, wantedOf(spec, options), heldBy(spec));
+  };
+}
+
+/** For restarts: where a registry is silent, what ran runs again. */
+export async function tagsOfRestarts(
+  client: MusterClient,
+  views: readonly DeploymentView[],
+  options: PullOptions,
+): Promise<(view: DeploymentView) => MovedTags> {
+  const answers = await ask(
+    client,
+    views.flatMap(({ spec }) => wantedOf(spec, options)),
+    options,
+  );
+  return ({ spec, pins: held = [] }) => {
+    const wanted = wantedOf(spec, options);
+    const own = answers.filter(({ image }) => wanted.includes(image));
+    const tags = judged(own, wanted, held);
+    const kept = own.flatMap(({ image, digest }) =>
+      digest === undefined ? (pinFor(held, image) ?? []) : [],
+    );
+    return { ...tags, pins: [...tags.pins, ...kept] };
+  };
+}
+
+/** The same for one. What keeps it from being read is the restart's to say, unless somebody insists on a pull. */
+export async function tagsOfRestart(
+  client: MusterClient,
+  key: Key,
+  options: PullOptions,
+): Promise<MovedTags> {
+  const reading = client.inspect(key);
+  const view = await (options.pull === undefined ? reading.catch(unlessRefused) : reading);
+  return view === undefined ? judged([], [], []) : (await tagsOfRestarts(client, [view], options))(view);
+}
+
+/** What a write says beside its own notes. */
+export function tagNotes({ moved, notes }: MovedTags): readonly Note[] {
+  return [...moved.map((tag): Note => ({ kind: "image-brought", ...tag })), ...notes];
+}
+
+function wantedOf({ template }: DeploymentSpec, { pull }: PullOptions): readonly string[] {
+  return tagsToAsk(template, pull === undefined);
+}
+
+/** Resolves the tags at their registries. A refused request fails only with `pull`, and then before anything changes. */
+async function ask(
+  client: MusterClient,
+  tags: readonly string[],
+  { pull }: PullOptions,
+): Promise<readonly TagAnswer[]> {
+  const distinct = [...new Set(tags)];
+  const answers: TagAnswer[] = [];
+  // One batch after the other: the node asks the registries for a whole batch at once.
+  for (let from = 0; from < distinct.length; from += tagsAskedMax) {
+    const asking = client.tags(distinct.slice(from, from + tagsAskedMax));
+    answers.push(...((await (pull === undefined ? asking.catch(unlessRefused) : asking)) ?? []));
+  }
+  return answers;
+}
+
+function judged(answers: readonly TagAnswer[], wanted: readonly string[], held: readonly Pin[]): MovedTags {
+  const pins: Pin[] = [];
+  const moved: MovedTag[] = [];
+  const notes: Note[] = [];
+  for (const { image, digest, message = "its registry has not said" } of answers) {
+    const isWanted = wanted.includes(image);
+    if (digest === undefined) {
+      if (isWanted) notes.push({ kind: "tag-not-known", image, reason: message });
+      continue;
+    }
+    if (isWanted) pins.push({ image, digest, origin: "registry" });
+    const [before, after] = [shortDigest(pinFor(held, image)?.digest ?? digest), shortDigest(digest)];
+    if (before === after) continue;
+    if (isWanted) moved.push({ image, before, after });
+    else notes.push({ kind: "image-not-brought", image, before, after });
+  }
+  return { pins, moved, notes };
+}
+
+function unlessRefused(error: unknown): undefined {
+  if (error instanceof ProblemError) return undefined;
+  throw error;
+}

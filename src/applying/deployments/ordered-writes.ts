@@ -1,0 +1,105 @@
+/** Declarations that name the versions which they wait for. The stewards see to the rest, so an apply may die at any point. */
+import type { DeploymentName } from "../../model/ids.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { keepsData, sharedVolumesOf } from "../../model/template.ts";
+import { undeclaredVersion, type DeclaredOrder } from "../../model/version-order.ts";
+import type { WriteAnswer } from "../../client/muster-client.ts";
+import type { Sequence } from "./sequence.ts";
+import type { DeploymentWrite } from "./writes.ts";
+
+type Declare = (spec: DeploymentSpec, order: DeclaredOrder) => Promise<DeploymentWrite>;
+
+export class OrderedWrites {
+  readonly #sequence: Sequence;
+  readonly #declare: Declare;
+  readonly #differs: (spec: DeploymentSpec) => Promise<boolean>;
+  readonly #answers = new Map<DeploymentName, WriteAnswer | "refused">();
+  /** Declared before one of their prerequisites was. */
+  readonly #early = new Set<DeploymentName>();
+
+  /** `differs`: whether declaring it would begin a new version. */
+  constructor(sequence: Sequence, declare: Declare, differs: (spec: DeploymentSpec) => Promise<boolean>) {
+    this.#sequence = sequence;
+    this.#declare = declare;
+    this.#differs = differs;
+  }
+
+  /**
+   * Before `spec` is written: a deployment that has had one of its shared volumes alone is declared first, also when it waits for `spec`.
+   * Else the volume would begin empty.
+   */
+  async shareFirst(spec: DeploymentSpec, all: readonly DeploymentSpec[]): Promise<void> {
+    const wanted = sharedVolumesOf(spec);
+    if (wanted.length === 0 || !this.#sequence.hasOrder) return;
+    for (const other of all) {
+      const before = this.#sequence.viewOf(other)?.spec;
+      if (other === spec || before === undefined || this.#answers.has(deploymentName(other))) continue;
+      const isNew = (volume: string): boolean => !sharedVolumesOf(before).includes(volume);
+      const isFirst = sharedVolumesOf(other).some((volume) => wanted.includes(volume) && isNew(volume));
+      if (isFirst && this.#lacksAnswers(other)) await this.write(other);
+    }
+  }
+
+  async write(spec: DeploymentSpec): Promise<DeploymentWrite> {
+    const name = deploymentName(spec);
+    try {
+      const write = await this.#write(spec);
+      this.#answers.set(name, write.answer);
+      return write;
+    } catch (error) {
+      this.#answers.set(name, "refused");
+      throw error;
+    }
+  }
+
+  /** It is to be declared once more when its prerequisites are, and so are all that wait for it. */
+  isEarly(spec: DeploymentSpec): boolean {
+    return this.#early.has(deploymentName(spec));
+  }
+
+  async #write(spec: DeploymentSpec): Promise<DeploymentWrite> {
+    const sequence = this.#sequence;
+    const before = sequence.viewOf(spec);
+    const awaited = sequence.awaitedBy(spec, (other) => this.#hasNewVersion(other));
+    const refused = Object.keys(awaited).find((name) => this.#answers.get(name) === "refused");
+    if (refused !== undefined && (await this.#differs(spec)))
+      throw new ProblemError({
+        code: "conflict",
+        message: `${deploymentName(spec)} was not declared: it waits for ${refused}, which was refused`,
+        next: "correct what was refused, then apply again",
+      });
+    const afterVersions = Object.fromEntries(
+      Object.keys(awaited).map((name) => {
+        const answer = this.#answers.get(name);
+        const { templateHash, epoch, index } = typeof answer === "object" ? answer : undeclaredVersion;
+        return [name, { templateHash, epoch, index }];
+      }),
+    );
+    const again = sequence.runsAgain(spec) ? ({ runsAgain: true } as const) : {};
+    const write = await this.#declare(spec, { afterVersions, ...again });
+    const isEarly =
+      this.#lacksAnswers(spec) || sequence.prerequisitesOf(spec).some((one) => this.isEarly(one));
+    if (isEarly) this.#early.add(deploymentName(spec));
+    else this.#early.delete(deploymentName(spec));
+    if (before === undefined || before.templateHash === write.answer.templateHash) return write;
+    // A migrated schema does not go back, nor does data that a newer program has written.
+    const isLasting = sequence.isJob(spec) || spec.template.restart !== "always" || keepsData(spec.template);
+    const undoTo = before.rollout?.version;
+    return {
+      ...write,
+      ...(sequence.hasOrder ? { update: isLasting || undoTo === undefined ? {} : { undoTo } } : {}),
+      ...(Object.keys(awaited).length > 0 ? { awaits: awaited } : {}),
+    };
+  }
+
+  #lacksAnswers(spec: DeploymentSpec): boolean {
+    return this.#sequence.prerequisitesOf(spec).some((other) => !this.#answers.has(deploymentName(other)));
+  }
+
+  /** Also when that is not known yet. */
+  #hasNewVersion(spec: DeploymentSpec): boolean {
+    const answer = this.#answers.get(deploymentName(spec));
+    return typeof answer !== "object" || answer.templateHash !== this.#sequence.viewOf(spec)?.templateHash;
+  }
+}

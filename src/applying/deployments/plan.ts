@@ -1,0 +1,234 @@
+/** What applying would do to each deployment. */
+import type { JobSpec } from "../../model/jobs/job.ts";
+import { configNamesOf } from "../../model/config.ts";
+import { haveSameDigests } from "../../model/images/pin.ts";
+import { hashAlone } from "../../model/spec-version.ts";
+import { updateStopsFirst } from "../../model/stop-first.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { changesBeside } from "../../model/spec-changes.ts";
+import { hasSecrets } from "../../model/container/secret-file.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { imageWords, versionContents } from "../../model/template.ts";
+import type { DeploymentView, ReplicaView } from "../../model/views.ts";
+import { templateHashOf } from "../../wire/digest.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { differences, type Difference } from "../../manifest/differences.ts";
+import type { Declared } from "../declared.ts";
+import type { ApplyOptions, Plan } from "../kind.ts";
+import type { Note } from "../note.ts";
+import type { MovedTags } from "./moved-tags.ts";
+import { survey } from "./survey.ts";
+import { ownNetwork, portRefusals, portsInTheWay, publishedBy } from "./taken-ports.ts";
+import type { Prerequisites } from "../../model/order.ts";
+import { keepingNumber } from "../../model/scale.ts";
+import { isKnown } from "../../model/listed-deployment.ts";
+
+export interface DeploymentChange {
+  readonly kind: "deployment";
+  readonly namespace: string;
+  readonly name: string;
+  readonly action: "create" | "change" | "delete" | "none";
+  /** Replicas that would end and be started anew, because what they run changes. */
+  readonly replaced: number;
+  readonly desired: number;
+  readonly images: string;
+  readonly job?: JobSpec;
+  readonly fields: readonly Difference[];
+  /** Published ports that another deployment has. */
+  readonly takenPorts?: readonly { readonly port: string; readonly holder: string }[];
+  readonly notes: readonly Note[];
+  /** Where changes wait for each other: from 1, and those of one step go on side by side. */
+  readonly step?: number;
+  /** What its new version waits for. */
+  readonly awaits?: Prerequisites;
+  /** Of a job: its new version runs, or the one that has failed runs again. */
+  readonly runs?: "once" | "again";
+}
+
+export async function planDeployments(
+  client: MusterClient,
+  declared: Declared,
+  options: ApplyOptions,
+): Promise<Plan> {
+  const { specs, left, quota, sequence, tagsOf, notesOf } = await survey(client, declared, options);
+  const going = options.prune === true ? left : [];
+  const gone = new Set(going.map(deploymentName));
+  const sharers = (await sharersOf(client, specs))
+    .filter((view) => !gone.has(deploymentName(view)))
+    .map((view) => ({
+      ...view,
+      spec: specs.find((spec) => deploymentName(spec) === deploymentName(view)) ?? view.spec,
+    }));
+  const refusals = [...quota.refusals];
+  const changes = new Map<DeploymentSpec, DeploymentChange>();
+  /** Of those that get a new version. */
+  const steps = new Map<string, number>();
+  for (const written of sequence.inOrder(specs)) {
+    const spec = await asDeclared(client, written);
+    const { view, doubts = [] } = await existing(client, spec);
+    const tags = tagsOf(written);
+    const takenPorts = portsInTheWay(spec, view, sharers);
+    // A new deployment without replicas may wait for its predecessor's port.
+    if (view !== undefined || spec.replicas > 0) refusals.push(...portRefusals(spec, takenPorts, left));
+    const isOther = view === undefined || isOtherVersion(spec, view, tags);
+    const isAgain = !isOther && sequence.runsAgain(written);
+    const awaits =
+      isOther || isAgain ? sequence.awaitedBy(written, (one) => steps.has(deploymentName(one))) : {};
+    const before = Object.keys(awaits).map((name) => steps.get(name) ?? 0);
+    if (isOther || isAgain) steps.set(deploymentName(spec), 1 + Math.max(0, ...before));
+    changes.set(written, {
+      ...changeOf(spec, view, tags),
+      ...(isAgain ? ({ action: "change", runs: "again" } as const) : {}),
+      ...(isOther && view !== undefined && sequence.runsWhenDeclared(written)
+        ? ({ runs: "once" } as const)
+        : {}),
+      ...(before.length === 0 ? {} : { awaits }),
+      ...(takenPorts.length === 0 ? {} : { takenPorts }),
+      notes: [
+        ...doubts,
+        ...notesOf(written),
+        ...tags.notes,
+        ...outageNotes(spec, view, tags),
+        ...(!isOther && isReverted(view, templateHashOf(spec.template))
+          ? [{ kind: "ends-failure" } as const]
+          : []),
+      ],
+    });
+  }
+  return {
+    changes: [
+      ...numbered(
+        specs.flatMap((spec) => changes.get(spec) ?? []),
+        steps,
+      ),
+      ...going.map(deletionOf),
+    ],
+    left: options.prune === true ? [] : left,
+    refusals,
+  };
+}
+
+function numbered(
+  changes: readonly DeploymentChange[],
+  steps: ReadonlyMap<string, number>,
+): readonly DeploymentChange[] {
+  if (![...steps.values()].some((step) => step > 1)) return changes;
+  return changes
+    .map((one): DeploymentChange =>
+      one.action === "none" ? one : { ...one, step: steps.get(deploymentName(one)) ?? 1 },
+    )
+    .toSorted((a, b) => (a.step ?? 0) - (b.step ?? 0));
+}
+
+export async function asDeclared(client: MusterClient, spec: DeploymentSpec): Promise<DeploymentSpec> {
+  return hasSecrets(spec.template) ? client.sealed(spec) : spec;
+}
+
+/** Not by the hash that the deployment has: a restart is in it and in no declaration. */
+export function isOtherVersion(spec: DeploymentSpec, view: DeploymentView, { moved }: MovedTags): boolean {
+  return moved.length > 0 || templateHashOf(spec.template) !== templateHashOf(view.spec.template);
+}
+
+/** Returns whether the fleet still reports the failure of another template. Declaring the running template again ends that problem. */
+export function isReverted({ rollout }: DeploymentView, version: string): boolean {
+  return rollout?.failure !== undefined && hashAlone(rollout.failure.templateHash) !== version;
+}
+
+/** Returns the replicas that a new version replaces. Replicas stay when the files return to their template during an update. */
+function replacedBy(spec: DeploymentSpec, view: DeploymentView, tags: MovedTags): readonly ReplicaView[] {
+  const hash = templateHashOf(spec.template);
+  const names = configNamesOf(spec.template);
+  const configs = (view.spec.template.configs ?? []).filter(({ name }) => names.includes(name));
+  const contents = versionContents({ ...spec.template, configs });
+  const isKept = ({ templateHash }: ReplicaView): boolean => {
+    const former = view.rollout?.former.find((one) => one.templateHash === templateHash);
+    if (former === undefined || hashAlone(templateHash) !== hash || tags.moved.length > 0) return false;
+    return haveSameDigests(tags.pins, former.pins) && (former.contents ?? contents) === contents;
+  };
+  return view.replicas.filter((replica) => !isKept(replica));
+}
+
+function outageNotes(
+  spec: DeploymentSpec,
+  view: DeploymentView | undefined,
+  tags: MovedTags,
+): readonly Note[] {
+  if (view?.running !== 1 || !isOtherVersion(spec, view, tags)) return [];
+  const isReplaced = replacedBy(spec, view, tags).some(({ ready }) => ready);
+  const isInterrupted = isReplaced && updateStopsFirst(view.spec.template, keepingNumber(view.spec, spec));
+  return isInterrupted ? [{ kind: "stops-first" }] : [];
+}
+
+/** Deployments that may have a published port everywhere; none where each machine has its own. */
+async function sharersOf(
+  client: MusterClient,
+  specs: readonly DeploymentSpec[],
+): Promise<readonly DeploymentView[]> {
+  if (specs.every((spec) => publishedBy(spec).length === 0)) return [];
+  return (await ownNetwork(client)) === undefined
+    ? []
+    : (await client.deployments(undefined)).filter(isKnown);
+}
+
+/** What nobody in reach knows applying would create, too. */
+export async function existing(
+  client: MusterClient,
+  spec: DeploymentSpec,
+): Promise<{ readonly view?: DeploymentView; readonly doubts?: readonly Note[] }> {
+  try {
+    const view = await client.inspect(spec);
+    return view.status === "active" ? { view } : {};
+  } catch (error) {
+    if (error instanceof ProblemError && error.problem.code === "not-found") return {};
+    if (error instanceof ProblemError && error.problem.code === "no-quorum")
+      return { doubts: [{ kind: "not-known", reason: error.message }] };
+    throw error;
+  }
+}
+
+export function changeOf(
+  declared: DeploymentSpec,
+  view: DeploymentView | undefined,
+  tags: MovedTags,
+): Omit<DeploymentChange, "notes"> {
+  const spec = keepingNumber(view?.spec, declared);
+  const about = {
+    kind: "deployment",
+    namespace: spec.namespace,
+    name: spec.name,
+    desired: spec.replicas,
+    images: imageWords(spec.template),
+    ...(spec.job === undefined ? {} : { job: spec.job }),
+  } as const;
+  if (view === undefined) return { ...about, action: "create", replaced: 0, fields: [] };
+  const isOther = isOtherVersion(spec, view, tags);
+  const isRun = !isOther && spec.replicas === view.spec.replicas;
+  const isSameBeside = changesBeside(view.spec, spec).length === 0;
+  return {
+    ...about,
+    action: isRun && isSameBeside && view.heldUpdate === undefined ? "none" : "change",
+    replaced:
+      isOther && spec.job === undefined ? Math.min(spec.replicas, replacedBy(spec, view, tags).length) : 0,
+    fields: [
+      ...differences(view.spec, spec),
+      ...tags.moved.map(({ image, ...digests }) => ({ path: `digest of ${image}`, ...digests })),
+      ...(isOther || view.heldUpdate === undefined
+        ? []
+        : [{ path: "held update", before: view.heldUpdate.images }]),
+    ],
+  };
+}
+
+function deletionOf({ namespace, name, replicas, spec }: DeploymentView): DeploymentChange {
+  return {
+    kind: "deployment",
+    namespace,
+    name,
+    action: "delete",
+    replaced: replicas.length,
+    desired: 0,
+    images: imageWords(spec.template),
+    fields: [],
+    notes: [],
+  };
+}

@@ -1,0 +1,35 @@
+/** Published ports that are declared rightly and not reached: no machine has their address, or a firewall drops what comes for them. */
+import { absentPlaces, placeOf, type PortPlace } from "../../model/network/port-place.ts";
+import type { NetworkView } from "../../model/network/network-views.ts";
+import type { DeploymentSpec } from "../../model/spec.ts";
+import { portsOf } from "../../model/template.ts";
+import { ofFirewalls } from "../../model/trouble.ts";
+import { fleetNetworkView, isPublished } from "../../client/circumstances.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { Note } from "../note.ts";
+
+type Publisher = Pick<DeploymentSpec, "namespace" | "name" | "template">;
+
+/** How all machines stand, where it matters to any of these. */
+export async function networkFor(
+  client: MusterClient,
+  specs: readonly Publisher[],
+): Promise<NetworkView | undefined> {
+  if (!specs.some(isPublished)) return undefined;
+  return fleetNetworkView(client, { isNeeded: specs.some((spec) => placesOf(spec).length > 0) });
+}
+
+export function portNotes(spec: Publisher, network: NetworkView | undefined): readonly Note[] {
+  if (network === undefined) return [];
+  const walls = ofFirewalls(portsOf(spec.template), spec.template, network.nodes, new Set());
+  return [
+    ...absentPlaces(placesOf(spec), network.nodes).map((place): Note => ({ kind: "port-nowhere", place })),
+    ...walls.map((trouble): Note => ({ kind: "firewall", trouble })),
+  ];
+}
+
+function placesOf({ template }: Publisher): readonly PortPlace[] {
+  return portsOf(template)
+    .map(placeOf)
+    .filter(({ address }) => address !== undefined);
+}

@@ -1,0 +1,88 @@
+/**
+ * How deployments stand against their declarations, for a caller that looks again and again. Unlike a plan it asks no registry,
+ * and it tells a version that has failed from one that was never tried.
+ */
+import { hashAlone } from "../../model/spec-version.ts";
+import type { DeploymentSpec } from "../../model/spec.ts";
+import type { DeploymentView, ReplicaView } from "../../model/views.ts";
+import { templateHashOf } from "../../wire/digest.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { asDeclared, changeOf, existing, isOtherVersion, isReverted } from "./plan.ts";
+import { hasFailed } from "./sequence.ts";
+
+export interface Standing {
+  /** The hash of the declared template. */
+  readonly version: string;
+  /**
+   * What the fleet has. `other-fields`: the same template, with other fields or with the failure of a reverted version.
+   * `held`: the version waits for other deployments.
+   * `unknown`: its steward does not answer.
+   */
+  readonly has: "same" | "nothing" | "other-version" | "other-fields" | "held" | "unknown";
+  /** The paths of the fields that differ, without values. */
+  readonly fields: readonly string[];
+  /** Why the declared version has failed, as long as the fleet remembers it. */
+  readonly failure?: string;
+}
+
+/** A program that fails at its start has been running, too. */
+const settleMs = 5_000;
+
+/** Returns whether all replicas run the current version, or a job's run has succeeded. Replicas that began after `sinceMs` need a moment more. */
+export function isRunning(view: DeploymentView, sinceMs: number, nowMs: number): boolean {
+  const { spec, job, replicas, templateHash } = view;
+  if (view.freshness.source !== "steward" || view.heldUpdate !== undefined) return false;
+  if (spec.replicas === 0 || spec.job?.schedule !== undefined) return true;
+  if (spec.job !== undefined) return job?.last?.templateHash === templateHash && job.last.result === "ok";
+  const isGood = (one: ReplicaView): boolean =>
+    one.phase === "completed"
+      ? one.exitCode === 0
+      : one.ready && (one.sinceMs < sinceMs || Math.abs(nowMs - one.sinceMs) >= settleMs);
+  return (
+    view.awaits === undefined &&
+    replicas.filter((one) => one.templateHash === templateHash && isGood(one)).length >= view.desired
+  );
+}
+
+const noTags = { pins: [], moved: [], notes: [] };
+
+/** `listed` is its view in a list of deployments, which may lack one that is out of reach. */
+export async function standingOf(
+  client: MusterClient,
+  written: DeploymentSpec,
+  listed: DeploymentView | undefined,
+): Promise<Standing> {
+  const spec = await asDeclared(client, written);
+  const version = templateHashOf(spec.template);
+  const { view, doubts } =
+    listed?.status === "active" ? { view: listed, doubts: undefined } : await existing(client, spec);
+  if (view === undefined) return { version, has: doubts === undefined ? "nothing" : "unknown", fields: [] };
+  if (view.freshness.source !== "steward") return { version, has: "unknown", fields: [] };
+  if (hashAlone(view.heldUpdate?.templateHash ?? "") === version) return { version, has: "held", fields: [] };
+  const { action, fields } = changeOf(spec, view, noTags);
+  const isOther = isOtherVersion(spec, view, noTags);
+  const failure = failureOf(view, version, isOther);
+  return {
+    version,
+    has: isOther
+      ? "other-version"
+      : action === "none" && !isReverted(view, version)
+        ? "same"
+        : "other-fields",
+    fields: fields.map(({ path }) => path),
+    ...(failure === undefined ? {} : { failure }),
+  };
+}
+
+function failureOf(view: DeploymentView, version: string, isOther: boolean): string | undefined {
+  const { failure, status } = view.rollout ?? {};
+  // A held version never began, and a restart that went back has left the same template running.
+  const isOwn =
+    failure !== undefined && failure.wasHeld !== true && hashAlone(failure.templateHash) === version;
+  if (isOwn && (isOther || status === "paused")) return failure.cause;
+  // The next due time is another try.
+  if (isOther || view.spec.job?.schedule !== undefined || !hasFailed(view)) return undefined;
+  return view.job === undefined
+    ? "a replica has ended for good"
+    : `its run has failed: ${view.job.last?.reason ?? "it was ended"}`;
+}

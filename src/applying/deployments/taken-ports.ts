@@ -1,0 +1,78 @@
+/** Published ports that another deployment has claimed. A fixed port is open on all machines, so the later claim is refused. */
+import { ProblemError } from "../../model/problem.ts";
+import { claimedPlaces, isCovered, takenPortsProblem } from "../../model/network/port-claims.ts";
+import { areOne, placeWords, type PortPlace } from "../../model/network/port-place.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { portsOf } from "../../model/template.ts";
+import type { NodeNetworkView } from "../../model/network/network-views.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+
+/** Returns the network of the responding machine; undefined when it has none, knows none yet, or refuses the request. */
+export async function ownNetwork(client: MusterClient): Promise<NodeNetworkView | undefined> {
+  try {
+    const { nodes } = await client.network("node");
+    return nodes.find(({ block }) => block !== undefined);
+  } catch (error) {
+    if (error instanceof ProblemError) return undefined;
+    throw error;
+  }
+}
+
+/** Returns the ports that a declaration adds and another deployment has. */
+export function portsInTheWay(
+  spec: DeploymentSpec,
+  before: DeploymentView | undefined,
+  all: readonly DeploymentView[],
+): readonly { readonly port: string; readonly holder: string }[] {
+  const own = before === undefined ? [] : publishedBy(before.spec);
+  return publishedBy(spec)
+    .filter((port) => !isCovered(own, port))
+    .flatMap((port) => {
+      const holder = all.find(
+        (other) =>
+          deploymentName(other) !== deploymentName(spec) &&
+          other.status === "active" &&
+          publishedBy(other.spec).some((one) => areOne(one, port)),
+      );
+      return holder === undefined ? [] : [{ port: placeWords(port), holder: deploymentName(holder) }];
+    });
+}
+
+export function publishedBy({ template }: DeploymentSpec): readonly PortPlace[] {
+  return claimedPlaces(portsOf(template));
+}
+
+/** Returns the specs with those first that give a port up to another one. */
+export async function portsFreedFirst(
+  client: MusterClient,
+  specs: readonly DeploymentSpec[],
+): Promise<readonly DeploymentSpec[]> {
+  if (specs.length < 2 || specs.every((spec) => publishedBy(spec).length === 0)) return specs;
+  const listed: readonly ListedDeployment[] = await client.deployments(undefined).catch((error: unknown) => {
+    // The writes report the cause.
+    if (error instanceof ProblemError) return [];
+    throw error;
+  });
+  const views = listed.filter(isKnown);
+  const viewOf = (spec: DeploymentSpec): DeploymentView | undefined =>
+    views.find((view) => deploymentName(view) === deploymentName(spec));
+  const holders = new Set(
+    specs.flatMap((spec) => portsInTheWay(spec, viewOf(spec), views).map(({ holder }) => holder)),
+  );
+  return specs.toSorted(
+    (a, b) => Number(holders.has(deploymentName(b))) - Number(holders.has(deploymentName(a))),
+  );
+}
+
+/** Returns the refusal that the agent would give. A deployment that has left the files gives its port up when it is pruned. */
+export function portRefusals(
+  spec: DeploymentSpec,
+  taken: ReturnType<typeof portsInTheWay>,
+  left: readonly DeploymentView[],
+): readonly ProblemError[] {
+  const lasting = taken.filter(({ holder }) => !left.some((view) => deploymentName(view) === holder));
+  const problem = takenPortsProblem(spec, lasting);
+  return problem === undefined ? [] : [new ProblemError(problem)];
+}

@@ -1,0 +1,58 @@
+/** What the quotas of their namespaces say to all declarations together, before the first of them is written. */
+import { ProblemError } from "../../model/problem.ts";
+import { demandOf } from "../../model/quota/quota.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { Key } from "../kind.ts";
+
+export interface WithinQuota {
+  /** As they were given, but those that make room come first. */
+  readonly inOrder: readonly DeploymentSpec[];
+  /** They shrink, and so make room. */
+  readonly first: readonly DeploymentSpec[];
+  /** They need the room of what is pruned. */
+  readonly afterDeletions: readonly DeploymentSpec[];
+  /** One for each namespace whose quota would refuse a part. */
+  readonly refusals: readonly ProblemError[];
+}
+
+export async function withinQuota(
+  client: MusterClient,
+  specs: readonly DeploymentSpec[],
+  going: readonly Key[],
+): Promise<WithinQuota> {
+  const first: DeploymentSpec[] = [];
+  const afterDeletions: DeploymentSpec[] = [];
+  const refusals: ProblemError[] = [];
+  for (const [namespace, own] of Map.groupBy(specs, (spec) => spec.namespace)) {
+    const deleted = going.filter((key) => key.namespace === namespace).map(({ name }) => name);
+    const order = await client
+      .planQuota(namespace, { declared: own.map(demandOf), deleted })
+      .catch(refusalOf);
+    if (order instanceof ProblemError) {
+      refusals.push(order);
+      continue;
+    }
+    const named = (name: string): readonly DeploymentSpec[] => own.filter((spec) => spec.name === name);
+    first.push(...order.first.flatMap(named));
+    afterDeletions.push(...order.afterDeletions.flatMap(named));
+  }
+  const inOrder = [...new Set([...first, ...specs])].filter((spec) => !afterDeletions.includes(spec));
+  return { inOrder, first, afterDeletions, refusals };
+}
+
+function refusalOf(error: unknown): ProblemError {
+  if (!(error instanceof ProblemError)) throw error;
+  const { code } = error.problem;
+  if (code === "over-quota" || code === "no-quorum") return error;
+  throw error;
+}
+
+/** Of one of `afterDeletions`, where nothing is pruned after all. */
+export function withoutRoom(spec: DeploymentSpec): ProblemError {
+  return new ProblemError({
+    code: "over-quota",
+    message: `${deploymentName(spec)} was not declared: the quota has room for it only without what was to be pruned`,
+    next: "correct what was refused, then apply again",
+  });
+}

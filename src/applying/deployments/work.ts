@@ -1,0 +1,90 @@
+/** Declaring deployments: in which order, and with what around each. */
+import type { DeploymentSpec } from "../../model/spec.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { Declared } from "../declared.ts";
+import type { ApplyOptions, AreRunning, Work } from "../kind.ts";
+import { handOver, handoverOf, heldUp } from "./handed-ports.ts";
+import { HostMoves, hostMovesOf } from "./host-moves.ts";
+import { withMissing } from "./make-missing.ts";
+import { tagNotes } from "./moved-tags.ts";
+import { survey } from "./survey.ts";
+import { notMadeYet } from "./there-already.ts";
+import { deletion, type DeploymentWrite } from "./writes.ts";
+import type { DeclaredOrder } from "../../model/version-order.ts";
+import { joined, writeEach, type SeveralWrites } from "../several-writes.ts";
+import { OrderedWrites } from "./ordered-writes.ts";
+import { asDeclared, isOtherVersion } from "./plan.ts";
+
+export async function workOfDeployments(
+  client: MusterClient,
+  declared: Declared,
+  options: ApplyOptions,
+): Promise<Work> {
+  const { specs, left, there, quota, sequence, hosts, tagsOf, notesOf } = await survey(
+    client,
+    declared,
+    options,
+  );
+  const facts = { specs, left, afterDeletions: quota.afterDeletions, isPruning: options.prune === true };
+  const handover = await handoverOf(client, facts);
+  const { successors, last } = handover;
+  const moves = new HostMoves(
+    client,
+    hostMovesOf({
+      ...hosts,
+      specs: specs.filter((spec) => !successors.includes(spec) && !last.includes(spec)),
+      pruned: facts.isPruning ? left.filter((view) => !handover.blockers.includes(view)) : [],
+      shrinking: quota.first,
+    }),
+  );
+  const declare = async (spec: DeploymentSpec, order: DeclaredOrder): Promise<DeploymentWrite> => {
+    const tags = tagsOf(spec);
+    const missing = notMadeYet(declared.composed?.missing ?? [], spec, there);
+    const answer = await withMissing(spec, missing, () =>
+      client.declare(moves.current(spec), { createOnly: false, pins: tags.pins, ...order }),
+    );
+    return {
+      kind: "deployment",
+      key: spec,
+      answer,
+      job: spec.job,
+      notes: [...notesOf(spec), ...tagNotes(tags)],
+    };
+  };
+  const ordered = new OrderedWrites(sequence, declare, async (spec) => {
+    const view = sequence.viewOf(spec);
+    return (
+      view === undefined ||
+      sequence.runsAgain(spec) ||
+      isOtherVersion(await asDeclared(client, spec), view, tagsOf(spec))
+    );
+  });
+  const write = async (spec: DeploymentSpec): Promise<DeploymentWrite> => {
+    await ordered.shareFirst(spec, specs);
+    return ordered.write(spec);
+  };
+  const prune = async (areRunning: AreRunning): Promise<SeveralWrites> => {
+    const handed = await handOver(client, handover, write);
+    if (handed.isCutOff) return handed;
+    // These are told already: they only learn which versions they wait for.
+    const waiting = sequence.inOrder(specs).filter((spec) => ordered.isEarly(spec));
+    const done = joined(handed, { ...(await writeEach(waiting, write)), writes: [] });
+    const rest = left.filter((view) => !handover.blockers.includes(view));
+    if (done.refusals.length > 0 || rest.length === 0 || !(await areRunning(done.writes))) return done;
+    const refusals = await moves.beforePruning();
+    if (refusals.length > 0) return { ...done, refusals };
+    return joined(done, await writeEach(rest, (view) => deletion(client, view)));
+  };
+  return {
+    refusals: quota.refusals,
+    steps: sequence
+      .inOrder(quota.inOrder)
+      .filter((spec) => !successors.includes(spec) && !last.includes(spec))
+      .map((spec) => ({ namespace: spec.namespace, name: spec.name, write: () => write(spec) })),
+    told: quota.inOrder,
+    finish: (written) => moves.complete(written, write),
+    left,
+    prune,
+    heldUp: heldUp(handover, facts),
+  };
+}

@@ -1,0 +1,248 @@
+/** Manifests, folders of them and Compose files, read and checked. */
+import { readdir, realpath, stat } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
+import { namespaceDefault } from "../model/declaration.ts";
+import { ProblemError } from "../model/problem.ts";
+import { readAtMost } from "../client/bounded-input.ts";
+import { readCompose } from "../manifest/compose/compose.ts";
+import { isComposeText } from "../manifest/compose/files/detect.ts";
+import { isBelow, outsideWords, surroundingsOf } from "../manifest/compose/files/disk.ts";
+import { composeNames, findFiles, overrideNames } from "../manifest/compose/files/find.ts";
+import { shownPath } from "../manifest/compose/files/shown-path.ts";
+import type { Surroundings } from "../manifest/compose/files/surroundings.ts";
+import { manifestProblem } from "../manifest/manifest.ts";
+import type { Declared } from "./declared.ts";
+import { OpenQuestion, unusable } from "./failures.ts";
+import { parseManifests, type ManifestFile } from "./manifests.ts";
+import { isLfsPointer } from "./unread.ts";
+
+/** Most files of one folder, and most bytes of one of them: far over what a manifest may have. */
+const filesMax = 1_000;
+const fileBytesMax = 8 * 1024 * 1024;
+const depthMax = 16;
+/** Most files that are named in place of one that is not there. */
+const besideMax = 5;
+
+const manifestEnding = /\.(ya?ml|json)$/i;
+
+const composeNext = "correct the places named above; docs/reference/compose.md lists what is taken";
+
+/** A path of a file or of a folder of manifests, or content that lies on no disk. */
+export type Source = string | Content;
+
+export interface Content {
+  /** What stands before the line and column of a fault. */
+  readonly file: string;
+  /** What a sentence calls it, where that is not `file`. */
+  readonly called?: string;
+  open(): AsyncIterable<Uint8Array>;
+}
+
+export interface ReadOptions {
+  /** Where relative paths begin; the working directory without it. */
+  readonly folder?: string;
+  /** For files that others have written: no path or link in them leads out of this folder. */
+  readonly within?: string;
+  /** The files are a git checkout, and nobody adds to them: an unset variable and a Git LFS pointer are refused. */
+  readonly isCheckout?: boolean;
+  /** Gets each absolute path that the reader needs, whether it exists or not. */
+  readonly onAccess?: (path: string) => void;
+  /** The sources were found by their usual names, so the files with the other usual names were skipped. */
+  readonly areSourcesFound?: boolean;
+  /** Of manifests that name none, and in place of a Compose project's name. */
+  readonly namespace?: string | undefined;
+  /** The variables that Compose files see; none without it. */
+  readonly env?: Readonly<Record<string, string | undefined>>;
+  /** Variables for Compose files, in place of the `.env` beside them. */
+  readonly envFiles?: readonly string[];
+  /** Of Compose files: those that are switched on. */
+  readonly profiles?: readonly string[];
+  /** For a caller outside of the fleet: asks the fleet for its processor, as images name it. Only Compose files need it. */
+  readonly farArchitecture?: () => Promise<string>;
+  /** Gives up a source that stays silent. */
+  readonly signal: AbortSignal;
+}
+
+/** The paths that Compose takes where none is named; there may be none. */
+export function usualComposeFiles(options: ReadOptions): readonly string[] {
+  return findFiles(observedSurroundings(options));
+}
+
+/** Returns the disk as Compose files see it. Each file that they read is added to `read`. */
+export function observedSurroundings(options: ReadOptions, read: string[] = []): Surroundings {
+  const { env = {}, folder, within, onAccess } = options;
+  const disk = surroundingsOf(env, folder, within);
+  const accessed = (path: string): string => {
+    onAccess?.(path);
+    return path;
+  };
+  return {
+    ...disk,
+    look: (path) => disk.look(accessed(path)),
+    filesBelow: (path) => disk.filesBelow(accessed(path)),
+    read(path) {
+      const content = disk.read(accessed(path));
+      if (!content.ok) return content;
+      refuseLfsPointer(content.value, shownPath(path, disk.folder), options);
+      read.push(path);
+      return content;
+    },
+  };
+}
+
+function refuseLfsPointer(content: Uint8Array, name: string, { isCheckout }: ReadOptions): void {
+  if (isCheckout === true && isLfsPointer(new TextDecoder().decode(content.subarray(0, 64))))
+    throw unusable(`${name} is stored in Git LFS, which is not fetched`, "commit it as an ordinary file");
+}
+
+/** All declarations of all sources; throws when one of them is not right. */
+export async function readDeclarations(sources: readonly Source[], options: ReadOptions): Promise<Declared> {
+  const { folder = ".", namespace, within, isCheckout, envFiles = [], profiles = [] } = options;
+  const named: ManifestFile[] = [];
+  const found: ManifestFile[] = [];
+  const read: string[] = [];
+  const coverage = { roots: rootsOf(sources, options), read, folder: resolve(folder), within, isCheckout };
+  for (const source of sources) {
+    if (typeof source === "string") {
+      for (const file of await readPath(source, options)) {
+        const path = resolve(folder, file.file);
+        const real = await realpath(path).catch(() => path);
+        if (file.file === source) named.push(file);
+        // Links may lead to one file twice.
+        else if (!read.includes(real)) found.push(file);
+        read.push(real);
+      }
+    } else {
+      const { file, called = file } = source;
+      named.push({ file, text: await readBounded(source.open(), called, options) });
+    }
+  }
+  const hasCompose = named.some(({ text }) => isComposeText(text));
+  const isOfCompose = ({ text }: ManifestFile): boolean => hasCompose && isComposeText(text, true);
+  const manifests = [...named.filter((file) => !isOfCompose(file)), ...found];
+  const own = parseManifests(manifests, namespace ?? namespaceDefault);
+  if (!hasCompose) {
+    if (!own.ok) throw new ProblemError(own.error);
+    if (envFiles.length > 0 || profiles.length > 0) throw new OpenQuestion({ kind: "which-compose-file" });
+    return { declarations: own.value, coverage };
+  }
+  const architecture = await options.farArchitecture?.();
+  const composed = readCompose(
+    named.filter(isOfCompose).map(({ file = "-", text }) => ({ name: file, text })),
+    { envFiles, profiles, refusesUnset: isCheckout, ...(namespace === undefined ? {} : { namespace }) },
+    {
+      ...observedSurroundings(options, read),
+      ...(architecture === undefined ? {} : { architecture, isOutside: true }),
+    },
+  );
+  const faults = [...(composed.ok ? [] : composed.error), ...(own.ok ? [] : (own.error.places ?? []))];
+  if (!composed.ok || !own.ok) throw new ProblemError(manifestProblem(faults, composeNext));
+  const services = composed.value.specs.map((spec) => ({ kind: "deployment", spec }) as const);
+  return {
+    declarations: [...own.value, ...services],
+    whole: new Set([composed.value.project]),
+    composed: composed.value,
+    coverage,
+  };
+}
+
+function rootsOf(
+  sources: readonly Source[],
+  { folder = ".", areSourcesFound }: ReadOptions,
+): readonly string[] {
+  const paths = sources.flatMap((source) => (typeof source === "string" ? resolve(folder, source) : []));
+  const others = areSourcesFound === true ? [...composeNames, ...overrideNames] : [];
+  return paths.flatMap((path) => [path, ...others.map((name) => join(dirname(path), name))]);
+}
+
+/** Messages name a path as it was given; the system is asked for this one. */
+function onDisk(path: string, { folder, within, onAccess }: ReadOptions): string {
+  onAccess?.(resolve(folder ?? ".", path));
+  if (within !== undefined && !isBelow(resolve(folder ?? ".", path), within))
+    throw unusable(`${path} ${outsideWords}`);
+  return folder === undefined ? path : resolve(folder, path);
+}
+
+type PathFile = ManifestFile & { readonly file: string };
+
+async function readPath(path: string, options: ReadOptions): Promise<readonly PathFile[]> {
+  let current = path;
+  try {
+    const isFolder = (await Bun.file(onDisk(path, options)).stat()).isDirectory();
+    const names = isFolder ? await manifestsIn(path, [], options) : [path];
+    if (names.length === 0) throw unusable(`${path} holds no .yaml, .yml or .json file`);
+    if (names.length > filesMax) throw unusable(`${path} holds more than ${filesMax} manifests`);
+    const files: PathFile[] = [];
+    for (current of names) {
+      const text = await readBounded(onDisk(current, options), current, options);
+      refuseLfsPointer(text, current, options);
+      files.push({ file: current, text });
+    }
+    return files;
+  } catch (error) {
+    if (error instanceof Error && "code" in error && error.code === "ENOENT")
+      throw unusable(`there is no file ${current}`, await filesBeside(current, options));
+    if (error instanceof Error && "code" in error && typeof error.code === "string")
+      throw unusable(`cannot read ${current}: ${error.message}`);
+    throw error;
+  }
+}
+
+/** What may have been meant: `compose.yml` and `docker-compose.yaml` are easily taken for each other. */
+async function filesBeside(path: string, options: ReadOptions): Promise<string> {
+  const folder = dirname(path);
+  const names = await readdir(onDisk(folder, options)).catch(() => undefined);
+  if (names === undefined) return `there is no folder ${folder} either`;
+  const found = names.filter((name) => !name.startsWith(".") && manifestEnding.test(name)).toSorted();
+  const [first] = found;
+  if (first === undefined) return `${resolve(onDisk(folder, options))} has no .yaml, .yml or .json file`;
+  return `there is ${found
+    .slice(0, besideMax)
+    .map((name) => join(folder, name))
+    .join(", ")}`;
+}
+
+/** A stream whatever it is, such as the pipe of a shell's `<(command)`. */
+async function readBounded(
+  source: string | AsyncIterable<Uint8Array>,
+  name: string,
+  { signal }: ReadOptions,
+): Promise<Uint8Array> {
+  const bytes = await readAtMost(source, fileBytesMax, signal);
+  if (bytes === undefined) throw unusable(`${name} is larger than 8 MiB`);
+  return bytes;
+}
+
+/**
+ * Returns the manifests below a folder, sorted by path. Names that begin with a dot are skipped.
+ * `parents` are the real paths of the folders around it.
+ */
+async function manifestsIn(
+  directory: string,
+  parents: readonly string[],
+  options: ReadOptions,
+  visited = new Set<string>(),
+): Promise<readonly string[]> {
+  if (parents.length > depthMax) throw unusable(`${directory} lies more than ${depthMax} directories deep`);
+  const real = await realpath(onDisk(directory, options));
+  // A link to a folder around this one would bring in all its neighbors.
+  if (visited.has(real) || parents.some((parent) => isBelow(parent, real))) return [];
+  visited.add(real);
+  const entries = await readdir(real, { withFileTypes: true });
+  const paths: string[] = [];
+  for (const entry of entries.toSorted((a, b) => (a.name < b.name ? -1 : 1))) {
+    if (entry.name.startsWith(".")) continue;
+    const path = join(directory, entry.name);
+    const isFolder = entry.isSymbolicLink()
+      ? await leadsToFolder(join(real, entry.name), options)
+      : entry.isDirectory();
+    if (isFolder) paths.push(...(await manifestsIn(path, [...parents, real], options, visited)));
+    else if (manifestEnding.test(entry.name)) paths.push(path);
+  }
+  return paths;
+}
+
+async function leadsToFolder(link: string, { within }: ReadOptions): Promise<boolean> {
+  if (within !== undefined && !isBelow(link, within)) return false;
+  return (await stat(link).catch(() => undefined))?.isDirectory() === true;
+}

@@ -1,0 +1,96 @@
+/** Manifest files to declarations: all of them, or one problem that names every fault of every file. */
+import { defined } from "../model/assert.ts";
+import type { Declaration, DeclarationKind } from "../model/declaration.ts";
+import { ok, refused, type Outcome } from "../model/outcome.ts";
+import type { FilePlace, Problem } from "../model/problem.ts";
+import { deploymentName } from "../model/spec.ts";
+import { parseName } from "../manifest/fields.ts";
+import { formatPlace, manifestProblem } from "../manifest/manifest.ts";
+import { readSource, type Fault, type SourceDocument } from "../manifest/source.ts";
+import { kinds } from "./kinds.ts";
+
+export interface ManifestFile {
+  /** As the user named it; undefined for text without a file. */
+  readonly file?: string;
+  /** As bytes when nobody has looked yet whether it is text. */
+  readonly text: string | Uint8Array;
+}
+
+/** Known by what stands at their top. */
+const otherFormats = [
+  {
+    keys: ["apiVersion", "kind"],
+    message: "this is a Kubernetes manifest, which is not supported; write a Muster manifest",
+  },
+  // Those that are named themselves never come here: they belong together, and to a folder.
+  { keys: ["services"], message: "this is a Compose file, which is applied by its own name: -f FILE" },
+] as const;
+
+/** `namespace` is that of declarations that name none. */
+export function parseManifests(
+  files: readonly ManifestFile[],
+  namespace: string,
+): Outcome<readonly Declaration[], Problem> {
+  const declarations: Declaration[] = [];
+  const faults: Fault[] = [];
+  // Each kind has its own names.
+  const idOf = (kind: DeclarationKind, name: string): string => `${kind} ${name}`;
+  const seen = new Map<string, FilePlace>();
+  const documents = new Map<string, SourceDocument>();
+  for (const { file, text } of files) {
+    const source = readSource(text, file);
+    faults.push(...source.faults);
+    if (source.documents.length === 0 && source.faults.length === 0)
+      faults.push({
+        ...(file === undefined ? {} : { file }),
+        line: 1,
+        column: 1,
+        message: "there is no deployment in this file",
+      });
+    for (const document of source.documents) {
+      const other = otherFormats.find(({ keys }) => hasAll(document, keys));
+      if (other !== undefined) {
+        faults.push({ ...document.place([other.keys[0]], "key"), message: other.message });
+        continue;
+      }
+      const kind = defined(
+        kinds.find(({ marks }) => hasAll(document, marks)),
+        "a kind without marks",
+      );
+      const read = kind.read(document, namespace);
+      if (read.ok) declarations.push(read.value);
+      else faults.push(...read.error);
+      const name = read.ok ? deploymentName(read.value.spec) : nameOfFaulty(document.value, namespace);
+      if (name === undefined) continue;
+      const id = idOf(kind.name, name);
+      const place = document.place(["name"], "value");
+      const first = seen.get(id);
+      if (first !== undefined)
+        faults.push({
+          ...place,
+          message: `${name} is declared a second time, first at ${formatPlace(first)}`,
+        });
+      seen.set(id, first ?? place);
+      documents.set(id, document);
+    }
+  }
+  for (const kind of kinds) {
+    const placeOf = (name: string, field: string): FilePlace =>
+      documents.get(idOf(kind.name, name))?.place([field], "value") ?? {};
+    faults.push(...kind.faults(declarations, placeOf));
+  }
+  return faults.length === 0 ? ok(declarations) : refused(manifestProblem(faults));
+}
+
+function hasAll({ value }: SourceDocument, keys: readonly string[]): boolean {
+  return keys.every((key) => typeof value === "object" && value !== null && key in value);
+}
+
+/** What a document with faults means; undefined where its name or namespace is among these. */
+function nameOfFaulty(value: unknown, namespace: string): string | undefined {
+  if (typeof value !== "object" || value === null) return undefined;
+  const own = { namespace, ...value };
+  if (!("name" in own) || typeof own.name !== "string" || typeof own.namespace !== "string") return undefined;
+  const [name, space] = [parseName(own.name), parseName(own.namespace)];
+  return name.ok && space.ok ? deploymentName({ namespace: space.value, name: name.value }) : undefined;
+}

@@ -1,0 +1,53 @@
+/** What people should know of a change, though it keeps nothing from being applied. */
+import type { Blocked } from "../model/entrance/owners.ts";
+import type { PortPlace } from "../model/network/port-place.ts";
+import type { Trouble } from "../model/trouble.ts";
+
+/** The digests are short. */
+export interface MovedTag {
+  readonly image: string;
+  readonly before: string;
+  readonly after: string;
+}
+
+export type Note =
+  /** Nobody in reach knows whether it is there already. */
+  | { readonly kind: "not-known"; readonly reason: string }
+  /** No machine has the address of a published port. */
+  | { readonly kind: "port-nowhere"; readonly place: PortPlace }
+  | { readonly kind: "firewall"; readonly trouble: Trouble }
+  /** The label `metrics` makes no targets of its replicas. */
+  | { readonly kind: "not-scraped"; readonly reason: string }
+  /** The update stops the only replica before its successor starts. */
+  | { readonly kind: "stops-first" }
+  /** The template runs already, and declaring it again clears the failure of a version that was rolled back. */
+  | { readonly kind: "ends-failure" }
+  /** It has hosts, and the fleet has no entrance. */
+  | { readonly kind: "no-entrance" }
+  /** The port of a host was guessed, or is missing. */
+  | { readonly kind: "host-port"; readonly reason: string }
+  /** Another namespace or deployment has a host name. `name` includes the path or the port. */
+  | (Blocked & {
+      readonly kind: "host-taken";
+      readonly host: string;
+      readonly name: string;
+      readonly takenBy: string;
+    })
+  /** Shared volumes keep several deployments on one machine. */
+  | {
+      readonly kind: "gathered";
+      readonly names: readonly string[];
+      readonly volumes: readonly string[];
+      readonly replicas: number;
+    }
+  /** Shared volumes keep the replicas of this deployment on one machine. */
+  | {
+      readonly kind: "replicas-gathered";
+      readonly replicas: number | "everywhere";
+      readonly volumes: readonly string[];
+    }
+  /** A tag means another image, and the change brings it. */
+  | ({ readonly kind: "image-brought" } & MovedTag)
+  /** A tag means another image, which only `pull` brings. */
+  | ({ readonly kind: "image-not-brought" } & MovedTag)
+  | { readonly kind: "tag-not-known"; readonly image: string; readonly reason: string };

@@ -1,0 +1,112 @@
+/** Several paths of a checkout as one set of declarations: each Compose project is read alone, with its own variables and files. */
+import { lstatSync } from "node:fs";
+import { basename, dirname, join, resolve } from "node:path";
+import { deploymentsIn } from "../model/declaration.ts";
+import type { DeploymentName } from "../model/ids.ts";
+import { deploymentName, type DeploymentSpec } from "../model/spec.ts";
+import { sharedVolumesOf } from "../model/template.ts";
+import { isComposeText } from "../manifest/compose/files/detect.ts";
+import { composeNames, findFiles, overrideNames } from "../manifest/compose/files/find.ts";
+import type { Surroundings } from "../manifest/compose/files/surroundings.ts";
+import { formatPlace } from "../manifest/manifest.ts";
+import type { Declared } from "./declared.ts";
+import { unusable } from "./failures.ts";
+import { observedSurroundings, readDeclarations, type ReadOptions } from "./files.ts";
+import type { Key } from "./kind.ts";
+import type { Coverage } from "./unread.ts";
+
+export interface Projects {
+  readonly specs: readonly DeploymentSpec[];
+  /** Services that their profiles switch off. */
+  readonly off: readonly Key[];
+  /** Services whose hosts, if any, come from labels for Traefik. */
+  readonly routed: readonly DeploymentName[];
+  readonly notes: readonly string[];
+  readonly coverage: Coverage;
+}
+
+type CheckoutOptions = ReadOptions & { readonly folder: string };
+
+/** Throws the errors of all projects together. */
+export async function readProjects(paths: readonly string[], options: CheckoutOptions): Promise<Projects> {
+  const groups = groupsOf(paths, options);
+  const results = await Promise.allSettled(groups.map((sources) => readDeclarations(sources, options)));
+  const errors = results.flatMap((result): unknown[] =>
+    result.status === "rejected" ? [result.reason] : [],
+  );
+  if (errors.length > 0) throw errors.length === 1 ? errors[0] : new AggregateError(errors);
+  const all = results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
+  refuseOverlap(all, groups);
+  const { folder, within, isCheckout } = options;
+  return {
+    specs: all.flatMap(({ declarations }) => deploymentsIn(declarations)),
+    off: all.flatMap(({ composed }) => composed?.off ?? []),
+    routed: all.flatMap(({ composed }) => composed?.routed ?? []),
+    notes: all
+      .flatMap(({ composed }) => composed?.notes ?? [])
+      .map(({ message, ...place }) => `${formatPlace(place)}: ${message}`),
+    coverage: {
+      ...{ folder, within, isCheckout },
+      roots: paths.map((path) => resolve(folder, path)),
+      read: all.flatMap(({ coverage }) => coverage?.read ?? []),
+    },
+  };
+}
+
+/** Returns the sources of each Compose project, and all manifests as one more group. */
+function groupsOf(paths: readonly string[], options: CheckoutOptions): readonly (readonly string[])[] {
+  const surroundings = observedSurroundings(options);
+  const projects: string[][] = [];
+  const manifests: string[] = [];
+  for (const path of paths) {
+    const at = resolve(options.folder, path);
+    const text = surroundings.read(at);
+    const found = text.ok ? [] : findFiles({ ...surroundings, folder: at }, { searchesParents: false });
+    if (found.length > 0) refuseBrokenLinks(path, at, surroundings);
+    const last = projects.at(-1);
+    if (found.length > 0) projects.push(found.map((name) => join(path, name)));
+    else if (!text.ok || !isComposeText(text.value, last !== undefined)) manifests.push(path);
+    else if (last === undefined || beginsProject(path, last[0] ?? "")) projects.push([path]);
+    else last.push(path);
+  }
+  return [manifests, ...projects].filter((sources) => sources.length > 0);
+}
+
+/** Compose would take such a link for a missing file, and apply the project without it. */
+function refuseBrokenLinks(path: string, folder: string, surroundings: Surroundings): void {
+  for (const name of [...composeNames, ...overrideNames]) {
+    const file = join(folder, name);
+    if (surroundings.look(file) === undefined && lstatSync(file, { throwIfNoEntry: false }) !== undefined)
+      throw unusable(
+        `${join(path, name)} is a link to no file of the repository`,
+        "correct or remove the link",
+      );
+  }
+}
+
+/** `compose.yaml,prod/override.yaml` is one project, and `blog/compose.yaml,wiki/compose.yaml` are two. */
+function beginsProject(path: string, first: string): boolean {
+  const isMainFile = composeNames.includes(basename(path)) || basename(path) === basename(first);
+  return isMainFile && resolve(dirname(path)) !== resolve(dirname(first));
+}
+
+/** The groups share a namespace, so a name or a Compose project's volume that two of them use would be one. */
+function refuseOverlap(all: readonly Declared[], groups: readonly (readonly string[])[]): void {
+  const owners = new Map<string, string>();
+  for (const [at, { declarations, composed }] of all.entries()) {
+    const source = groups[at]?.join(",") ?? "";
+    const names = new Set([
+      ...declarations.map(({ spec }) => `the deployment ${deploymentName(spec)}`),
+      ...(composed?.specs ?? []).flatMap(sharedVolumesOf).map((volume) => `the volume ${volume}`),
+    ]);
+    for (const name of names) {
+      const owner = owners.get(name);
+      if (owner !== undefined)
+        throw unusable(
+          `${owner} and ${source} both declare ${name}`,
+          "rename one of the two, or make them one Compose project with include",
+        );
+      owners.set(name, source);
+    }
+  }
+}

@@ -1,0 +1,55 @@
+/** One change for each of several declarations. */
+import { ProblemError } from "../model/problem.ts";
+import { deploymentName } from "../model/spec.ts";
+import type { Key, Write } from "./kind.ts";
+
+/** A write that is yet to be made. */
+export interface Step extends Key {
+  write(): Promise<Write>;
+}
+
+export interface SeveralWrites {
+  readonly writes: readonly Write[];
+  /** Each says which declaration it is about. */
+  readonly refusals: readonly unknown[];
+  /** Nobody answers any more, or the caller has had enough: what was left was not tried. */
+  readonly isCutOff: boolean;
+  readonly untried: readonly Key[];
+}
+
+export const nothingWritten: SeveralWrites = { writes: [], refusals: [], isCutOff: false, untried: [] };
+
+/** One after the other, in this order; what is refused for one does not keep it from the others. */
+export async function writeEach<T extends Key>(
+  all: readonly T[],
+  write: (one: T) => Promise<Write>,
+): Promise<SeveralWrites> {
+  const writes: Write[] = [];
+  const refusals: unknown[] = [];
+  for (const [at, one] of all.entries()) {
+    try {
+      writes.push(await write(one));
+    } catch (error) {
+      refusals.push(named(one, error));
+      if (!(error instanceof ProblemError))
+        return { writes, refusals, isCutOff: true, untried: all.slice(at + 1) };
+    }
+  }
+  return { ...nothingWritten, writes, refusals };
+}
+
+export function joined(first: SeveralWrites, second: SeveralWrites): SeveralWrites {
+  return {
+    writes: [...first.writes, ...second.writes],
+    refusals: [...first.refusals, ...second.refusals],
+    isCutOff: first.isCutOff || second.isCutOff,
+    untried: [...first.untried, ...second.untried],
+  };
+}
+
+function named(key: Key, error: unknown): unknown {
+  const name = deploymentName(key);
+  if (!(error instanceof ProblemError) || error.problem.message.includes(name)) return error;
+  const message = `${name}: ${error.problem.message}`;
+  return new ProblemError({ ...error.problem, message }, { cause: error });
+}

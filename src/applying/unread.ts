@@ -1,0 +1,130 @@
+/**
+ * The guard against pruning a deployment whose file was only skipped. It knows none of the reader's rules: it lists everything
+ * below the sources and subtracts the files that were read, so it also covers a rule that is added later.
+ */
+import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
+import { basename, dirname, join, relative } from "node:path";
+import { labelOf } from "../model/label.ts";
+import { deploymentName } from "../model/spec.ts";
+import { isBelow } from "../manifest/compose/files/disk.ts";
+import { shownPath } from "../manifest/compose/files/shown-path.ts";
+import { readText } from "../manifest/plain-text.ts";
+import { readSource } from "../manifest/source.ts";
+import { unusable } from "./failures.ts";
+import type { Key } from "./kind.ts";
+
+/** All paths are absolute. */
+export interface Coverage {
+  /** The files and folders in which a declaration may be expected. They need not exist. */
+  readonly roots: readonly string[];
+  readonly read: readonly string[];
+  /** Messages name paths from here. */
+  readonly folder: string;
+  readonly within?: string | undefined;
+  readonly isCheckout?: boolean | undefined;
+}
+
+/** `reason` is a phrase that says why the content is unknown. */
+type Unread = { readonly path: string } & ({ readonly text: string } | { readonly reason: string });
+
+const entriesMax = 100_000;
+const fileBytesMax = 8 * 1024 * 1024;
+/** Also `web.yaml.tpl` and `web.jsonnet`, but no swap file of an editor. */
+const manifestLikeName = /\.(ya?ml|json)(?!\.sw.$)/i;
+const declaringKey = /\b(image|containers|services)["']?\s*:/;
+
+export function isLfsPointer(text: string): boolean {
+  return text.startsWith("version https://git-lfs.github.com/spec/");
+}
+
+/** Throws CommandFailure when something that was not read declares one of `left`, or may do so. */
+export function refuseUnreadPrune(coverage: Coverage | undefined, left: readonly Key[]): void {
+  if (coverage === undefined || left.length === 0) return;
+  for (const unread of unreadOf(coverage)) {
+    const key = "reason" in unread ? left[0] : left.find((one) => declares(unread, one));
+    if (key === undefined) continue;
+    const [name, path] = [deploymentName(key), shownPath(unread.path, coverage.folder)];
+    throw unusable(
+      "reason" in unread
+        ? `${name} would be deleted, but ${path} ${unread.reason} and may declare it`
+        : `${name} would be deleted, but ${path} declares it and is not among the files that are read`,
+      `make ${path} part of the files that are read, or remove it; if ${name} is no longer wanted, run muster delete ${name}`,
+    );
+  }
+}
+
+function* unreadOf({ roots, read, within, isCheckout }: Coverage): Generator<Unread> {
+  const seen = new Set<string>();
+  // A source may be a pipe.
+  for (const path of read.filter((one) => existsSync(one) && statSync(one).isFile())) {
+    // Compose skips an included file that is empty.
+    if (manifestLikeName.test(basename(path)) && readFileSync(path, "utf8").trim() === "")
+      yield { path, reason: "is empty" };
+    seen.add(realpathSync(path));
+  }
+  function* visit(path: string): Generator<Unread> {
+    if (!existsSync(path)) return yield { path, reason: "is a broken link" };
+    const stat = statSync(path);
+    if (!stat.isFile() && !stat.isDirectory()) return;
+    if (within !== undefined && !isBelow(path, within))
+      return yield { path, reason: "is a link out of the repository" };
+    const real = realpathSync(path);
+    if (seen.has(real)) return;
+    if (seen.add(real).size > entriesMax) return yield { path, reason: `is beyond ${entriesMax} files` };
+    if (stat.isFile()) return yield* unreadFile(path, stat.size);
+    const names = readdirSync(path).filter((name) => name !== ".git");
+    // Git has no empty folders.
+    if (names.length === 0 && (isCheckout === true || isListedSubmodule(real)))
+      yield { path, reason: "is a submodule that was not fetched" };
+    for (const name of names.toSorted()) yield* guarded(join(path, name));
+  }
+  function* guarded(path: string): Generator<Unread> {
+    try {
+      if (lstatSync(path, { throwIfNoEntry: false }) !== undefined) yield* visit(path);
+    } catch {
+      yield { path, reason: "cannot be read" };
+    }
+  }
+  for (const root of roots) yield* guarded(root);
+}
+
+/** A picture or a program is no declaration, unless its name says so. */
+function* unreadFile(path: string, size: number): Generator<Unread> {
+  const read = size > fileBytesMax ? undefined : readText(readFileSync(path));
+  const text = read?.unreadable === undefined ? read?.text : undefined;
+  if (text !== undefined && !isLfsPointer(text)) yield { path, text };
+  else if (manifestLikeName.test(basename(path)))
+    yield { path, reason: text === undefined ? "is too large or no text" : "is stored in Git LFS" };
+}
+
+function isListedSubmodule(path: string): boolean {
+  for (let top = dirname(path); ; top = dirname(top)) {
+    const file = join(top, ".gitmodules");
+    const listed = existsSync(file)
+      ? readFileSync(file, "utf8").matchAll(/^\s*path\s*=\s*"?(.*?)"?\s*$/gm)
+      : [];
+    if ([...listed].some(([, one]) => one === relative(top, path))) return true;
+    if (top === dirname(top)) return false;
+  }
+}
+
+/** Returns whether the text has a manifest or a Compose service for `key`. A template that is no valid YAML is searched for the name. */
+function declares({ path, text }: { readonly path: string; readonly text: string }, key: Key): boolean {
+  if (!declaringKey.test(text)) return false;
+  const { documents, faults } = readSource(text, path);
+  if (documents.some(({ value }) => namesIn(value, key.namespace).includes(key.name))) return true;
+  if (faults.length === 0 || !manifestLikeName.test(basename(path))) return false;
+  const names = text.matchAll(/\bname["']?\s*:\s*["']?([\w.-]+)|^[ \t]+["']?([\w.-]+)["']?:/gm);
+  return [...names].some(([, named, service = ""]) => labelOf(named ?? service) === key.name);
+}
+
+function namesIn(document: unknown, namespace: string): readonly string[] {
+  if (Array.isArray(document)) return document.flatMap((item) => namesIn(item, namespace));
+  const fields = new Map<string, unknown>(Object.entries(document ?? {}));
+  const [services, name] = [fields.get("services"), fields.get("name")];
+  if (typeof services === "object") return Object.keys(services ?? {}).map(labelOf);
+  const isManifest = fields.has("image") || fields.has("containers");
+  return isManifest && typeof name === "string" && (fields.get("namespace") ?? namespace) === namespace
+    ? [name]
+    : [];
+}

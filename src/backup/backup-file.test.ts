@@ -1,0 +1,107 @@
+import { describe, expect, test } from "bun:test";
+import { containerResourcesDefault, singleContainer } from "../model/template.ts";
+import { createFleet } from "../node/identity/found.ts";
+import { sha256Hex } from "../wire/digest.ts";
+import { backupBytesMax, readBackup, writeBackup, type Backup } from "./backup-file.ts";
+
+const { rootPem, issuingKeyPem, datagramKey } = await createFleet({ name: "muster", nowMs: Date.now() });
+const template = singleContainer({
+  image: "app:1",
+  command: ["sh", "-c", "echo ü"],
+  env: { A: "b\n" },
+  resources: containerResourcesDefault,
+});
+const backup: Backup = {
+  fleet: { rootPem, issuingKeyPem, datagramKey },
+  members: [{ name: "n1", addresses: ["10.0.0.1:7440"] }],
+  deployments: [
+    { epoch: 1, spec: { namespace: "default", name: "web", replicas: 3, template } },
+    { epoch: 7, spec: { namespace: "shop", name: "api", replicas: 0, template } },
+  ],
+  missing: ["shop/lost"],
+};
+const file = writeBackup(backup, undefined, 0);
+const encrypted = writeBackup(backup, "correct horse", 0);
+
+/** What reading it is refused with. */
+function refusal(bytes: Uint8Array, passphrase?: string): string {
+  try {
+    readBackup(bytes, "f", passphrase);
+  } catch (error) {
+    return error instanceof Error ? error.message : String(error);
+  }
+  return "none";
+}
+
+/** A backup with this content, and with a checksum that fits. */
+function withContent(change: (content: Record<string, unknown>) => unknown, version = 1): Uint8Array {
+  const text = Buffer.from(file).toString();
+  const content = JSON.stringify(change(JSON.parse(text.slice(text.indexOf("\n")))));
+  const header = { format: "muster-backup", version, sha256: sha256Hex(content) };
+  return Buffer.from(`${JSON.stringify(header)}\n${content}`);
+}
+
+describe("the file of a backup", () => {
+  test("holds what was written, in the clear and encrypted", () => {
+    expect(readBackup(file, "f", undefined)).toEqual(backup);
+    expect(readBackup(encrypted, "f", "correct horse")).toEqual(backup);
+    expect(Buffer.from(file).includes("PRIVATE KEY")).toBe(true);
+    for (const secret of ["PRIVATE KEY", "web", "app:1"])
+      expect(Buffer.from(encrypted).includes(secret)).toBe(false);
+  });
+
+  test("is refused when a part is missing or one bit is wrong", () => {
+    const end = file.indexOf(0x0a);
+    for (const length of [end + 1, end + 2, file.length / 2, file.length - 1])
+      expect(refusal(file.subarray(0, length))).toContain("damaged or not whole");
+    for (let at = end + 1; at < file.length; at += 97) {
+      const damaged = Buffer.from(file);
+      damaged[at] = (damaged[at] ?? 0) ^ 1;
+      expect(refusal(damaged)).toContain("damaged or not whole");
+    }
+  });
+
+  test("is told from other files, and from those of a newer format", () => {
+    const others = [
+      "",
+      "\n",
+      "{}\n",
+      "PK\u0003\u0004",
+      '{"format":"other","version":1}\n{}',
+      "x".repeat(9999),
+    ];
+    for (const other of others) expect(refusal(Buffer.from(other))).toBe("f is no backup of a fleet");
+    expect(refusal(file.subarray(0, 20))).toBe("f is no backup of a fleet");
+    expect(refusal(withContent((content) => content, 2))).toBe(
+      "f has format 2, and this version of Muster reads format 1",
+    );
+  });
+
+  test("opens with its passphrase alone", () => {
+    expect(refusal(encrypted)).toBe("f is encrypted");
+    expect(refusal(encrypted, "correct horse ")).toBe("the passphrase does not open f");
+  });
+
+  test("is refused when it holds what this version would lose", () => {
+    expect(
+      readBackup(
+        withContent((content) => content),
+        "f",
+        undefined,
+      ),
+    ).toEqual(backup);
+    const wrong = [
+      withContent((content) => ({ ...content, policies: [] })),
+      withContent((content) => ({ ...content, deployments: [{ epoch: 1, spec: { name: "web" } }] })),
+      withContent((content) => ({ ...content, deployments: [{ epoch: 0 }] })),
+      withContent(() => []),
+    ];
+    for (const bytes of wrong) expect(refusal(bytes)).toContain("does not know");
+  });
+
+  test("is not written larger than it can be read", () => {
+    const large = singleContainer({ image: "app:1", env: { A: "x".repeat(backupBytesMax) } });
+    const deployments = [{ epoch: 1, spec: { namespace: "n", name: "n", replicas: 1, template: large } }];
+    expect(() => writeBackup({ ...backup, deployments }, undefined, 0)).toThrow("a backup holds 32 MiB");
+  });
+});

@@ -1,0 +1,193 @@
+/**
+ * The file of a backup (docs/guides/backup.md): a line of JSON that says what it is, then its content as JSON,
+ * in the clear or encrypted with a passphrase.
+ */
+import { runFields } from "../wire/job.ts";
+import { createCipheriv, createDecipheriv, randomBytes, scryptSync } from "node:crypto";
+import * as v from "valibot";
+import type { AccessView } from "../model/rights/access.ts";
+import { ProblemError } from "../model/problem.ts";
+import type { NamedQuota } from "../model/quota/quota.ts";
+import type { IdentityFiles } from "../node/identity/identity.ts";
+import { peopleSchema, quotasSchema, type SavedDeployment } from "../node/identity/restored.ts";
+import { sha256Hex } from "../wire/digest.ts";
+import { keyChainSchema } from "../wire/key-chain.ts";
+import { pinsSchema } from "../wire/nouns.ts";
+import { specSchema } from "../server/bodies.ts";
+import { closedObject } from "../manifest/check.ts";
+import { checkDocument } from "../manifest/faults.ts";
+import { formatPath, type PathKey } from "../manifest/field-path.ts";
+import type { SavedStore } from "../model/store.ts";
+import { savedStoreSchema } from "../node/identity/saved-store.ts";
+
+/** What makes machines and invites of a fleet known to each other. */
+export type FleetKeys = Pick<IdentityFiles, "rootPem" | "issuingKeyPem" | "datagramKey" | "chain">;
+
+export interface Backup {
+  readonly fleet: FleetKeys;
+  /** Where its machines were: whoever restores it looks there for any that live. */
+  readonly members: readonly BackupMember[];
+  readonly deployments: readonly SavedDeployment[];
+  /** `NAMESPACE/NAME` of those whose declaration nobody could tell. */
+  readonly missing: readonly string[];
+  /** Absent where nobody has ever had access: 0.1.0 can restore such a backup. */
+  readonly people?: AccessView;
+  /** Absent where no namespace has one, for the same reason. */
+  readonly quotas?: readonly NamedQuota[];
+  /** Absent where there are none, likewise. */
+  readonly stores?: readonly SavedStore[];
+}
+
+export interface BackupMember {
+  readonly name: string;
+  readonly addresses: readonly string[];
+}
+
+const format = "muster-backup";
+/** Counts up with every change that an earlier program would misread. */
+const version = 1;
+/** Far over what fleets declare, and little enough to be read at once. */
+export const backupBytesMax = 32 * 1024 * 1024;
+const headerBytesMax = 4096;
+
+const newer = "restore it with the version that wrote it, or a newer one";
+
+const kindSchema = v.object({ format: v.literal(format), version: v.number() });
+const headerSchema = v.object({
+  sha256: v.string(),
+  encrypted: v.exactOptional(v.object({ salt: v.string(), nonce: v.string() })),
+});
+
+const pem = v.pipe(v.string(), v.maxLength(65_536));
+const contentSchema = closedObject({
+  fleet: closedObject({
+    rootPem: pem,
+    issuingKeyPem: pem,
+    datagramKey: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
+    chain: v.exactOptional(keyChainSchema),
+  }),
+  members: v.array(closedObject({ name: v.string(), addresses: v.array(v.string()) })),
+  deployments: v.array(
+    closedObject({
+      epoch: v.pipe(v.number(), v.safeInteger(), v.minValue(1)),
+      spec: specSchema,
+      pins: v.exactOptional(pinsSchema),
+      lastRun: v.exactOptional(v.object(runFields)),
+      isClosed: v.exactOptional(v.literal(true)),
+    }),
+  ),
+  missing: v.array(v.string()),
+  people: v.exactOptional(peopleSchema),
+  quotas: v.exactOptional(quotasSchema),
+  stores: v.exactOptional(v.array(savedStoreSchema)),
+});
+
+/** Throws ProblemError when it is larger than what can be read again. */
+export function writeBackup(backup: Backup, passphrase: string | undefined, savedAtMs: number): Uint8Array {
+  const { fleet, members, deployments, missing, people, quotas, stores } = backup;
+  const datagramKey = Buffer.from(fleet.datagramKey).toString("hex");
+  const { rootPem, issuingKeyPem, chain } = fleet;
+  // Where the keys have never changed, earlier releases can restore it, too.
+  const changes = chain === undefined || chain.changes.length === 0 ? {} : { chain };
+  const keys = { rootPem, issuingKeyPem, datagramKey, ...changes };
+  const content = Buffer.from(
+    `${JSON.stringify({ fleet: keys, members, deployments, missing, people, quotas, stores })}\n`,
+  );
+  const { bytes, ...encryption } =
+    passphrase === undefined ? { bytes: content } : encrypt(content, passphrase);
+  const savedAt = new Date(savedAtMs).toISOString();
+  const header = JSON.stringify({ format, version, savedAt, sha256: sha256Hex(bytes), ...encryption });
+  const file = Buffer.concat([Buffer.from(`${header}\n`), bytes]);
+  if (file.byteLength <= backupBytesMax) return file;
+  throw new ProblemError({
+    code: "unsupported",
+    message: `the declarations${stores === undefined ? "" : " and stores"} take ${Math.ceil(file.byteLength / 2 ** 20)} MiB, and a backup holds ${backupBytesMax / 2 ** 20} MiB`,
+    next: "keep large files of deployments and large values in an image or on a volume",
+  });
+}
+
+/** `name` is for people. Throws ProblemError when it is no backup, not whole, or not to be opened. */
+export function readBackup(file: Uint8Array, name: string, passphrase: string | undefined): Backup {
+  const end = file.subarray(0, headerBytesMax).indexOf(0x0a);
+  const firstLine = jsonOf(file.subarray(0, Math.max(0, end)));
+  const kind = v.safeParse(kindSchema, firstLine);
+  if (!kind.success) throw refusal(`${name} is no backup of a fleet`, "name a file that muster backup wrote");
+  if (kind.output.version !== version)
+    throw refusal(
+      `${name} has format ${kind.output.version}, and this version of Muster reads format ${version}`,
+      newer,
+    );
+  const header = v.safeParse(headerSchema, firstLine);
+  const bytes = file.subarray(end + 1);
+  if (!header.success || sha256Hex(bytes) !== header.output.sha256)
+    throw refusal(
+      `${name} is damaged or not whole: its content does not fit its checksum`,
+      "use another copy",
+    );
+  const { encrypted } = header.output;
+  const content = encrypted === undefined ? bytes : decrypted(bytes, encrypted, name, passphrase);
+  const checked = checkDocument(contentSchema, {
+    value: jsonOf(content),
+    place: (path: readonly PathKey[]) => ({ file: name, path: formatPath(path) }),
+  });
+  if (!checked.ok)
+    throw new ProblemError({
+      code: "invalid-request",
+      message: `${name} holds what this version of Muster does not know`,
+      places: checked.error,
+      next: newer,
+    });
+  const { fleet, ...rest } = checked.value;
+  const datagramKey = new Uint8Array(Buffer.from(fleet.datagramKey, "hex"));
+  return { fleet: { ...fleet, datagramKey }, ...rest };
+}
+
+function refusal(message: string, next: string): ProblemError {
+  return new ProblemError({ code: "invalid-request", message, next });
+}
+
+function jsonOf(bytes: Uint8Array): unknown {
+  try {
+    return JSON.parse(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString());
+  } catch {
+    return undefined;
+  }
+}
+
+/** 32 MiB and about a third of a second for each guess; part of the format. */
+const scryptCost = { N: 2 ** 15, r: 8, p: 3, maxmem: 64 * 1024 * 1024 };
+const tagBytes = 16;
+
+interface Encrypted {
+  readonly salt: string;
+  readonly nonce: string;
+}
+
+function encrypt(
+  content: Uint8Array,
+  passphrase: string,
+): { readonly bytes: Uint8Array; readonly encrypted: Encrypted } {
+  const [salt, nonce] = [randomBytes(16), randomBytes(12)];
+  const cipher = createCipheriv("aes-256-gcm", scryptSync(passphrase, salt, 32, scryptCost), nonce);
+  const bytes = Buffer.concat([cipher.update(content), cipher.final(), cipher.getAuthTag()]);
+  return { bytes, encrypted: { salt: salt.toString("base64"), nonce: nonce.toString("base64") } };
+}
+
+function decrypted(
+  bytes: Uint8Array,
+  encrypted: Encrypted,
+  name: string,
+  passphrase: string | undefined,
+): Uint8Array {
+  if (passphrase === undefined)
+    throw refusal(`${name} is encrypted`, "name the file that holds its passphrase with --passphrase-file");
+  const key = scryptSync(passphrase, Buffer.from(encrypted.salt, "base64"), 32, scryptCost);
+  try {
+    const nonce = Buffer.from(encrypted.nonce, "base64");
+    const decipher = createDecipheriv("aes-256-gcm", key, nonce, { authTagLength: tagBytes });
+    decipher.setAuthTag(bytes.subarray(-tagBytes));
+    return Buffer.concat([decipher.update(bytes.subarray(0, -tagBytes)), decipher.final()]);
+  } catch {
+    throw refusal(`the passphrase does not open ${name}`, "give the one that it was written with");
+  }
+}

@@ -1,0 +1,113 @@
+/**
+ * `muster internal-restore`: makes a machine the first member of the fleet of a backup.
+ * A child's work, as founding a fleet is: the file, its passphrase and the X.509 library would weigh on an agent for
+ * good.
+ */
+import { closeSync, constants, fstatSync, openSync, readFileSync } from "node:fs";
+import * as v from "valibot";
+import { ProblemError, type Problem } from "../model/problem.ts";
+import { issueNodeCertificate } from "../node/identity/certificates.ts";
+import { fingerprintOf, saveIdentity, type IdentityFiles } from "../node/identity/identity.ts";
+import type { JoinDial } from "../node/identity/join.ts";
+import { createKeyPem, nodeIdOfKey, publicKeyOf } from "../node/identity/keys.ts";
+import { restoredFiles } from "../node/identity/restored.ts";
+import { backupBytesMax, readBackup, type BackupMember, type FleetKeys } from "./backup-file.ts";
+
+const orderSchema = v.object({
+  /** Without one it is only looked at: whether it can be read, and whether its fleet is lost. */
+  dataDirectory: v.exactOptional(v.string()),
+  file: v.string(),
+  passphrase: v.exactOptional(v.string()),
+});
+export type RestoreOrder = Readonly<v.InferOutput<typeof orderSchema>>;
+
+/**
+ * The order comes on standard input; nothing does when the agent has ended meanwhile.
+ * A problem goes to standard output.
+ */
+export async function restoreMain(dial: JoinDial): Promise<number> {
+  const text = await Bun.stdin.text();
+  if (text === "") return 0;
+  try {
+    const { dataDirectory, file, passphrase } = v.parse(orderSchema, JSON.parse(text));
+    const { fleet, members, ...saved } = readBackup(readAll(file), file, passphrase);
+    const addresses = members.flatMap((member) => member.addresses);
+    if (dataDirectory === undefined) await refuseLiving(file, fingerprintOf(fleet.rootPem), members, dial);
+    else saveIdentity(dataDirectory, await newMember(fleet), restoredFiles({ ...saved, addresses }));
+    return 0;
+  } catch (error) {
+    const problem: Problem =
+      error instanceof ProblemError
+        ? error.problem
+        : { code: "internal", message: error instanceof Error ? error.message : String(error) };
+    await Bun.write(Bun.stdout, JSON.stringify(problem));
+    return 1;
+  }
+}
+
+function readAll(path: string): Uint8Array {
+  let file: number;
+  try {
+    // A named pipe would wait here for its writer.
+    file = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
+  } catch (error) {
+    throw new ProblemError({
+      code: "invalid-request",
+      message: `cannot read the backup: ${error instanceof Error ? error.message : String(error)}`,
+      next: "name a file that muster backup wrote with --restore",
+    });
+  }
+  try {
+    const stat = fstatSync(file);
+    if (stat.isFile() && stat.size <= backupBytesMax) return readFileSync(file);
+    throw new ProblemError({
+      code: "invalid-request",
+      message: stat.isFile()
+        ? `${path} is larger than any backup: ${Math.ceil(stat.size / 2 ** 20)} MiB`
+        : `${path} is no file`,
+      next: "name a file that muster backup wrote with --restore",
+    });
+  } finally {
+    closeSync(file);
+  }
+}
+
+/** For a machine to answer; those that are lost take all of it. */
+const reachMs = 2_000;
+
+/** Two fleets with the same keys would meet, and the older declarations win. */
+async function refuseLiving(
+  file: string,
+  fingerprint: string,
+  members: readonly BackupMember[],
+  dial: JoinDial,
+): Promise<void> {
+  const isMember = (address: string): Promise<boolean> =>
+    dial(address, { fingerprint, request: new Uint8Array(), timeoutMs: reachMs }).then(
+      () => true,
+      // Only who has proved to be of that fleet is asked, and says no to nothing.
+      (error: unknown) => error instanceof Error && "code" in error && error.code === "refused",
+    );
+  const asked = members.flatMap(({ name, addresses }) => addresses.map((address) => ({ name, address })));
+  const answers = await Promise.all(asked.map(({ address }) => isMember(address)));
+  const living = asked.filter((_, at) => answers[at]).map(({ name, address }) => `${name} (${address})`);
+  if (living.length === 0) return;
+  throw new ProblemError({
+    code: "conflict",
+    message: `nothing was restored: machines of the fleet in ${file} live: ${living.slice(0, 5).join(", ")}`,
+    next: "join them with an invite; or end what is left of the fleet there with muster down, and then restore it",
+  });
+}
+
+/** A node of its own, certified as one that joins is: of two machines restored from one file, neither is the other. */
+async function newMember(fleet: FleetKeys): Promise<IdentityFiles> {
+  const keyPem = createKeyPem();
+  const certificatePem = await issueNodeCertificate({
+    id: nodeIdOfKey(keyPem),
+    publicKey: publicKeyOf(keyPem),
+    rootPem: fleet.rootPem,
+    issuingKeyPem: fleet.issuingKeyPem,
+    nowMs: Date.now(),
+  });
+  return { keyPem, certificatePem, ...fleet };
+}

@@ -1,0 +1,37 @@
+/** The stores of a fleet, for a backup. */
+import { ProblemError } from "../model/problem.ts";
+import { storeName, storeWords, type SavedStore } from "../model/store.ts";
+import type { StoreClient } from "../client/store-client.ts";
+
+export interface SavedStores {
+  readonly stores: readonly SavedStore[];
+  /** As a member knew them last. */
+  readonly stale: readonly string[];
+  readonly missing: readonly string[];
+}
+
+/** Throws ProblemError when a steward does not answer, unless that is expected. */
+export async function savedStores(client: StoreClient, isPartial: boolean): Promise<SavedStores> {
+  const told = { stores: new Array<SavedStore>(), stale: new Array<string>(), missing: new Array<string>() };
+  for (const key of await client.list()) {
+    const words = `${storeWords}${storeName(key)}`;
+    try {
+      const saved = await client.saved(key, { stale: isPartial }).catch(unlessAbsent);
+      if (saved !== undefined) told.stores.push(saved.store);
+      if (saved?.isStale === true) told.stale.push(words);
+    } catch (error) {
+      if (!(error instanceof ProblemError) || !["no-quorum", "no-steward"].includes(error.problem.code))
+        throw error;
+      const message = `no backup was written: ${error.problem.message}`;
+      const next = "bring its voters back; or take what is known with --partial";
+      if (!isPartial) throw new ProblemError({ code: error.problem.code, message, next });
+      told.missing.push(words);
+    }
+  }
+  return told;
+}
+
+function unlessAbsent(error: unknown): undefined {
+  if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
+  throw error;
+}

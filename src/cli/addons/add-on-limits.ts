@@ -1,0 +1,49 @@
+/** The limits that add-ons get in a namespace with a quota, which refuses containers without limits. docs/guides/add-ons.md lists them. */
+import { limitedResources, limitsOf, type LimitedResource, type Quota } from "../../model/quota/quota.ts";
+import type { ContainerTemplate, DeploymentSpec } from "../../model/spec.ts";
+
+const mib = 1024 * 1024;
+
+type Limits = Readonly<Record<LimitedResource, number>>;
+
+const usualLimits: Limits = { cpuMillis: 250, memoryBytes: 256 * mib };
+
+/** By `ADD-ON/CONTAINER`. Files in a tmpfs or in /dev/shm count as memory of the container that writes them. */
+const otherLimits: Readonly<Record<string, Limits>> = {
+  "entrance/proxy": { cpuMillis: 1_000, memoryBytes: 512 * mib },
+  "gitops/git": { cpuMillis: 250, memoryBytes: 640 * mib },
+};
+
+/** About the use at rest. Without a reservation a container would reserve its whole limit on the machine. */
+const reserved: Limits = { cpuMillis: 10, memoryBytes: 64 * mib };
+
+/**
+ * Returns the spec with a limit for each resource that the quota bounds. An add-on that already runs without such a limit stays so:
+ * the quota allows that, and a limit would replace its replicas.
+ */
+export function withLimits(
+  addOn: string,
+  spec: DeploymentSpec,
+  quota: Quota,
+  before: DeploymentSpec | undefined,
+): DeploymentSpec {
+  const unlimited =
+    before === undefined || before.replicas === 0 ? [] : (limitsOf(before.template).unlimited ?? []);
+  const bounded = limitedResources.filter((one) => quota[one] !== undefined && !unlimited.includes(one));
+  const limited = (container: ContainerTemplate): ContainerTemplate => {
+    const { cpuMillis, memoryBytes } = otherLimits[`${addOn}/${container.name}`] ?? usualLimits;
+    const resources = {
+      ...container.resources,
+      ...(bounded.includes("cpuMillis") ? { cpuMillis, reservedCpuMillis: reserved.cpuMillis } : {}),
+      ...(bounded.includes("memoryBytes") ? { memoryBytes, reservedMemoryBytes: reserved.memoryBytes } : {}),
+    };
+    return { ...container, resources };
+  };
+  const { initContainers, containers } = spec.template;
+  const template = {
+    ...spec.template,
+    initContainers: initContainers.map(limited),
+    containers: containers.map(limited),
+  };
+  return { ...spec, template };
+}

@@ -1,0 +1,176 @@
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { personAt } from "../../../test/callers.ts";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { configNamesOf } from "../../model/config.ts";
+import { limitsOf } from "../../model/quota/quota.ts";
+import { removalMarkerKey } from "../../model/store.ts";
+import type { Shipped } from "../../addons/shipped.ts";
+import { shippedPrograms } from "../../addons/table.ts";
+import { tasks } from "../../addons/tasks/tasks.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import { runAgainst } from "../cli-bench.ts";
+import { additionOf } from "./added.ts";
+
+let node: MemoryNode;
+beforeEach(async () => void (node = await createMemoryNode()));
+afterEach(() => node.close());
+
+test("a program is added, changed, listed and removed", async () => {
+  expect(await node.muster("add tasks port=8001 token=-", "sesame\n")).toMatchObject({
+    code: 0,
+    out: "tasks/tasks: running, 1 replica\n",
+  });
+  const changed = await node.muster("add tasks max-tasks=5");
+  expect(changed.errors).toContain("kept as before: port, token");
+  const { out } = await node.muster("inspect tasks/tasks --manifest");
+  for (const part of ["image: muster\n", "port=8001", "max-tasks=5", "/run/secrets/token"])
+    expect(out).toContain(part);
+  expect(out).not.toContain("sesame");
+  const file = join(node.directory, "token");
+  for (const saved of ["\ufeffsesame\r\n", "sesame \n", "\nsesame\r\r"]) {
+    writeFileSync(file, saved);
+    expect((await node.muster(`add tasks token=@${file} --json`)).out).toContain('"changed": false');
+  }
+  expect((await node.muster("add tasks token= --manifest")).out).not.toContain("/run/secrets");
+
+  expect((await node.muster("add tasks -n shop")).code).toBe(0);
+  expect((await node.muster("add")).out).toContain("shop/tasks 1/1, tasks/tasks 1/1");
+  expect((await node.muster("remove tasks")).errors).toContain("more than once");
+  expect((await node.muster("remove shop/tasks")).out).toBe("shop/tasks: gone\n");
+  expect((await node.muster("remove tasks")).out).toBe("tasks/tasks: gone\n");
+});
+
+test("a program's store goes only with --data", async () => {
+  const { stores } = new MusterClient(node.socketPath);
+  const store = { namespace: "tasks", name: "tasks" };
+  await node.muster("add tasks");
+  await stores.put(store, "seen", "1");
+  expect((await node.muster("remove tasks")).out).toContain("its store stays");
+  expect(await stores.get(store, "seen")).toBeDefined();
+  await node.muster("add tasks");
+  expect((await node.muster("remove tasks --data")).out).toContain("its store is deleted");
+  expect(await stores.get(store, "seen")).toBeUndefined();
+  await node.muster("add tasks --name other");
+  expect((await node.muster("remove other --data")).out).toBe("tasks/other: gone\n");
+});
+
+test("what is wrong is named, without the value, and changes nothing", async () => {
+  const refusals = [
+    ["add task", "did you mean tasks?"],
+    ["add tasks prot=1", "did you mean port?"],
+    ["add tasks port=sesame", "port: expected a whole number"],
+    ["add tasks sesame", "word 1 after tasks is not KEY=VALUE"],
+    ["add tasks port=1 port=2", "given twice"],
+    ["add tasks token=-", "standard input is empty"],
+    ["add tasks token=@/nowhere", "cannot read the file of token"],
+  ] as const;
+  for (const [words, said] of refusals) {
+    const { code, errors } = await node.muster(words);
+    expect([code, errors]).toEqual([2, expect.stringContaining(said)]);
+    expect(errors).not.toContain("sesame");
+  }
+  const needy = { ...tasks, parameters: [{ name: "url", help: "where", required: true }] } as const;
+  expect(() => additionOf(needy, { namespace: "a", name: "b" }, {}, undefined)).toThrow(
+    "tasks needs url= (where)",
+  );
+  expect((await node.muster("ps -A --json")).out.trim()).toBe("[]");
+});
+
+test("a deployment that is no program is neither replaced nor removed", async () => {
+  await node.muster("run --name web web");
+  expect((await node.muster("add tasks --name web -n default")).errors).toContain("is not the program tasks");
+  expect((await node.muster("remove web")).errors).toContain("muster delete");
+  expect((await node.muster("inspect web --manifest")).out).toContain("image: web");
+});
+
+test("a look-alike without api passes nothing on to the add-on", async () => {
+  await node.muster(
+    "run --name tasks -n shop -r 0 -l muster.program=tasks web -- internal-program tasks shop/tasks port=9",
+  );
+  for (const words of ["add tasks -n shop", "add tasks -n shop --manifest"])
+    expect(await node.muster(words)).toMatchObject({
+      out: "",
+      errors: expect.stringContaining("is not the program tasks"),
+    });
+  expect((await node.muster("add")).out).not.toContain("shop/tasks");
+});
+
+test("an add-on does not start on values that an editor may have written", async () => {
+  const editor = personAt(node, { name: "bob", role: "editor", namespaces: ["shop"] });
+  const store = { namespace: "shop", name: "tasks" };
+  try {
+    await node.muster("access add bob --role editor -n shop");
+    await editor.client.stores.put(store, "seen", "planted");
+    await expect(editor.client.stores.put(store, removalMarkerKey, "")).rejects.toThrow("only an operator");
+    expect((await node.muster("add tasks -n shop")).errors).toContain("an editor of shop may have written");
+    expect((await node.muster("add tasks -n shop --keep-data")).code).toBe(0);
+
+    await node.muster("remove shop/tasks");
+    expect((await node.muster("add tasks -n shop")).code).toBe(0);
+    await node.muster("remove shop/tasks");
+    await editor.client.stores.put(store, "seen", "changed");
+    expect((await node.muster("add tasks -n shop")).errors).toContain("may have written");
+  } finally {
+    await editor.close();
+  }
+});
+
+test.each(shippedPrograms.map((one): [string, Shipped] => [one.name, one]))(
+  "%s has limits under a quota, and mounts nothing that an editor could have prepared",
+  (name, program) => {
+    const { fault: _fault, ...unchecked } = program;
+    const parameters = program.parameters.map(({ required: _required, ...one }) => one);
+    const typed = { host: "fleet.example.org", repository: "https://example.org/shop.git" };
+    const quota = { cpuMillis: 4_000, memoryBytes: 2 ** 32 };
+    const { declarations } = additionOf(
+      { ...unchecked, parameters },
+      { namespace: "shop", name },
+      typed,
+      undefined,
+      quota,
+    );
+    for (const { spec } of declarations) {
+      expect(limitsOf(spec.template).unlimited).toBeUndefined();
+      expect(configNamesOf(spec.template)).toEqual([]);
+      expect(
+        spec.template.containers.flatMap(({ mounts }) => mounts).filter(({ kind }) => kind !== "tmpfs"),
+      ).toEqual([]);
+    }
+  },
+);
+
+test("a quota gives limits to a new add-on, and does not replace one that runs without them", async () => {
+  await node.muster("add tasks");
+  await node.muster("namespace quota tasks --cpu 1 --memory 1Gi");
+  expect((await node.muster("add tasks --json")).out).toContain('"changed": false');
+  expect((await node.muster("add tasks --name second port=8001")).code).toBe(0);
+  expect((await node.muster("add tasks --name second --json")).out).toContain('"changed": false');
+});
+
+test("an apply that the quota refuses names the deployment without limits, and changes nothing", async () => {
+  await node.muster("namespace quota default --cpu 4 --memory 4Gi");
+  const web = (more: string): string =>
+    `{ name: web, image: web, resources: { cpu: 100m, memory: 32Mi }${more} }`;
+  await node.muster("apply -f - --wait", web(""));
+  const before = (await node.muster("inspect web --manifest")).out;
+  const release = `{ name: migrate, image: job, job: {} }\n---\n${web(", env: { V: '2' }, after: { migrate: ended }")}`;
+  const { code, errors } = await node.muster("apply -f - --wait", release);
+  expect([code, errors]).toEqual([1, expect.stringMatching(/quota[^]*migrate/)]);
+  expect((await node.muster("inspect web --manifest")).out).toBe(before);
+  expect((await node.muster("ps")).out).not.toContain("migrate");
+});
+
+test("the image `muster` of a Compose file comes from a registry", async () => {
+  const composed = await node.muster("apply -f - --manifest", "name: a\nservices: {b: {image: muster}}");
+  expect(composed.out).toContain("image: docker.io/library/muster\n");
+});
+
+test("help and manifest need no agent", async () => {
+  const ask = (words: string) => runAgainst(join(node.directory, "none.sock"), words.split(" "));
+  expect((await ask("add tasks --help")).out).toMatch(/port +the port on every machine \(default: 8000\)/);
+  expect((await ask("add tasks --manifest")).out).toContain("127.0.0.1:8000:8000");
+  for (const address of ["0.0.0.0", "::", "192.0.2.7"])
+    expect((await ask(`add tasks address=${address} --manifest`)).errors).toBe("");
+});

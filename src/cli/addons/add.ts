@@ -1,0 +1,104 @@
+import { ProblemError } from "../../model/problem.ts";
+import type { Quota } from "../../model/quota/quota.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { withoutUnseen } from "../../model/unseen.ts";
+import type { Instance } from "../../addons/shipped.ts";
+import { shippedPrograms } from "../../addons/table.ts";
+import { apply } from "../../applying/apply.ts";
+import { AgentUnreachable } from "../../client/failures.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { parseName } from "../../manifest/fields.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
+import { writeManifests } from "../deployments/manifest.ts";
+import { showWrites, waitTimeoutMsDefault } from "../deployments/writes.ts";
+import { connect, givenNamespace, show, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { flag } from "../terminal/flags.ts";
+import { formatTable } from "../terminal/table.ts";
+import { addedIn, additionOf, programOf, shippedProgram } from "./added.ts";
+import { refuseForeignStore, unmarkRemoval } from "./left-store.ts";
+import { parametersHelp, readParameters } from "./parameters.ts";
+
+export function registerAdd(program: Program, context: CliContext): void {
+  program
+    .command("add")
+    .argument("[program]", "without it: list the programs, and where they are added")
+    .argument("[parameters...]", "KEY=VALUE, KEY=@FILE, KEY=- for standard input, or KEY= to take one back")
+    .option("--name <name>", "of the deployment, for a second one (default: the program's)", flag(parseName))
+    .option("--manifest", "print its manifest, and change nothing")
+    .option("--keep-data", "use the values in its store, even if an editor may have written them")
+    .option("--no-wait", "end before it runs")
+    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .addHelpText("after", ({ command }) => {
+      const named = shippedPrograms.find(({ name }) => name === command.args[0]);
+      return named === undefined
+        ? "\nmuster add PROGRAM --help lists its parameters."
+        : parametersHelp(named).trimEnd();
+    })
+    .action(async (name, words, options, command) => {
+      const { wait, ...flags } = command.optsWithGlobals();
+      const namespace = givenNamespace(command, flags, context);
+      const client = connect(flags, context);
+      if (name === undefined) return show(context, flags, await listed(client, namespace), formatList);
+      const shipped = shippedProgram(name);
+      const self = { namespace: namespace ?? shipped.namespace, name: options.name ?? shipped.name };
+      const typed = await readParameters(shipped, words, context.console);
+      const withoutAgent = (error: unknown): undefined => {
+        if (options.manifest === true && error instanceof AgentUnreachable) return undefined;
+        throw error;
+      };
+      const before = await declaredAs(client, self).catch(withoutAgent);
+      if (before !== undefined && programOf(before) !== shipped.name)
+        throw usageFailure(
+          `${deploymentName(self)} is there, and is not the program ${shipped.name}`,
+          "choose another name with --name, or another namespace with -n; or delete that deployment first",
+        );
+      const quota = await quotaOf(client, self).catch(withoutAgent);
+      const { declarations, declaring, kept } = additionOf(shipped, self, typed, before, quota);
+      const tell = async (line: string): Promise<void> => {
+        if (flags.json !== true) await context.console.complain(withoutUnseen(`${line}\n`));
+      };
+      if (kept.length > 0) await tell(`note: kept as before: ${kept.join(", ")}; KEY= takes one back`);
+      if (options.manifest === true) return writeManifests(context, flags, declarations);
+      if (before === undefined && options.keepData !== true) await refuseForeignStore(client, self);
+      const { writes, left: _left, ...rest } = await apply(client, { declarations });
+      if (before === undefined && writes.length > 0) await unmarkRemoval(client, self);
+      await showWrites(context, client, writes, { ...flags, ...(wait ? { wait } : {}) }, rest);
+      if (shipped.hint !== undefined) await tell(await shipped.hint(declaring, client));
+    });
+}
+
+async function declaredAs(client: MusterClient, self: Instance): Promise<DeploymentSpec | undefined> {
+  try {
+    const { spec, status } = await client.inspect(self);
+    return status === "active" ? spec : undefined;
+  } catch (error) {
+    if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
+    throw error;
+  }
+}
+
+async function quotaOf(client: MusterClient, { namespace }: Instance): Promise<Quota | undefined> {
+  return (await client.namespaces()).find(({ name }) => name === namespace)?.quota;
+}
+
+async function listed(client: MusterClient, namespace: string | undefined) {
+  const views = await addedIn(client, namespace);
+  return shippedPrograms.map(({ name, summary }) => ({
+    name,
+    summary,
+    added: views
+      .filter(({ spec }) => programOf(spec) === name)
+      .map((view) => ({ deployment: deploymentName(view), running: view.running, desired: view.desired })),
+  }));
+}
+
+function formatList(programs: Awaited<ReturnType<typeof listed>>): string {
+  const rows = programs.map(({ name, summary, added }) => [
+    name,
+    added.map(({ deployment, running, desired }) => `${deployment} ${running}/${desired}`).join(", "),
+    summary,
+  ]);
+  return formatTable(["PROGRAM", "ADDED", "WHAT IT DOES"], rows);
+}

@@ -1,0 +1,112 @@
+/** Shipped programs as deployments: the declaration of one, and the program that a deployment is. */
+import type { Declaration } from "../../model/declaration.ts";
+import { ProblemError } from "../../model/problem.ts";
+import type { Quota } from "../../model/quota/quota.ts";
+import type { DeploymentSpec } from "../../model/spec.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { isKnown } from "../../model/listed-deployment.ts";
+import type { Declaring, Instance, Shipped, Values } from "../../addons/shipped.ts";
+import { shippedPrograms } from "../../addons/table.ts";
+import { parseManifests } from "../../applying/manifests.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { nearest } from "../../manifest/nearest.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { withLimits } from "./add-on-limits.ts";
+import { launchCommand, launchIn, secretsFolder } from "./launch.ts";
+import { helpOf } from "./parameters.ts";
+import { defaultsOf } from "./program-child.ts";
+
+/** A label, because a viewer sees no commands. */
+const programLabel = "muster.program";
+
+/** Returns the name of the add-on that a deployment is. Anybody can set the label, but only an operator can declare `api`. */
+export function programOf({ template }: DeploymentSpec): string | undefined {
+  return template.api === undefined ? undefined : template.labels[programLabel];
+}
+
+export function shippedProgram(name: string): Shipped {
+  const found = shippedPrograms.find((one) => one.name === name);
+  if (found !== undefined) return found;
+  const near = nearest(
+    name,
+    shippedPrograms.map((one) => one.name),
+  );
+  const hint = near === undefined ? "" : `; did you mean ${near}?`;
+  throw usageFailure(`there is no program ${JSON.stringify(name)}${hint}`, "muster add lists the programs");
+}
+
+export async function addedIn(
+  client: MusterClient,
+  namespace: string | undefined,
+): Promise<readonly DeploymentView[]> {
+  const all = await client.deployments(namespace);
+  return all
+    .filter(isKnown)
+    .filter(({ spec, status }) => status === "active" && programOf(spec) !== undefined);
+}
+
+export interface Addition {
+  readonly declarations: readonly Declaration[];
+  readonly declaring: Declaring;
+  /** The parameters that stay as they were. */
+  readonly kept: readonly string[];
+}
+
+/** `typed` over the parameters of `before`. Throws when the result is not whole. */
+export function additionOf(
+  program: Shipped,
+  self: Instance,
+  typed: Values,
+  before: DeploymentSpec | undefined,
+  quota: Quota = {},
+): Addition {
+  const containers = before?.template.containers ?? [];
+  const old = containers.map(({ command = [] }) => launchIn(command)).find(Boolean)?.given ?? {};
+  const sealed = new Map(
+    containers.flatMap(({ files }) => files.map(({ path, content }) => [path, content])),
+  );
+  const given: Record<string, string> = {};
+  const secrets: Record<string, string> = {};
+  const kept: string[] = [];
+  for (const { name, secret } of program.parameters) {
+    const value = typed[name] ?? (secret ? sealed.get(`${secretsFolder}/${name}`) : old[name]);
+    if (value === undefined || value === "") continue;
+    (secret ? secrets : given)[name] = value;
+    if (typed[name] === undefined) kept.push(name);
+  }
+  const missing = program.parameters.filter(
+    ({ name, required }) => required && !given[name] && !secrets[name],
+  );
+  if (missing.length > 0)
+    throw usageFailure(
+      `${program.name} needs ${missing.map(({ name, help }) => `${name}= (${help})`).join(" and ")}`,
+      helpOf(program),
+    );
+  const declaring = { self, values: { ...defaultsOf(program), ...given }, secrets: Object.keys(secrets) };
+  const fault = program.fault?.(declaring);
+  if (fault !== undefined) throw usageFailure(fault, helpOf(program));
+  const container = {
+    image: "muster",
+    command: launchCommand({ program: program.name, self, given }),
+    user: "65534:65534",
+    readOnlyRoot: true,
+    capabilities: { drop: ["ALL"] },
+    files: Object.entries(secrets).map(([name, content]) => ({
+      path: `${secretsFolder}/${name}`,
+      secret: true,
+      content,
+    })),
+  };
+  const document = {
+    ...program.manifest(declaring, container),
+    ...self,
+    labels: { [programLabel]: program.name },
+  };
+  const read = parseManifests([{ file: program.name, text: JSON.stringify(document) }], self.namespace);
+  if (!read.ok) throw new ProblemError(read.error);
+  const declarations = read.value.map((one) => ({
+    ...one,
+    spec: withLimits(program.name, one.spec, quota, before),
+  }));
+  return { declarations, declaring, kept };
+}

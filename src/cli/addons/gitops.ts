@@ -1,0 +1,143 @@
+/** `muster gitops`: the status of the add-on, and its pause. */
+import { ProblemError } from "../../model/problem.ts";
+import { deploymentName } from "../../model/spec.ts";
+import { pauseKey } from "../../model/store.ts";
+import { harmless } from "../../model/unseen.ts";
+import { readPause } from "../../addons/gitops/pause.ts";
+import { readStatus, statusLines } from "../../addons/gitops/status.ts";
+import type { Instance } from "../../addons/shipped.ts";
+import { CommandFailure } from "../../client/failures.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { poll, type WaitOptions } from "../../client/waiting/wait.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
+import { watchedWait } from "../deployments/watched-wait.ts";
+import { waitTimeoutMsDefault } from "../deployments/writes.ts";
+import { connect, show, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { flag } from "../terminal/flags.ts";
+import { deploymentTarget } from "../terminal/target.ts";
+import { addedIn, programOf } from "./added.ts";
+
+export function registerGitops(program: Program, context: CliContext): void {
+  const gitops = program.command("gitops").helpCommand(false);
+  gitops
+    .command("pause")
+    .description("stop applying commits and reverting changes in the namespace; waits for a running apply")
+    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .action(async (options, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      const results: PauseResult[] = [];
+      for (const self of await instancesIn(client, flags.namespace)) {
+        const { changed } = await client.stores.put(self, pauseKey, "paused");
+        results.push({ ...self, isPaused: true, changed });
+      }
+      await watchedWait(context, options.timeout, async (wait) => {
+        for (const { namespace, name } of results) await waitUntilPaused(client, { namespace, name }, wait);
+      });
+      await show(context, flags, results, () => results.map(formatResult).join(""));
+    });
+  gitops
+    .command("resume")
+    .description("apply commits and revert changes again")
+    .action(async (_options, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      const results: PauseResult[] = [];
+      for (const self of await instancesIn(client, flags.namespace)) {
+        const { changed } = await client.stores.remove(self, pauseKey);
+        results.push({ ...self, isPaused: false, changed });
+      }
+      await show(context, flags, results, () => results.map(formatResult).join(""));
+    });
+  gitops
+    .argument("[name]", "NAME or NAMESPACE/NAME of the program's deployment", "gitops")
+    .action(async (name, _options, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      const self = deploymentTarget(name, flags.namespace);
+      const { running } = await client.inspect(self).catch((error: unknown) => {
+        if (!(error instanceof ProblemError) || error.problem.code !== "not-found") throw error;
+        const next = "muster add lists the add-ons, and the subcommands are pause and resume";
+        throw new CommandFailure({ code: "not-found", message: error.message, next });
+      });
+      // The program cannot note in its store that the store takes no writes.
+      const { status, lines } = await describe(client, self, false).catch(async (error: unknown) => {
+        if (!(error instanceof ProblemError)) throw error;
+        if (error.problem.code === "forbidden")
+          throw new CommandFailure({
+            code: "forbidden",
+            message: `the status of GitOps is a value in its store: ${error.message}`,
+            next: `muster logs ${deploymentName(self)} shows each outcome and its causes`,
+          });
+        if (error.problem.code !== "no-quorum") throw error;
+        const last = await describe(client, self, true);
+        await show(context, flags, last.status, () => textOf(last.lines));
+        throw error;
+      });
+      const idle = `${deploymentName(self)} does not run: muster inspect ${deploymentName(self)} says why`;
+      await show(context, flags, { ...status, isRunning: running > 0 }, () =>
+        textOf([...lines, ...(running === 0 ? [idle] : [])]),
+      );
+    });
+}
+
+/** The pause is read from its own value: the copy in the status lags behind, and a stopped add-on makes none. */
+async function describe(client: MusterClient, self: Instance, stale: boolean) {
+  const { pauseVersion: _copy, ...status } = (await readStatus(client, self, stale)).status;
+  const isPaused = (await readPause({ client, self }, stale)) !== undefined;
+  const paused = isPaused ? [`paused: ${pausedText(self)}`] : [];
+  return { status: { ...status, isPaused }, lines: [...paused, ...statusLines(status, Date.now())] };
+}
+
+function textOf(lines: readonly string[]): string {
+  return lines.length === 0
+    ? "no commit has been seen yet\n"
+    : lines.map((line) => `${harmless(line)}\n`).join("");
+}
+
+interface PauseResult extends Instance {
+  readonly isPaused: boolean;
+  readonly changed: boolean;
+}
+
+function pausedText({ namespace }: Instance): string {
+  return `nothing is applied or reverted until muster gitops resume -n ${namespace}`;
+}
+
+function formatResult(result: PauseResult): string {
+  const name = deploymentName(result);
+  if (result.isPaused) return `${name}: ${result.changed ? "" : "already "}paused; ${pausedText(result)}\n`;
+  return `${name}: ${result.changed ? "resumed" : "was not paused"}\n`;
+}
+
+/** Returns the namespace's GitOps add-ons; throws when it has none. */
+async function instancesIn(client: MusterClient, namespace: string): Promise<readonly Instance[]> {
+  const views = (await addedIn(client, namespace)).filter(({ spec }) => programOf(spec) === "gitops");
+  if (views.length > 0) return views.map(({ name }) => ({ namespace, name }));
+  throw new CommandFailure({
+    code: "not-found",
+    message: `no GitOps add-on was found in the namespace ${namespace}`,
+    next: "muster add lists the add-ons; -n names another namespace",
+  });
+}
+
+/** Resolves once the add-on has confirmed the pause, or has no replica: a later one reads the pause before it applies anything. */
+async function waitUntilPaused(client: MusterClient, self: Instance, options: WaitOptions): Promise<void> {
+  const name = deploymentName(self);
+  const next = `the pause stays requested, and muster logs ${name} shows what the add-on does. An add-on of 0.2.0 cannot pause: muster stop ${name} stops it`;
+  await poll({ name, lacks: "has not confirmed the pause", next }, options, async () => {
+    const version = await readPause({ client, self });
+    if (version === undefined)
+      throw new CommandFailure({
+        code: "conflict",
+        message: `${name} was resumed by somebody else before it confirmed the pause`,
+        next: `muster gitops pause -n ${self.namespace} pauses it again`,
+      });
+    const { status } = await readStatus(client, self, false);
+    if (status.pauseVersion === version) return { done: true, state: "" };
+    const { replicas, freshness } = await client.inspect(self);
+    const isStopped = freshness.source === "steward" && replicas.length === 0;
+    return { done: isStopped ? true : undefined, state: "an apply may still be running" };
+  });
+}

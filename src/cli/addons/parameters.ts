@@ -1,0 +1,103 @@
+/** The `KEY=VALUE` words of `muster add`, read and checked. */
+import type { Parameter, Shipped, Values } from "../../addons/shipped.ts";
+import { readAtMost } from "../../client/bounded-input.ts";
+import { nearest } from "../../manifest/nearest.ts";
+import { onlyLineOf } from "../configs/given-content.ts";
+import type { Console } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { readSetting } from "../terminal/input.ts";
+import { formatTable } from "../terminal/table.ts";
+import { pairIn } from "./launch.ts";
+
+const valueBytesMax = 64 * 1024;
+
+export const helpOf = ({ name }: Shipped): string => `muster add ${name} --help lists its parameters`;
+
+/** An empty value takes the parameter back. Throws CommandFailure, which repeats no value. */
+export async function readParameters(
+  program: Shipped,
+  words: readonly string[],
+  console: Console,
+): Promise<Values> {
+  const pairs = words.map((word, at) => {
+    const [name, text] = pairIn(word) ?? [];
+    if (name === undefined || text === undefined || !/^[\w-]{1,64}$/.test(name))
+      throw usageFailure(`word ${at + 1} after ${program.name} is not KEY=VALUE`, helpOf(program));
+    return { parameter: parameterOf(program, name), text };
+  });
+  const twice = pairs.find((one, at) => pairs.findIndex((other) => other.parameter === one.parameter) < at);
+  if (twice !== undefined) throw usageFailure(`${twice.parameter.name} is given twice`, "give it once");
+  if (pairs.filter(({ text }) => text === "-").length > 1)
+    throw usageFailure("standard input can be read once only", "give the other values as KEY=@FILE");
+  const values: Record<string, string> = {};
+  for (const { parameter, text } of pairs) {
+    const value = await valueOf(parameter, text, console);
+    const fault = value === "" ? undefined : faultOf(parameter, value);
+    if (fault !== undefined) throw usageFailure(`${parameter.name}: ${fault}`, helpOf(program));
+    values[parameter.name] = value;
+  }
+  return values;
+}
+
+function parameterOf(program: Shipped, name: string): Parameter {
+  const found = program.parameters.find((one) => one.name === name);
+  if (found !== undefined) return found;
+  const near = nearest(
+    name,
+    program.parameters.map((one) => one.name),
+  );
+  const hint = near === undefined ? "" : `; did you mean ${near}?`;
+  throw usageFailure(`${program.name} has no parameter ${name}${hint}`, helpOf(program));
+}
+
+function faultOf({ fault }: Parameter, value: string): string | undefined {
+  if (Buffer.byteLength(value) > valueBytesMax) return "longer than 64 KiB";
+  return value.includes("\0") ? "expected text, and it has a zero byte" : fault?.(value);
+}
+
+async function valueOf({ name }: Parameter, text: string, console: Console): Promise<string> {
+  if (text.startsWith("@@")) return text.slice(1);
+  if (text !== "-" && !text.startsWith("@")) return text;
+  const next = `${name}=@FILE reads a file; write @@ for a value that begins with @`;
+  const bytes =
+    text === "-"
+      ? await readAtMost(console.input(), valueBytesMax, console.interrupted)
+      : await readSetting(text.slice(1), { what: `the file of ${name}`, next }, console.interrupted);
+  if (bytes === undefined) throw usageFailure(`${name}: longer than 64 KiB`);
+  const all = textIn(bytes)?.replaceAll(/\r\n?/g, "\n");
+  if (all === undefined) throw usageFailure(`${name}: expected text in UTF-8`);
+  const line = onlyLineOf(all);
+  const value = line?.trim() ?? all.replace(/\n$/, "");
+  if (line !== undefined && line !== value)
+    await console.complain(
+      `note: ${name}: the white space around the value is removed; ${name}=VALUE keeps it\n`,
+    );
+  // A command that failed in front of a pipe must not take a password away.
+  if (value === "")
+    throw usageFailure(
+      `${name}: ${text === "-" ? "standard input" : "the file"} is empty`,
+      `${name}= takes the parameter back`,
+    );
+  return value;
+}
+
+/** Without a byte order mark. */
+function textIn(bytes: Uint8Array): string | undefined {
+  try {
+    return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
+  } catch {
+    return undefined;
+  }
+}
+
+export function parametersHelp({ name, summary, namespace, parameters }: Shipped): string {
+  const rows = parameters.map((one) => {
+    const notes = [
+      ...(one.required ? ["required"] : []),
+      ...(one.secret ? ["secret"] : []),
+      ...(one.default === undefined ? [] : [`default: ${one.default}`]),
+    ];
+    return [one.name, notes.length === 0 ? one.help : `${one.help} (${notes.join("; ")})`];
+  });
+  return `\n${name}: ${summary}\nIts namespace is ${namespace}, unless -n names another.\n\n${formatTable(["PARAMETER", "MEANING"], rows)}`;
+}

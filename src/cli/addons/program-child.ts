@@ -1,0 +1,58 @@
+/** The first process of a shipped program's replica. */
+import { join } from "node:path";
+import { withoutUnseen } from "../../model/unseen.ts";
+import type { Shipped, Values } from "../../addons/shipped.ts";
+import { shippedPrograms } from "../../addons/table.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import { socketOf } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { exitCodeOf, formatProblem, reportsOf, usageFailure } from "../terminal/failure.ts";
+import { launchIn, launchWord, secretsFolder } from "./launch.ts";
+
+/** Resolves with the code that the process ends with. */
+export async function programMain(words: readonly string[], context: CliContext): Promise<number> {
+  const { console } = context;
+  let said = Promise.resolve();
+  const say = (line: string): void => {
+    said = said.then(() => console.write(withoutUnseen(`${line}\n`))).catch(() => undefined);
+  };
+  try {
+    const launch = launchIn([launchWord, ...words]);
+    const program = shippedPrograms.find(({ name }) => name === launch?.program);
+    if (launch === undefined || program === undefined)
+      throw usageFailure(
+        `this machine's release has no program ${words[0] ?? ""}`,
+        "upgrade the machine; muster add lists the programs of a release",
+      );
+    await program.run({
+      client: new MusterClient(socketOf({}, context), console.interrupted),
+      self: launch.self,
+      values: { ...defaultsOf(program), ...launch.given, ...(await secretsOf(program)) },
+      signal: console.interrupted,
+      say,
+    });
+    return 0;
+  } catch (error) {
+    if (console.interrupted.aborted) return 0;
+    const reports = reportsOf(error);
+    for (const { problem } of reports) await console.complain(formatProblem(problem));
+    return exitCodeOf(reports);
+  } finally {
+    await said;
+  }
+}
+
+export function defaultsOf({ parameters }: Shipped): Values {
+  return Object.fromEntries(
+    parameters.flatMap((one) => (one.default === undefined ? [] : [[one.name, one.default]])),
+  );
+}
+
+async function secretsOf({ parameters }: Shipped): Promise<Values> {
+  const values: Record<string, string> = {};
+  for (const { name } of parameters.filter(({ secret }) => secret)) {
+    const file = Bun.file(join(secretsFolder, name));
+    if (await file.exists()) values[name] = await file.text();
+  }
+  return values;
+}

@@ -1,0 +1,82 @@
+import { ProblemError } from "../../model/problem.ts";
+import type { StoreKey } from "../../model/store.ts";
+import { deploymentName } from "../../model/spec.ts";
+import { allKnown } from "../../model/listed-deployment.ts";
+import { readAll } from "../../client/known-views.ts";
+import { CommandFailure } from "../../client/failures.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { waitUntilGone } from "../../client/waiting/wait.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
+import { watchedWait } from "../deployments/watched-wait.ts";
+import { deletionLine, waitTimeoutMsDefault } from "../deployments/writes.ts";
+import { connect, givenNamespace, show, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { flag } from "../terminal/flags.ts";
+import { deploymentTarget } from "../terminal/target.ts";
+import { addedIn } from "./added.ts";
+import { markRemoval } from "./left-store.ts";
+
+const storeLines = {
+  deleted: "its store is deleted\n",
+  kept: "its store stays, and the program finds it when it is added again\n",
+  none: "",
+} as const;
+
+export function registerRemove(program: Program, context: CliContext): void {
+  program
+    .command("remove")
+    .argument("<name>", "NAME or NAMESPACE/NAME, as muster add lists it")
+    .option("--data", "delete its store, too")
+    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .action(async (given, options, command) => {
+      const flags = command.optsWithGlobals();
+      const target = deploymentTarget(given, flags.namespace);
+      const namespace = given.includes("/") ? target.namespace : givenNamespace(command, flags, context);
+      const client = connect(flags, context);
+      const named = async () =>
+        (await client.deployments(namespace)).filter(({ name }) => name === target.name);
+      allKnown(await readAll(named), "it is not known whether it is an add-on");
+      const found = (await addedIn(client, namespace)).filter(({ name }) => name === target.name);
+      if (found.length > 1)
+        throw usageFailure(
+          `${given} is added more than once: ${found.map(deploymentName).join(", ")}`,
+          "name one as NAMESPACE/NAME",
+        );
+      const [view] = found;
+      if (view === undefined)
+        throw new CommandFailure({
+          code: "not-found",
+          message: `no program is added as ${given}`,
+          next: "muster add lists what is added; muster delete NAME ends any other deployment",
+        });
+      const key = { namespace: view.namespace, name: view.name };
+      const hasStore = (await client.stores.list(key.namespace)).some(({ name }) => name === key.name);
+      const answer = await client.delete(key);
+      await watchedWait(context, options.timeout, (wait) => waitUntilGone(client, key, answer, wait));
+      // Not before: a program that runs would found it again.
+      const isDeleted = options.data === true && (await deleteStore(client, key));
+      const store = isDeleted ? "deleted" : hasStore && options.data !== true ? "kept" : "none";
+      if (store === "kept") await markRemoval(client, key);
+      await show(
+        context,
+        flags,
+        { ...key, ...answer, store },
+        () => deletionLine(key, true) + storeLines[store],
+      );
+    });
+}
+
+/** False where there is none. */
+async function deleteStore(client: MusterClient, store: StoreKey): Promise<boolean> {
+  try {
+    await client.stores.delete(store);
+    return true;
+  } catch (error) {
+    if (!(error instanceof ProblemError)) throw error;
+    const { problem } = error;
+    if (problem.code === "not-found") return false;
+    const message = `the program is gone, and its store is not: ${problem.message}`;
+    throw new ProblemError({ ...problem, message }, { cause: error });
+  }
+}

@@ -1,0 +1,647 @@
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, spyOn, test } from "bun:test";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
+import { waitFor } from "../../test/wait-for.ts";
+import { withoutReadiness } from "../../test/without-readiness.ts";
+import { ok, refused } from "../model/outcome.ts";
+import type { ContainerReport } from "../model/promise.ts";
+import type { DeploymentSpec } from "../model/spec.ts";
+import type { DeploymentView, PromiseView } from "../model/views.ts";
+import type { Agent } from "../node/agent.ts";
+import type { CliContext } from "./terminal/console.ts";
+import { runCli } from "./run-cli.ts";
+import { containerResourcesDefault, singleContainer } from "../model/template.ts";
+import { isKnown, type ListedDeployment } from "../model/listed-deployment.ts";
+
+const directory = mkdtempSync(join(tmpdir(), "muster-cli-"));
+const images = ["nginx", "nginx:1.27", "nginx:1.26", "db:1", "httpd", "redis"];
+const alone = (name: string): string => `note: ${name}: one node: no loss is tolerated\n`;
+let node: MemoryNode;
+let agent: Agent;
+/** What was declared, in order. */
+let declared: () => readonly DeploymentSpec[];
+
+beforeAll(async () => {
+  await Bun.write(
+    join(directory, "web.yaml"),
+    "name: web\nimage: nginx:1.27\nreplicas: 2\n---\nname: db\nimage: db:1\nnamespace: data\n",
+  );
+  await Bun.write(join(directory, "bad.yaml"), "name: bad\nimages: nginx\nreplicas: many\n");
+});
+beforeEach(async () => {
+  node = await createMemoryNode({ images });
+  ({ agent } = node);
+  const declaring = spyOn(agent.deployments, "declare");
+  declared = () => declaring.mock.calls.map(([spec]) => spec);
+});
+afterEach(() => node.close());
+afterAll(() => rmSync(directory, { recursive: true }));
+
+/** What the node says of deployments from here on. */
+function show(look: (view: DeploymentView) => Partial<DeploymentView>): void {
+  const { deployments } = agent;
+  const [find, list] = [deployments.find.bind(deployments), deployments.list.bind(deployments)];
+  const changed = (view: ListedDeployment): ListedDeployment =>
+    isKnown(view) ? { ...view, ...look(view) } : view;
+  deployments.find = async (key) => {
+    const view = await find(key);
+    return view.ok ? ok(changed(view.value)) : view;
+  };
+  deployments.list = async (namespace) => (await list(namespace)).map(changed);
+}
+
+interface Ran {
+  readonly code: number;
+  readonly out: string;
+  readonly errors: string;
+}
+
+async function muster(
+  args: readonly string[],
+  settings: {
+    input?: string;
+    interrupted?: AbortSignal;
+    socket?: string;
+    isTerminal?: true;
+    wrote?: (out: string) => void;
+  } = {},
+): Promise<Ran> {
+  let out = "";
+  let errors = "";
+  const text = (data: string | Uint8Array) =>
+    typeof data === "string" ? data : Buffer.from(data).toString();
+  const context: CliContext = {
+    env: { MUSTER_SOCKET: settings.socket ?? node.socketPath },
+    exitCode: 0,
+    console: {
+      write: async (data) => {
+        out += text(data);
+        settings.wrote?.(out);
+      },
+      complain: async (data) => void (errors += text(data)),
+      input: async function* () {
+        yield Buffer.from(settings.input ?? "");
+      },
+      interrupted: settings.interrupted ?? new AbortController().signal,
+      terminal:
+        settings.isTerminal === true
+          ? { size: () => ({ columns: 40, rows: 9 }), raw: () => () => {}, onResize: () => () => {} }
+          : undefined,
+    },
+  };
+  const code = await runCli(args, context);
+  return { code, out, errors };
+}
+
+describe("exit codes and failures", () => {
+  test("2 for what cannot be understood, and nothing on standard output", async () => {
+    for (const args of [
+      ["bogus"],
+      ["run"],
+      ["run", "Not An Image"],
+      ["scale", "web", "-1"],
+      ["scale", "web", "10001"],
+      ["ps", "--bogus"],
+      ["inspect", "we b"],
+      ["invite", "--ttl", "31d"],
+      ["apply"],
+      [],
+    ]) {
+      const { code, out, errors } = await muster(args);
+      expect([args, code, out]).toEqual([args, 2, ""]);
+      expect(errors).toStartWith("muster: ");
+    }
+  });
+
+  test("3 when no agent answers, with what to do", async () => {
+    const { code, errors } = await muster(["ps"], { socket: join(directory, "none") });
+    expect(code).toBe(3);
+    expect(errors).toContain("next: start one with muster up");
+  });
+
+  test("1 for a refusal, as text or as JSON on standard error", async () => {
+    const text = await muster(["inspect", "gone"]);
+    expect(text).toEqual({
+      code: 1,
+      out: "",
+      errors: "muster: there is no deployment default/gone\nnext: muster ps -A lists all of them\n",
+    });
+    const json = await muster(["inspect", "gone", "--json"]);
+    expect(json.code).toBe(1);
+    expect(JSON.parse(json.errors)).toEqual({
+      problem: {
+        code: "not-found",
+        message: "there is no deployment default/gone",
+        next: "muster ps -A lists all of them",
+        helps: [{ kind: "find-deployment", name: "gone" }],
+      },
+    });
+  });
+
+  const tooLarge = "run nginx -r 3 --memory 600Mi --wait --timeout 500ms".split(" ");
+
+  test("4 when waiting takes too long, with what is missing", async () => {
+    const { code, errors } = await muster(tooLarge);
+    expect(code).toBe(4);
+    expect(errors).toContain(
+      "1 of 3 replicas run; not placed: 1 node: not enough memory (needs 600Mi, 424Mi free)",
+    );
+  });
+
+  test("a terminal sees how far a wait is, in one line that is gone at the end", async () => {
+    const { errors } = await muster(tooLarge, { isTerminal: true });
+    expect(errors).toContain("\rdefault/nginx: 1 of 3 replicas run; not\u001b[K\r\u001b[Kmuster: ");
+    expect((await muster(["scale", "nginx", "3", "--wait", "--timeout", "50ms"])).errors).not.toContain("\r");
+  });
+
+  test("130 when the caller stops waiting", async () => {
+    const interrupt = new AbortController();
+    await muster(["run", "redis", "--wait"]);
+    show(() => {
+      interrupt.abort();
+      return {};
+    });
+    const run = await muster(["run", "nginx", "--wait"], {
+      interrupted: interrupt.signal,
+    });
+    expect(run.code).toBe(130);
+    expect(run.errors).toContain("what was asked for stays asked for");
+    const exec = muster(["exec", "-i", "redis", "--", "cat"], {
+      interrupted: interrupt.signal,
+    });
+    expect((await exec).code).toBe(130);
+  });
+
+  test("help and version are answers", async () => {
+    const help = await muster(["--help"]);
+    expect(help.code).toBe(0);
+    expect(help.out).toContain("cohort");
+    expect((await muster(["logs", "--help"])).out).toContain("--socket <path>");
+    expect((await muster(["--version", "--json"])).code).toBe(0);
+  });
+});
+
+describe("deployments", () => {
+  test("run takes its name from the image, and refuses to do it twice", async () => {
+    const first = await muster([
+      "run",
+      "registry.example.com:5000/team/my_app:1.2",
+      "-p",
+      "8080:80",
+      "-e",
+      "B=2",
+      "-e",
+      "A=x=y",
+      "--memory",
+      "64Mi",
+      "--",
+      "serve",
+      "-v",
+    ]);
+    expect(first).toEqual({
+      code: 0,
+      out: "default/my-app: accepted, 1 replica\n",
+      errors: alone("default/my-app"),
+    });
+    const view = JSON.parse((await muster(["inspect", "my-app", "--json"])).out);
+    expect(view.spec.template).toEqual(
+      singleContainer({
+        image: "registry.example.com:5000/team/my_app:1.2",
+        command: ["serve", "-v"],
+        env: { A: "x=y", B: "2" },
+        resources: { ...containerResourcesDefault, memoryBytes: 64 * 2 ** 20 },
+        ports: [{ container: 80, published: 8080, protocol: "tcp" }],
+      }),
+    );
+    expect((await muster(["run", "my_app"])).code).toBe(1);
+    expect((await muster(["run", "x", "-p", "80:1", "-p", "80:2"])).code).toBe(2);
+  });
+
+  test("apply reads files, directories and standard input", async () => {
+    const file = await muster(["apply", "-f", join(directory, "web.yaml"), "--wait"]);
+    expect(file.out).toBe("default/web: running, 2 replicas\ndata/db: running, 1 replica\n");
+    const input = await muster(["apply", "-f", "-", "-n", "shop"], { input: "{name: web, image: nginx}" });
+    expect(input.out).toBe("shop/web: accepted, 1 replica\n");
+    expect((await muster(["ps", "-A"])).out.split("\n")).toHaveLength(5);
+    // Whose length nobody knows before it is read, as of a pipe.
+    expect((await muster(["apply", "-f", "/dev/null"])).errors).toContain(
+      "/dev/null:1:1: there is no deployment",
+    );
+    expect((await muster(["ps", "-n", "shop", "--json"])).out).toContain('"namespace": "shop"');
+  });
+
+  test("one bad file and nothing is applied", async () => {
+    const { code, out, errors } = await muster(["apply", "-f", directory]);
+    const file = join(directory, "bad.yaml");
+    expect([code, out]).toEqual([1, ""]);
+    expect(errors.split("\n").slice(0, 4)).toEqual([
+      `muster: 3 errors in ${file}; nothing was changed`,
+      `  ${file}:1:1: image: image is missing`,
+      `  ${file}:2:1: images: unknown field "images"; did you mean image?`,
+      `  ${file}:3:11: replicas: "many" is not a whole number`,
+    ]);
+    expect(declared()).toEqual([]);
+  });
+
+  test("scale and delete wait for the end they ask for", async () => {
+    await muster(["run", "nginx"]);
+    expect((await muster(["scale", "default/nginx", "4", "--wait"])).out).toBe(
+      "default/nginx: running, 4 replicas\n",
+    );
+    expect((await muster(["delete", "nginx", "--wait"])).out).toBe("default/nginx: gone\n");
+    expect((await muster(["delete", "nginx"])).code).toBe(1);
+  });
+});
+
+describe("plan", () => {
+  const manifest = (lines: string): string => `name: web\nimage: nginx:1.26\nreplicas: 2\n${lines}`;
+
+  test("says what would be created, changed or left, and changes nothing", async () => {
+    await muster(["apply", "-f", "-"], {
+      input: manifest(
+        'env: {A: x, B: y}\nmounts: [data:/data]\nfiles: [{path: /f, content: "a\\nb\\nc\\n"}]\n',
+      ),
+    });
+    const before = declared();
+    const changed =
+      "name: web\nimage: nginx:1.27\nreplicas: 3\nenv: {A: x, C: ''}\nmounts: [data:/data:ro]\n" +
+      'files: [{path: /f, content: "a\\nB\\n"}]\n---\nname: db\nimage: db\nreplicas: 0\n';
+    const { code, out } = await muster(["plan", "-f", "-", "--values"], { input: changed });
+    expect([code, out]).toEqual([
+      5,
+      "default/web: change, 2 replicas replaced\n" +
+        "  replicas: 2 -> 3\n" +
+        "  image: nginx:1.26 -> nginx:1.27\n" +
+        "  env.B: y -> (none)\n" +
+        '  mounts["/data"]: volume data -> volume data, read-only\n' +
+        '  files["/f"].content: 3 lines -> 2 lines, line 2: b -> B\n' +
+        '  env.C: (none) -> ""\n' +
+        "default/db: create, 0 replicas of db\n" +
+        "plan: 1 to create, 1 to change, 0 unchanged; nothing was done\n",
+    ]);
+    expect(declared()).toEqual(before);
+    const json = JSON.parse((await muster(["plan", "-f", "-", "--json"], { input: changed })).out);
+    expect(json).toMatchObject([
+      { name: "web", action: "change", replaced: 2, desired: 3 },
+      { name: "db", action: "create", fields: [] },
+    ]);
+    expect(json[0].fields).toContainEqual({ path: "replicas", before: "2", after: "3" });
+  });
+
+  test("shows what may be a password only when asked to", async () => {
+    const probe = (token: string): string =>
+      `probes: {readiness: {http: {port: 80, headers: {Authorization: ${token}}}}}\n`;
+    const files = (line: string): string => `files: [{path: /f, content: "a\\n${line}\\n"}]\n`;
+    await muster(["apply", "-f", "-"], {
+      input: manifest(`env: {A: old-1, B: old-2}\n${probe("old-3")}${files("old-4")}`),
+    });
+    const changed = manifest(`env: {A: new-1, C: new-2}\n${probe("new-3")}${files("new-4")}`);
+    const { out } = await muster(["plan", "-f", "-"], { input: changed });
+    expect(out).toStartWith(
+      "default/web: change, 2 replicas replaced\n" +
+        "  env.A: changes\n" +
+        "  env.B: (hidden) -> (none)\n" +
+        "  probes.readiness.http.headers.Authorization: changes\n" +
+        '  files["/f"].content: changes\n' +
+        "  env.C: (none) -> (hidden)\n",
+    );
+    expect((await muster(["plan", "-f", "-", "--json"], { input: changed })).out).not.toMatch(/old-|new-/);
+    expect((await muster(["plan", "-f", "-", "--values"], { input: changed })).out).toContain(
+      "  env.A: old-1 -> new-1\n",
+    );
+  });
+
+  test("what the first release restarted is as its manifest declares it", async () => {
+    await muster(["apply", "-f", "-"], { input: manifest("labels: {muster.restarted: 2026-01-31}\n") });
+    const { code, out } = await muster(["plan", "-f", "-"], { input: manifest("") });
+    expect([code, out]).toEqual([0, expect.stringContaining("1 unchanged")]);
+    expect((await muster(["apply", "-f", "-"], { input: manifest("") })).out).toContain("unchanged");
+  });
+
+  test("another number of replicas replaces none; several containers are named", async () => {
+    await muster(["apply", "-f", "-"], { input: manifest("") });
+    const scaled = await muster(["plan", "-f", "-"], { input: "name: web\nimage: nginx:1.26\n" });
+    expect(scaled.out).toStartWith(
+      "default/web: change, nothing that runs is replaced\n  replicas: 2 -> 1\n",
+    );
+    const two =
+      "name: web\nreplicas: 2\ncontainers: [{name: main, image: nginx:1.26}, {name: log, image: tail}]\n";
+    const { out } = await muster(["plan", "-f", "-"], { input: two });
+    expect(out).toContain("  containers: (none) -> main, log\n");
+    expect(out).toContain("  containers.log.image: (none) -> tail\n");
+    expect(out).not.toContain("containers.main.image");
+  });
+});
+
+test("inspect writes the manifest that declares what there is, in few words", async () => {
+  const text =
+    "name: web\nreplicas: 2\nimage: nginx:1.27\ncommand: [sh, -c, 'true']\nports: [8080:80]\nmounts: [data:/data:ro]\n";
+  await muster(["apply", "-f", "-"], { input: text });
+  await muster(["restart", "web"]);
+  const { code, out } = await muster(["inspect", "web", "--manifest"]);
+  expect([code, out]).toEqual([
+    0,
+    'name: web\nreplicas: 2\nimage: nginx:1.27\ncommand: [sh, -c, "true"]\nports: ["8080:80/tcp"]\nmounts: ["data:/data:ro"]\n',
+  ]);
+  expect((await muster(["plan", "-f", "-"], { input: out })).code).toBe(0);
+  const json = await muster(["inspect", "web", "--manifest", "--json"]);
+  expect((await muster(["plan", "-f", "-"], { input: json.out })).code).toBe(0);
+});
+
+test("nothing that others named moves the cursor or turns the direction of writing", async () => {
+  const unseen = /[^\P{Cc}\n]|\p{Bidi_Control}/u;
+  const command = ["\u001b[2J", "\u009b2J", "gnp.\u202eexe"];
+  const input = JSON.stringify({ name: "odd", image: "x", command, labels: { team: "\u202e\u009b" } });
+  await muster(["apply", "-f", "-"], { input });
+  for (const options of [[], ["--json"], ["--manifest"], ["--manifest", "--json"]])
+    expect((await muster(["inspect", "odd", ...options])).out).not.toMatch(unseen);
+  const json = await muster(["inspect", "odd", "--json"]);
+  expect(JSON.parse(json.out).spec.template.containers[0].command).toEqual(command);
+  const failed = await muster(["apply", "-f", "/no/\u001b]0;title\u0007\u202egnp.yaml"]);
+  expect(failed.errors).toStartWith("muster: there is no file /no/ ]0;title  gnp.yaml\n");
+  expect(failed.errors).not.toMatch(unseen);
+});
+
+test("logs -n 2, as for Docker, is told that -n is the namespace", async () => {
+  await muster(["apply", "-f", "-"], { input: JSON.stringify({ name: "watch", image: "x", replicas: 0 }) });
+  for (const name of ["watch", "clock"]) {
+    const { code, errors } = await muster(["logs", "-n", "2", name]);
+    expect([code, errors]).toEqual([1, expect.stringContaining("--tail 2 shows the last lines")]);
+  }
+});
+
+test("directories are read with those in them, in order, and what is hidden is left out", async () => {
+  const tree = join(directory, "tree");
+  for (const name of ["b.yml", "a/2.json", "a/1.yaml", ".git/x.yaml", "c/.hidden.yaml", "notes.txt"])
+    await Bun.write(join(tree, name), `{"name": "d${name.replaceAll(/[^a-z0-9]/g, "-")}", "image": "x"}`);
+  const { code, out } = await muster(["apply", "-f", tree]);
+  expect([code, out.split("\n").map((line) => line.split(":")[0])]).toEqual([
+    0,
+    ["default/da-1-yaml", "default/da-2-json", "default/db-yml", ""],
+  ]);
+});
+
+describe("explain", () => {
+  test("a field, all fields, and what is no field", async () => {
+    const page = await muster(["explain", "spec.containers.resources"]);
+    expect(page.code).toBe(0);
+    expect(page.out).toStartWith("spec.containers.resources\n\ntype:     map\n");
+    expect(page.out).toContain("  cpu  (amount of CPU; default: 0)\n      The limit in cores");
+    const leaf = JSON.parse((await muster(["explain", "stopTimeout", "--json"])).out);
+    expect(leaf).toMatchObject({ path: "stopTimeout", type: "span of time", default: "10s", fields: [] });
+    expect((await muster(["explain"])).out).toContain("  initContainers  (list of containers)\n");
+    expect((await muster(["explain", "-r"])).out).toContain("\n    resources  (map)\n      cpu  (");
+    const wrong = await muster(["explain", "spec.containers.resurces"]);
+    expect([wrong.code, wrong.out]).toEqual([2, ""]);
+    expect(wrong.errors).toBe(
+      'muster: spec.containers has no field "resurces"; did you mean spec.containers.resources?\n' +
+        "next: muster explain spec.containers lists what there is\n",
+    );
+  });
+});
+
+describe("restart and stop", () => {
+  test("all replicas are restarted by one write, which is waited for, and stay when the same is applied", async () => {
+    const file = ["apply", "-f", join(directory, "web.yaml"), "--wait"];
+    const promises = async (): Promise<readonly string[]> =>
+      JSON.parse((await muster(["inspect", "web", "--json"])).out).replicas.map(
+        (one: PromiseView) => one.promise,
+      );
+    await muster(file);
+    const before = await promises();
+    expect((await muster(["restart", "web", "--wait"])).out).toBe("default/web: running, 2 replicas\n");
+    const after = await promises();
+    expect([after.length, before.filter((promise) => after.includes(promise))]).toEqual([2, []]);
+    await muster(file);
+    expect(await promises()).toEqual(after);
+    expect((await muster(["restart", "gone"])).code).toBe(1);
+  });
+
+  test("one replica is restarted in place, and the declaration stays", async () => {
+    const restarting = spyOn(agent.containers, "restart");
+    await muster(["run", "nginx", "-r", "3", "--wait"]);
+    expect((await muster(["restart", "nginx/2", "--wait"])).out).toBe("default/nginx/2: restarted\n");
+    expect((await muster(["restart", "nginx/2", "-c", "main"])).out).toBe(
+      "default/nginx/2: being restarted\n",
+    );
+    expect(restarting.mock.calls.map(([, ...choice]) => choice)).toEqual([
+      [2, undefined],
+      [2, "main"],
+    ]);
+    expect(declared()).toHaveLength(1);
+    expect((await muster(["restart", "nginx/12"])).code).toBe(1);
+    expect((await muster(["restart", "nginx", "-c", "main"])).code).toBe(2);
+  });
+
+  test("an agent of another build that does not understand a command is to be started anew", async () => {
+    const next = "read the manual";
+    for (const problem of [
+      { code: "invalid-request", message: "replica is missing", next },
+      {
+        code: "not-found",
+        message: "there is no POST /v1/deployments/default/web/restart",
+        next,
+        isUnknownRoute: true,
+      },
+    ] as const) {
+      agent.deployments.restart = async () => refused(problem);
+      const { code, errors } = await muster(["restart", "web"]);
+      expect([code, errors]).toEqual([
+        1,
+        expect.stringContaining(`${problem.message}\nnext: the agent is sim (`),
+      ]);
+    }
+    agent.deployments.restart = async () => refused({ code: "not-found", message: "there is no web", next });
+    expect((await muster(["restart", "web"])).errors).toBe(`muster: there is no web\nnext: ${next}\n`);
+  });
+
+  test("stop keeps the deployment and says how to start it again", async () => {
+    await muster(["run", "nginx", "-r", "3"]);
+    expect((await muster(["stop", "nginx", "--wait"])).out).toBe(
+      "default/nginx: stopped; muster scale default/nginx 3 starts it again\n",
+    );
+    expect(JSON.parse((await muster(["inspect", "nginx", "--json"])).out).desired).toBe(0);
+    expect((await muster(["stop", "gone"])).code).toBe(1);
+  });
+});
+
+describe("looking", () => {
+  test("what has done its work is completed", async () => {
+    await muster(["run", "nginx", "--wait"]);
+    expect((await muster(["ps"])).out).toMatch(/ 1\/1 .* ok$/m);
+    expect(
+      (await withoutReadiness(agent, () => muster(["run", "job", "--restart", "never", "--wait"]))).out,
+    ).toBe("default/job: completed, 1 replica\n");
+    expect((await muster(["ps"])).out).toMatch(/ 0\/1 .* completed$/m);
+    await muster(["run", "job", "--name", "bad", "--restart", "never", "--wait", "--", "2"]);
+    // The wait may have seen it run for long enough.
+    await waitFor("its end is told", async () => {
+      const { out } = await muster(["ps"]);
+      return / 0\/1 .* failed: exited with 2 \(replica 0 on n1\)$/m.test(out) ? true : undefined;
+    });
+  });
+
+  test("every listing has a JSON form that parses", async () => {
+    await muster(["run", "nginx"]);
+    for (const args of [
+      ["status"],
+      ["nodes"],
+      ["ps"],
+      ["inspect", "nginx"],
+      ["promises"],
+      ["promises", "--node"],
+      ["cohort", "show", "nginx"],
+      ["invite", "--ttl", "2h"],
+    ]) {
+      const { code, out } = await muster([...args, "--json"]);
+      expect([args, code, typeof JSON.parse(out)]).toEqual([args, 0, "object"]);
+      expect((await muster(args)).code).toBe(0);
+    }
+  });
+
+  test("nodes are called by their names", async () => {
+    await muster(["run", "nginx"]);
+    expect((await muster(["inspect", "nginx"])).out).toMatch(/steward: +n1\n/);
+    expect((await muster(["cohort", "show", "nginx"])).out).toMatch(/known from: steward n1 at index/);
+    expect((await muster(["events", "nginx"])).out).toContain("on n1: leads since term 1");
+  });
+
+  test("ps says when nobody leads the deployment", async () => {
+    await muster(["run", "nginx", "--wait"]);
+    show(({ freshness }) => ({ freshness: { ...freshness, source: "member" } }));
+    expect((await muster(["ps"])).out).toContain("no steward answers; last known: well");
+    show(({ freshness }) => ({ freshness: { ...freshness, source: "charter" } }));
+    expect((await muster(["ps"])).out).toContain("no member of its cohort answers");
+  });
+
+  test("what nobody has is no empty table", async () => {
+    expect((await muster(["stats", "gone"])).code).toBe(1);
+  });
+
+  test("tables line up", async () => {
+    await muster(["run", "nginx", "-r", "3", "--wait"]);
+    expect((await muster(["ps"])).out).toBe(
+      "NAMESPACE  NAME   RUNNING  IMAGE  NODES  STATUS\ndefault    nginx  3/3      nginx  n1     ok\n",
+    );
+    expect((await muster(["nodes"])).out).toBe(
+      "NAME  ID        STATUS  ADDRESS        CPU FREE  MEMORY FREE  ZONE  LABELS  VERSION\n" +
+        "n1 *  253d950f  alive   10.0.0.1:7440  4 of 4    1Gi of 1Gi   -     -       sim\n",
+    );
+  });
+
+  test("ps says by which ports something is reached, where there are any", async () => {
+    await muster(["run", "nginx", "-p", "8080:80", "-p", "53:53/udp", "--wait"]);
+    await muster(["run", "redis", "--wait"]);
+    expect((await muster(["ps"])).out).toMatch(
+      /NODES +PORTS +STATUS\ndefault +nginx .* n1 +53\/udp,8080 +ok\ndefault +redis .* n1 +- +ok\n$/,
+    );
+  });
+
+  test("logs are marked with their replica unless one is asked for", async () => {
+    await muster(["run", "nginx", "--wait"]);
+    expect((await muster(["logs", "nginx", "--tail", "1"])).out).toBe("nginx/0 | oops \u{1f600}\n");
+    expect((await muster(["logs", "default/nginx/0", "-t"])).out).toMatch(/^2026-01-01T00:00:\S+Z hello\n/);
+    expect(JSON.parse((await muster(["logs", "nginx/0", "--tail", "1", "--json"])).out).replica).toBe(0);
+  });
+
+  test("events of all deployments come in one list, also of those that begin later", async () => {
+    await muster(["run", "nginx"]);
+    await muster(["run", "httpd", "-n", "shop"]);
+    expect((await muster(["events"])).out).toMatch(/^\S+ +default\/nginx +1\.1 /);
+    expect((await muster(["events"])).out).not.toContain("shop/httpd");
+    expect((await muster(["events", "-A"])).out).toMatch(/default\/nginx[^]*shop\/httpd/);
+    expect((await muster(["events", "--since", "3"])).code).toBe(2);
+    // As the list shows it.
+    expect((await muster(["events", "nginx", "--since", "1.1"])).out).toContain("founded with");
+    expect((await muster(["events", "nginx", "--since", "1.999"])).out).toBe("");
+    const interrupt = new AbortController();
+    const following = muster(["events", "-f"], {
+      interrupted: interrupt.signal,
+      wrote: (said) => void (said.includes("default/redis") && interrupt.abort()),
+    });
+    await muster(["run", "redis"]);
+    const { code, out } = await following;
+    const lines = out.split("\n").filter((line) => line.includes("default/redis"));
+    expect([code, lines.length > 0, new Set(lines).size]).toEqual([0, true, lines.length]);
+  });
+
+  test("following ends with an interrupt, and that is no failure", async () => {
+    await muster(["run", "nginx"]);
+    const interrupt = new AbortController();
+    await muster(["scale", "nginx", "1", "--wait"]);
+    const following = muster(["events", "nginx", "-f"], { interrupted: interrupt.signal });
+    const logs = muster(["logs", "nginx", "-f"], { interrupted: interrupt.signal });
+    interrupt.abort();
+    expect((await following).code).toBe(0);
+    expect((await logs).code).toBe(0);
+  });
+});
+
+describe("exec and several containers", () => {
+  test("exec passes input, output and the exit code", async () => {
+    await muster(["run", "nginx", "--wait"]);
+    expect(await muster(["exec", "-i", "nginx/0", "--", "cat"], { input: "hello" })).toEqual({
+      code: 0,
+      out: "hello",
+      errors: "",
+    });
+    expect(await muster(["exec", "nginx", "--", "ls", "-l"])).toEqual({
+      code: 127,
+      out: "",
+      errors: "ls: not found\n",
+    });
+    expect((await muster(["exec", "nginx", "--", "exit", "42"])).code).toBe(42);
+    expect((await muster(["exec", "-t", "nginx", "--", "sh"])).code).toBe(2);
+    expect((await muster(["exec", "gone", "--", "sh"])).code).toBe(1);
+  });
+
+  test("exec and logs ask for the container that they are told", async () => {
+    const input = "{name: web, containers: [{name: main, image: nginx}, {name: side, image: redis}]}";
+    expect((await muster(["apply", "-f", "-", "--wait"], { input })).code).toBe(0);
+    const executing = spyOn(agent.containers, "exec");
+    const reading = spyOn(agent.containers, "logs");
+    expect((await muster(["logs", "web/0", "-c", "side"])).out).toBe("hello\noops \u{1f600}\n");
+    expect(reading.mock.lastCall?.[1]).toMatchObject({ replica: 0, container: "side" });
+    expect((await muster(["exec", "web/0", "-c", "side", "--", "exit", "3"])).code).toBe(3);
+    expect(executing.mock.lastCall?.[1]).toEqual({ replica: 0, container: "side" });
+    expect((await muster(["logs", "web", "-c", "none"])).errors).toContain("its containers: main, side");
+  });
+
+  test("inspect shows each container of a replica that has several", async () => {
+    await muster(["run", "nginx", "--wait"]);
+    const main = { name: "main", isInit: false, phase: "running", ready: true, restarts: 0 } as const;
+    const containers: readonly ContainerReport[] = [
+      { ...main, name: "fetch", isInit: true, phase: "completed", ready: false, exitCode: 0 },
+      main,
+      { ...main, name: "cache", phase: "backoff", ready: false, restarts: 3, oomKilled: true, message: "no" },
+    ];
+    show(({ replicas }) => ({ replicas: replicas.map((replica) => ({ ...replica, containers })) }));
+    const rows = (await muster(["inspect", "nginx"])).out.split("\n").map((line) => line.split(/  +/));
+    expect(rows).toContainEqual(["0", "fetch (init)", "completed", "no", "0", "0", "-"]);
+    expect(rows).toContainEqual(["0", "cache", "backoff", "no", "3", "out of memory", "no"]);
+  });
+});
+
+test("who interrupts a command that an agent does not answer is not kept waiting", async () => {
+  const reached = Promise.withResolvers<void>();
+  const mute = Bun.serve({
+    unix: join(directory, "mute.sock"),
+    fetch: () => {
+      reached.resolve();
+      return new Promise<Response>(() => undefined);
+    },
+  });
+  const interruption = new AbortController();
+  const run = muster(["scale", "web", "3"], {
+    socket: join(directory, "mute.sock"),
+    interrupted: interruption.signal,
+  });
+  await reached.promise;
+  interruption.abort();
+  const { code, errors } = await run;
+  expect(code).toBe(130);
+  expect(errors).toContain("interrupted before the agent had answered");
+  await mute.stop(true);
+});

@@ -1,0 +1,303 @@
+/** `muster secret` and `muster config`: the same commands, but only a config is ever printed. */
+import {
+  configNamePattern,
+  configNameWords,
+  copyOf,
+  stayWords,
+  type ConfigAnswer,
+  type ConfigKind,
+  type ConfigVersion,
+  type ConfigView,
+  type ToldUser,
+} from "../../model/config.ts";
+import { bytesOfContent } from "../../model/container/file-content.ts";
+import { stopsFirstWarning } from "../../model/stop-first.ts";
+import { discardOption } from "../terminal/discard-option.ts";
+import type { DeploymentKey } from "../../node/node-api.ts";
+import { formatAge } from "../../client/age.ts";
+import { CommandFailure } from "../../client/failures.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { poll, waitUntilWhole, type WaitOptions } from "../../client/waiting/wait.ts";
+import { namePattern } from "../../manifest/fields.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
+import { watchedWait } from "../deployments/watched-wait.ts";
+import { waitTimeoutMsDefault } from "../deployments/writes.ts";
+import { connect, show, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { SeveralFailures, usageFailure } from "../terminal/failure.ts";
+import { flag, parseCount } from "../terminal/flags.ts";
+import { formatTable } from "../terminal/table.ts";
+import { givenContent } from "./given-content.ts";
+import { interruptedUsers } from "./interrupted-users.ts";
+import { groups } from "../words/groups.ts";
+
+const nameHelp = "NAME or NAMESPACE/NAME";
+const waitHelp = "until the deployments that use it run with it, or have gone back";
+
+export const configCommands = [
+  {
+    name: "secret",
+    group: groups.files,
+    description: "set passwords and keys that deployments name, and see their versions",
+    register: registerSecret,
+  },
+  {
+    name: "config",
+    group: groups.files,
+    description: "the same for configuration, which can be read again",
+    register: registerConfig,
+  },
+];
+
+function registerSecret(program: Program, context: CliContext): void {
+  registerKind(program, context, "secret");
+}
+
+function registerConfig(program: Program, context: CliContext): void {
+  registerKind(program, context, "config")
+    .command("get")
+    .description("print a config")
+    .argument("<name>", nameHelp)
+    .option("--at <version>", "a version that history lists (default: the newest)", flag(parseCount))
+    .action(async (name, options, command) => {
+      const flags = command.optsWithGlobals();
+      const found = await connect(flags, context).configs.content(
+        targetOf(name, flags.namespace),
+        options.at,
+      );
+      if (flags.json === true) return show(context, flags, found, () => "");
+      const { console } = context;
+      if (found.binary === true && (console.isOutputTerminal ?? console.terminal !== undefined))
+        throw usageFailure("the config is binary, and this is a terminal", "redirect it into a file");
+      await console.write(found.binary === true ? bytesOfContent(found) : found.content);
+    });
+}
+
+function registerKind(program: Program, context: CliContext, kind: ConfigKind) {
+  const group = groupOf(program, kind);
+  registerWrites(group, context, kind);
+  group
+    .command("ls")
+    .description(`list the ${kind}s of the namespace, and who uses them`)
+    .action(async (_options, command) => {
+      const flags = command.optsWithGlobals();
+      const views = await connect(flags, context).configs.list(kind, flags.namespace);
+      await show(context, flags, views, () => formatList(views));
+    });
+  group
+    .command("history")
+    .description(`list the versions of a ${kind} that are kept`)
+    .argument("<name>", nameHelp)
+    .action(async (name, _options, command) => {
+      const flags = command.optsWithGlobals();
+      const versions = await connect(flags, context).configs.history(kind, targetOf(name, flags.namespace));
+      await show(context, flags, versions, () => formatHistory(versions));
+    });
+  group
+    .command("rm")
+    .description(`remove a ${kind} that no deployment uses, with all its versions`)
+    .argument("<name>", nameHelp)
+    .action(async (name, _options, command) => {
+      const flags = command.optsWithGlobals();
+      const key = targetOf(name, flags.namespace);
+      await connect(flags, context).configs.remove(kind, key);
+      await show(context, flags, key, () => `${kind} ${key.namespace}/${key.name}: removed\n`);
+    });
+  return group;
+}
+
+function groupOf(program: Program, kind: ConfigKind) {
+  return program.command(kind);
+}
+
+function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, kind: ConfigKind): void {
+  const finish = async (
+    flags: Parameters<typeof show>[1] & { readonly wait?: true; readonly timeout: number },
+    { client, key }: { readonly client: MusterClient; readonly key: DeploymentKey },
+    answer: ConfigAnswer,
+  ): Promise<void> => {
+    await show(context, flags, { ...key, ...answer }, () => formatAnswer(kind, key, answer));
+    if (flags.json !== true)
+      for (const name of await interruptedUsers(client, key, answer))
+        await context.console.complain(`note: ${name}: ${stopsFirstWarning}\n`);
+    if (flags.wait !== true) return;
+    const ends = await watchedWait(context, flags.timeout, (wait) =>
+      Promise.allSettled(
+        answer.users.map((user) => waitForUser(client, { key, user, version: answer.version }, wait)),
+      ),
+    );
+    const lines = ends.flatMap((end) => (end.status === "fulfilled" ? end.value : []));
+    if (flags.json !== true) await context.console.write(lines.join(""));
+    const failures = ends.flatMap((end): unknown[] => (end.status === "rejected" ? [end.reason] : []));
+    if (failures.length > 0) throw failures.length === 1 ? failures[0] : new SeveralFailures(failures);
+  };
+  group
+    .command("set")
+    .description(`make a ${kind}, or its next version`)
+    .argument("<name>", nameHelp)
+    .argument(
+      "[file]",
+      `has the content (default: standard input${kind === "secret" ? "; a terminal asks" : ""})`,
+    )
+    .option(
+      "--exact",
+      kind === "secret"
+        ? "keep the line ends around a single line, and take an empty value or UTF-16"
+        : "take an empty value or UTF-16",
+    )
+    .option("--again", "a new version also of the same content: who went back from it tries again")
+    .option(...discardOption)
+    .option("--wait", waitHelp)
+    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .action(async (name, file, options, command) => {
+      const flags = command.optsWithGlobals();
+      const key = targetOf(name, flags.namespace);
+      const content = await givenContent(context.console, {
+        kind,
+        name,
+        file,
+        isExact: options.exact === true,
+      });
+      const client = connect(flags, context);
+      await finish(
+        flags,
+        { client, key },
+        await client.configs.set(kind, key, content, options.again === true, options),
+      );
+    });
+  group
+    .command("undo")
+    .description("make a new version with the content of an earlier one")
+    .argument("<name>", nameHelp)
+    .option(
+      "--to <version>",
+      "a version that history lists (default: the one that runs where the newest has failed, else the last with another content)",
+      flag(parseCount),
+    )
+    .option(...discardOption)
+    .option("--wait", waitHelp)
+    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .action(async (name, options, command) => {
+      const flags = command.optsWithGlobals();
+      const key = targetOf(name, flags.namespace);
+      const client = connect(flags, context);
+      await finish(flags, { client, key }, await client.configs.undo(kind, key, options.to, options));
+    });
+}
+
+/** The text is not quoted: it may be `NAME=password`. */
+function targetOf(text: string, namespace: string): DeploymentKey {
+  const at = text.indexOf("/");
+  const key = at < 0 ? { namespace, name: text } : { namespace: text.slice(0, at), name: text.slice(at + 1) };
+  if (namePattern.test(key.namespace) && configNamePattern.test(key.name)) return key;
+  throw usageFailure(
+    `expected ${configNameWords}`,
+    `use ${nameHelp}; the content comes from a file or standard input`,
+  );
+}
+
+const declinedNext = "set a value that works; --again tries this one once more";
+
+/** Its line for people. Fails where it stays on another version. */
+async function waitForUser(
+  client: MusterClient,
+  { key, user, version }: { readonly key: DeploymentKey; readonly user: ToldUser; readonly version: number },
+  options: WaitOptions,
+): Promise<readonly string[]> {
+  const own = { namespace: key.namespace, name: user.name };
+  const name = `${own.namespace}/${own.name}`;
+  const aim = {
+    name,
+    lacks: `has not taken version ${version} yet`,
+    next: "it gets the version when its leader responds again",
+  };
+  const view = await poll(aim, options, async () => {
+    const seen = await client.inspect(own);
+    const copy = copyOf(seen.spec.template.configs, key.name);
+    const isTaken =
+      copy === undefined ||
+      seen.spec.template.oneOff !== undefined ||
+      (copy.declined ?? copy).version >= version;
+    return { done: isTaken ? seen : undefined, state: `${name} ${aim.lacks}` };
+  });
+  const copy = copyOf(view.spec.template.configs, key.name);
+  if (copy === undefined || view.spec.template.oneOff !== undefined) return [];
+  if (copy.declined?.version === version)
+    throw new CommandFailure({
+      code: "failed",
+      message: `${name} ${stayWords({ ...view.spec.template, configs: [copy] }).join()}`,
+      next: declinedNext,
+    });
+  const isUnderWay = view.rollout?.status !== "done" && view.rollout?.failure === undefined;
+  if (user.effect !== "update" && (!isUnderWay || user.effect === "reload" || user.effect === "next-run"))
+    return [];
+  const taken = user.taken ?? {
+    templateHash: view.templateHash,
+    epoch: view.epoch,
+    index: view.freshness.index,
+  };
+  await waitUntilWhole(
+    client,
+    own,
+    { ...taken, deployment: view.id, desired: view.desired, changed: true, notes: [] },
+    options,
+  ).catch(async (error: unknown) => {
+    if (!(error instanceof CommandFailure) || error.problem.code !== "failed") throw error;
+    // The usual advice is another declaration, which would not help.
+    const seen = await client.inspect(own).catch(() => undefined);
+    const isDeclined = copyOf(seen?.spec.template.configs, key.name)?.declined?.version === version;
+    throw isDeclined ? new CommandFailure({ ...error.problem, next: declinedNext }) : error;
+  });
+  return [`${name}: runs with version ${version}\n`];
+}
+
+const effectWords: Readonly<Record<ToldUser["effect"], string | undefined>> = {
+  update: "its replicas are replaced",
+  reload: "its files are written anew, and its containers signalled",
+  "next-run": "has it at its next run",
+  untold: "its leader did not respond; if it uses this name, it gets the version later",
+  none: undefined,
+};
+
+function formatAnswer(
+  kind: ConfigKind,
+  { namespace, name }: DeploymentKey,
+  { version, changed, users }: ConfigAnswer,
+): string {
+  const lines = users.flatMap((user) => {
+    const words = effectWords[user.effect];
+    return words === undefined ? [] : `${namespace}/${user.name}: ${words}\n`;
+  });
+  return `${kind} ${namespace}/${name}: ${changed ? "" : "unchanged, "}version ${version}\n${lines.join("")}`;
+}
+
+function formatList(views: readonly ConfigView[]): string {
+  const usersOf = ({ users, version: newest, unknown = [] }: ConfigView): readonly string[] =>
+    users
+      .map(({ name, version, declined }) => {
+        if (declined !== undefined)
+          return `${name} (stays on version ${version}: version ${declined.version} ${declined.cause})`;
+        return version === newest ? name : `${name} (has version ${version})`;
+      })
+      .concat(unknown.map((name) => `${name} (not known: no leader responds)`));
+  return formatTable(
+    ["NAME", "VERSION", "SET", "USED BY"],
+    views.map((view) => [view.name, `${view.version}`, ago(view), usersOf(view).join(", ")]),
+  );
+}
+
+function formatHistory(versions: readonly ConfigVersion[]): string {
+  return formatTable(
+    ["VERSION", "SET", "BY", "NOTE"],
+    versions.map((one) => [
+      `${one.version}`,
+      ago(one),
+      one.by ?? "root",
+      one.restores === undefined ? "" : `the content of version ${one.restores}`,
+    ]),
+  );
+}
+
+function ago({ setMs }: ConfigVersion): string {
+  return `${formatAge(Date.now() - setMs)} ago`;
+}

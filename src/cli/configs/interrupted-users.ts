@@ -1,0 +1,21 @@
+/** The deployments that a new version of a secret or config takes down for a moment. */
+import type { ConfigAnswer } from "../../model/config.ts";
+import { deploymentName } from "../../model/spec.ts";
+import { updateStopsFirst } from "../../model/stop-first.ts";
+import type { DeploymentKey } from "../../node/node-api.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+
+/** Returns the names of the updated deployments whose only replica stops first. The value is set already, so a failed query is no error. */
+export async function interruptedUsers(
+  client: MusterClient,
+  { namespace }: DeploymentKey,
+  { users }: ConfigAnswer,
+): Promise<readonly string[]> {
+  const updated = users.filter(({ effect }) => effect === "update");
+  const views = await Promise.all(
+    updated.map(({ name }) => client.inspect({ namespace, name }).catch(() => undefined)),
+  );
+  return views.flatMap((view) =>
+    view !== undefined && updateStopsFirst(view.spec.template, view.spec) ? deploymentName(view) : [],
+  );
+}

@@ -1,0 +1,42 @@
+/** `--all`: a command is for every deployment of a namespace, such as those of a Compose project. */
+import { ProblemError } from "../../model/problem.ts";
+import type { ListedDeployment } from "../../model/listed-deployment.ts";
+import { readAll } from "../../client/known-views.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { usageFailure } from "../terminal/failure.ts";
+
+export const allOption = ["--all", "all deployments of the namespace, in place of a name"] as const;
+
+/** Undefined: all are meant. Who forgets the name must not reach all of them by it. */
+export function nameUnlessAll(
+  name: string | undefined,
+  { all, namespace }: { readonly all?: true | undefined; readonly namespace: string },
+): string | undefined {
+  if (name !== undefined && all === true)
+    throw usageFailure(
+      `--all takes no name: it means every deployment of the namespace ${namespace}`,
+      "-n names another namespace",
+    );
+  if (name === undefined && all !== true)
+    throw usageFailure("missing required argument 'name'", "name a deployment, or take all with --all");
+  return name;
+}
+
+/** At least one. */
+export async function allOf(client: MusterClient, namespace: string): Promise<readonly ListedDeployment[]> {
+  const views = await readAll(() => client.deployments(namespace));
+  if (views.length > 0) return views.toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  const members = (await client.nodes()).filter(({ status }) => status !== "left");
+  const away = members.filter(({ status }) => status !== "alive").length;
+  if (2 * away > members.length)
+    throw new ProblemError({
+      code: "no-quorum",
+      message: `no deployment in the namespace ${namespace} is known here, and ${away} of ${members.length} machines cannot be reached`,
+      next: "muster nodes shows them; run the command again when they answer",
+    });
+  throw new ProblemError({
+    code: "not-found",
+    message: `there is no deployment in the namespace ${namespace}`,
+    next: "muster namespace ls lists the namespaces; -n names one",
+  });
+}

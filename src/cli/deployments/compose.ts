@@ -1,0 +1,55 @@
+/** `muster compose config`: the one word of `docker compose` that no command here is the like of. The others are answered with ours. */
+import { deploymentsIn } from "../../model/declaration.ts";
+import { imagesOf, mainContainer, pidsDefault } from "../../model/template.ts";
+import { pidsWords } from "../../manifest/compose/services/deploy.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { showManifests } from "./manifest.ts";
+import { envFileOption, fileOption, profileOption, readFiles } from "./applying-flags.ts";
+import { givenNamespace, show, type Program } from "../root.ts";
+
+const linesOf = (words: readonly string[]): string => words.map((word) => `${word}\n`).join("");
+
+export function registerCompose(program: Program, context: CliContext): void {
+  program
+    .command("compose")
+    .helpCommand(false)
+    // Docker's users name the files before the command.
+    .option(...fileOption)
+    .option(...envFileOption)
+    .option(...profileOption)
+    .command("config")
+    .description("print what is understood of Compose files, as manifests with everything filled in")
+    .option(...fileOption)
+    .option(...envFileOption)
+    .option(...profileOption)
+    .option("-q, --quiet", "print nothing: the exit code says whether the files are right")
+    .option("--services", "print the names of the services, in the order in which they start")
+    .option("--images", "print the images of the services")
+    .action(async (options, command) => {
+      const flags = command.optsWithGlobals();
+      const { declarations } = await readFiles(flags, givenNamespace(command, flags, context), context);
+      const specs = deploymentsIn(declarations);
+      if (options.quiet === true) return;
+      if (options.services === true)
+        return show(
+          context,
+          flags,
+          specs.map(({ name }) => name),
+          linesOf,
+        );
+      if (options.images === true)
+        return show(
+          context,
+          flags,
+          [...new Set(specs.flatMap(({ template }) => imagesOf(template)))],
+          linesOf,
+        );
+      // It is so of nearly every file: `plan` and `apply` would say it each time.
+      if (
+        flags.json !== true &&
+        specs.some(({ template }) => mainContainer(template).resources.pids === pidsDefault)
+      )
+        await context.console.complain(`note: ${pidsWords}\n`);
+      return showManifests(context, flags, declarations);
+    });
+}

@@ -1,0 +1,49 @@
+import { deploymentName } from "../../model/spec.ts";
+import { deletion } from "../../applying/deployments/writes.ts";
+import { writeEach } from "../../applying/several-writes.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { flag } from "../terminal/flags.ts";
+import { connect, show, type Program } from "../root.ts";
+import { deploymentTarget } from "../terminal/target.ts";
+import { waitUntilGone } from "../../client/waiting/wait.ts";
+import { allOf, allOption, nameUnlessAll } from "./all-of-namespace.ts";
+import { prepareGitopsNotes } from "./gitops-notes.ts";
+import { watchedWait } from "./watched-wait.ts";
+import { deletionLine, showWrites, waitTimeoutMsDefault } from "./writes.ts";
+
+export function registerDelete(program: Program, context: CliContext): void {
+  program
+    .command("delete")
+    .argument("[name]", "NAME or NAMESPACE/NAME")
+    .option(...allOption)
+    .option("--yes", "with --all: do it, and not only say what would be deleted")
+    .option("--wait", "until nothing of it is left")
+    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .action(async (given, options, command) => {
+      const flags = command.optsWithGlobals();
+      const name = nameUnlessAll(given, flags);
+      const client = connect(flags, context);
+      if (name === undefined) {
+        const all = await allOf(client, flags.namespace);
+        if (options.yes !== true)
+          throw usageFailure(
+            `this deletes ${all.length === 1 ? "1 deployment" : `${all.length} deployments`} for good: ${all.map(deploymentName).join(", ")}`,
+            "add --yes to do it; what their volumes hold stays, and muster volume ls shows it",
+          );
+        const noteGitops = await prepareGitopsNotes(context, flags, client, all);
+        const { writes, ...rest } = await writeEach(all, (key) => deletion(client, key));
+        await noteGitops(writes);
+        await showWrites(context, client, writes, flags, rest);
+        return;
+      }
+      const key = deploymentTarget(name, flags.namespace);
+      const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
+      const answer = await client.delete(key);
+      await noteGitops([{ key, answer }]);
+      if (options.wait === true)
+        await watchedWait(context, options.timeout, (wait) => waitUntilGone(client, key, answer, wait));
+      await show(context, flags, { ...key, ...answer }, () => deletionLine(key, options.wait === true));
+    });
+}

@@ -1,0 +1,23 @@
+import { expect, test } from "bun:test";
+import { createMemoryNode } from "../../../test/memory-node.ts";
+
+test("--story tells episodes of one deployment or of all, as text or JSON, and does not follow", async () => {
+  const node = await createMemoryNode();
+  try {
+    await node.muster("run web --name web --wait");
+    const one = await node.muster("events web --story");
+    expect(one.out).toMatch(/^\S+Z {2}declared: founded with 1 of web.*\n( +\+\d+\.\d\d {2}.*\n)+$/);
+    expect(one.out).toContain("  replica 0 runs on n1\n");
+    expect((await node.muster("events --story")).out).toMatch(/^\S+Z {2}default\/web +declared: /);
+    for (const name of [" web", ""])
+      expect(JSON.parse((await node.muster(`events${name} --story --json`)).out)).toMatchObject({
+        deployment: "default/web",
+        kind: "change",
+        lanes: [{ replica: 0 }],
+      });
+    const refused = await node.muster("events --story -f");
+    expect([refused.out, refused.errors]).toEqual(["", expect.stringContaining("does not go with --follow")]);
+  } finally {
+    await node.close();
+  }
+});

@@ -1,0 +1,30 @@
+/** `muster events --story`: histories as episodes. */
+import type { HistoryEvent } from "../../model/event.ts";
+import { afterWords, tookWords, type Episode, type NodeNames } from "../../model/story/episode.ts";
+import { episodesOf } from "../../model/story/episodes.ts";
+import { harmless } from "../../model/unseen.ts";
+
+/** Of all deployments in `events`, by time. */
+export function storyOf(events: readonly HistoryEvent[], names: NodeNames): readonly Episode[] {
+  const histories = [...Map.groupBy(events, ({ deployment }) => deployment).values()];
+  const episodes = histories.flatMap((history) => episodesOf(history, names));
+  return histories.length === 1 ? episodes : episodes.toSorted((a, b) => a.atMs - b.atMs);
+}
+
+/** A single step would only say the headline again. */
+export function formatEpisode(
+  { atMs, deployment, isBad, headline, tookMs, steps }: Episode,
+  isNamed: boolean,
+): string {
+  const columns = [
+    new Date(atMs).toISOString(),
+    ...(isNamed ? [harmless(deployment).padEnd(16)] : []),
+    `${isBad ? "! " : ""}${headline}`,
+    ...(tookMs === undefined ? [] : [tookWords(tookMs)]),
+  ];
+  const lines =
+    steps.length < 2
+      ? []
+      : steps.map(({ afterMs, words }) => `${afterWords(afterMs).padStart(24)}  ${words}`);
+  return `${[columns.join("  "), ...lines].join("\n")}\n`;
+}

@@ -1,0 +1,211 @@
+import type { HistoryEvent } from "../../model/event.ts";
+import type { Outcome } from "../../model/outcome.ts";
+import { ProblemError } from "../../model/problem.ts";
+import type { Episode } from "../../model/story/episode.ts";
+import { troublesOf } from "../../model/trouble.ts";
+import type { DeploymentKey } from "../../node/node-api.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { troubleFacts } from "../../client/trouble-words.ts";
+import { withEscapes } from "../../manifest/plain-text.ts";
+import { unseenPattern, withoutUnseen } from "../../model/unseen.ts";
+import { withPlaceholders } from "../../model/listed-deployment.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { formatAge } from "../../client/age.ts";
+import { EventsOfAll, type Happening } from "../../client/streams/events-of-all.ts";
+import { followEventsOfOne } from "../../client/streams/events-of-one.ts";
+import { eventsOneByOne } from "../../client/streams/events-one-by-one.ts";
+import type { NodeEvent } from "../../client/streams/node-news.ts";
+import type { Resuming } from "../../client/streams/resumed.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { flag, parseCount } from "../terminal/flags.ts";
+import { formatEpisode, storyOf } from "./events-story.ts";
+import { nodeNames, type NodeNames } from "./node-names.ts";
+import { connect, type Program } from "../root.ts";
+import { deploymentTarget } from "../terminal/target.ts";
+
+export function registerEvents(program: Program, context: CliContext): void {
+  program
+    .command("events")
+    .argument(
+      "[name]",
+      "NAME or NAMESPACE/NAME (default: all deployments of the namespace, and the machines)",
+    )
+    .option("-A, --all-namespaces", "of every namespace, without a name")
+    .option("-f, --follow", "go on with what happens next")
+    .option("--since <index>", "only what came from this log index on", flag(parseIndex), 0)
+    .option("--nodes", "with --json and without a name: also what happens to machines, as the text tells it")
+    .option("--story", "as episodes: what belongs together, with a headline and the time of each step")
+    .action(async (name, options, command) => {
+      const flags = command.optsWithGlobals();
+      if (name !== undefined && options.nodes === true)
+        throw usageFailure("--nodes goes with the events of all deployments", "leave out the name");
+      if (name === undefined && options.since > 0)
+        throw usageFailure("--since is an index of one deployment's log: name it");
+      if (options.story === true && (options.follow === true || options.nodes === true))
+        throw usageFailure(
+          `--story does not go with ${options.follow === true ? "--follow" : "--nodes"}: it tells what has happened to deployments`,
+          "leave one of them out; muster ui tells episodes while they happen",
+        );
+      const asked = {
+        story: options.story === true ? [] : undefined,
+        client: connect(flags, context),
+        isJson: flags.json === true,
+        follow: options.follow === true,
+      };
+      if (name !== undefined)
+        return showOne(context, deploymentTarget(name, flags.namespace), {
+          ...asked,
+          sinceIndex: options.since,
+        });
+      const namespace = options.allNamespaces === true ? undefined : flags.namespace;
+      await showAll(context, { ...asked, namespace, wantsNodes: options.nodes === true }).catch(
+        (error: unknown) => {
+          if (!context.console.interrupted.aborted) throw error;
+        },
+      );
+    });
+}
+
+interface Asked {
+  readonly client: MusterClient;
+  readonly isJson: boolean;
+  readonly follow: boolean;
+  /** With `--story` the events gather here, and are told at the end. */
+  readonly story: HistoryEvent[] | undefined;
+}
+
+async function showOne(
+  context: CliContext,
+  key: DeploymentKey,
+  { client, isJson, follow, story, sinceIndex }: Asked & { readonly sinceIndex: number },
+): Promise<void> {
+  const { console } = context;
+  const names = isJson && story === undefined ? String : await nodeNames(client);
+  const events = follow
+    ? followEventsOfOne(client, key, { sinceIndex, ...patience(console) })
+    : client.events(key, { follow, sinceIndex, signal: console.interrupted });
+  for await (const event of events)
+    if (story === undefined) await console.write(isJson ? jsonLine(event) : formatEvent(event, names, false));
+    else story.push(event);
+  for (const episode of storyOf(story ?? [], names))
+    await console.write(isJson ? jsonLine(episode) : formatEpisode(episode, false));
+  if (!follow && !isJson) await tellTroubles(context, client, key);
+}
+
+async function showAll(
+  { console }: CliContext,
+  asked: Asked & { readonly namespace: string | undefined; readonly wantsNodes: boolean },
+): Promise<void> {
+  const { client, isJson, follow, story, namespace, wantsNodes } = asked;
+  const all = new EventsOfAll(client);
+  let names: NodeNames = all.nodeName;
+  const tell = async (event: HistoryEvent): Promise<void> => {
+    if (story === undefined) await console.write(isJson ? jsonLine(event) : formatEvent(event, names, true));
+    else story.push(event);
+  };
+  try {
+    for await (const one of all.read({ namespace, follow, ...patience(console) })) {
+      if (one.kind === "event") await tell(one.event);
+      else if (one.kind !== "node") await console.complain(withoutUnseen(`${gapWords(one)}\n`));
+      else if (story !== undefined) continue;
+      else if (!isJson) await console.write(formatNodeEvent(one.event));
+      // A program that reads the JSON takes each line for a deployment's.
+      else if (wantsNodes) await console.write(jsonLine(one.event));
+    }
+  } catch (error) {
+    // A list is told only when it is whole, so nothing of it comes twice.
+    const isFull = !follow && error instanceof ProblemError && error.problem.code === "too-many-requests";
+    if (!isFull) throw error;
+    if (wantsNodes) await console.complain("no events of machines: the agent has too many readers\n");
+    names = isJson && story === undefined ? String : await nodeNames(client);
+    for (const event of await eventsOneByOne(client, namespace, console.interrupted)) await tell(event);
+  }
+  for (const episode of storyOf(story ?? [], names))
+    await console.write(isJson ? jsonLine(episode) : formatEpisode(episode, true));
+}
+
+/** Long enough for an agent's restart or upgrade; a script is not kept waiting for a fleet that is down. */
+const awayMsMax = 60_000;
+
+/** An agent that has answered is waited for; one that never has is a failure at once, as for every command. */
+function patience(console: CliContext["console"]): Resuming {
+  let isHeard = false;
+  let brokenAt: number | undefined;
+  const say = (words: string): void => void console.complain(withoutUnseen(`${words}\n`)).catch(() => {});
+  return {
+    signal: console.interrupted,
+    onHeard() {
+      if (brokenAt !== undefined) say("the events go on");
+      [isHeard, brokenAt] = [true, undefined];
+    },
+    onBreak(failure) {
+      if (!isHeard || performance.now() - (brokenAt ?? Infinity) > awayMsMax) throw failure;
+      if (brokenAt === undefined) say(`${failure.problem.message}; trying again for ${formatAge(awayMsMax)}`);
+      brokenAt ??= performance.now();
+    },
+  };
+}
+
+function gapWords(gap: Extract<Happening, { readonly kind: "missed" | "unsure" }>): string {
+  if (gap.kind === "missed")
+    return `some events of ${gap.deployment} are lost: its cohort no longer keeps them`;
+  const [first, ...others] = gap.deployments;
+  const who = others.length === 0 ? first : `${first} and ${others.length} more`;
+  return `no steward speaks for ${who}: the events come when one does`;
+}
+
+function jsonLine(event: HistoryEvent | NodeEvent | Episode): string {
+  return `${withEscapes(JSON.stringify(event))}\n`;
+}
+
+/** A history does not show what of it still holds. */
+async function tellTroubles(
+  { console }: CliContext,
+  client: MusterClient,
+  key: DeploymentKey,
+): Promise<void> {
+  // What was deleted meanwhile has had its history told all the same.
+  const view = await client.find(key).then(withPlaceholders, () => undefined);
+  if (view === undefined) return;
+  const troubles = troublesOf(view, { nowMs: Date.now() }).filter(({ needs }) => needs !== "time");
+  for (const [name, words] of troubleFacts(view, troubles))
+    await console.complain(`${name}: ${words.replace(unseenPattern, " ")}\n`);
+}
+
+/** As the list shows it, or without the epoch. */
+function parseIndex(text: string): Outcome<number, string> {
+  return parseCount(text.replace(/^\d+\./, ""));
+}
+
+function formatEvent(event: HistoryEvent, names: NodeNames, isNamed: boolean): string {
+  const about = [
+    event.replica === undefined ? "" : `replica ${event.replica}`,
+    event.node === undefined ? "" : `on ${names(event.node)}`,
+  ].filter((part) => part !== "");
+  const actor = event.actor === "user" ? (event.by ?? "user") : names(event.actor);
+  const columns = [
+    new Date(event.atMs).toISOString(),
+    ...(isNamed ? [event.deployment.padEnd(16)] : []),
+    `${event.epoch}.${event.index}`.padEnd(6),
+    event.kind.padEnd(13),
+    actor.padEnd(8),
+    [about.join(" "), event.cause].filter((part) => part !== "").join(": "),
+  ];
+  return lineOf(columns);
+}
+
+/** In the same columns: a machine has no log, and nobody is named as the actor. */
+function formatNodeEvent({ atMs, nodeName, kind, cause }: NodeEvent): string {
+  return lineOf([
+    new Date(atMs).toISOString(),
+    nodeName.padEnd(16),
+    "-".padEnd(6),
+    kind.padEnd(13),
+    "-".padEnd(8),
+    cause,
+  ]);
+}
+
+function lineOf(columns: readonly string[]): string {
+  return `${columns.join("  ").trimEnd().replace(unseenPattern, " ")}\n`;
+}

@@ -1,0 +1,55 @@
+/** The note for a manual change of a deployment that GitOps manages. */
+import { ProblemError } from "../../model/problem.ts";
+import { deploymentName } from "../../model/spec.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { isKnown } from "../../model/listed-deployment.ts";
+import { readPause } from "../../addons/gitops/pause.ts";
+import { managerOf } from "../../addons/gitops/status.ts";
+import type { Key, Write } from "../../applying/kind.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { CliContext } from "../terminal/console.ts";
+
+/** Prints a note for each write that has changed a managed deployment. */
+export type NoteGitops = (writes: readonly Pick<Write, "key" | "answer">[]) => Promise<void>;
+
+/** Call this before the change: a deletion or a manual apply removes the `application` that names the manager. */
+export async function prepareGitopsNotes(
+  context: CliContext,
+  flags: { readonly json?: true },
+  client: MusterClient,
+  keys: readonly Key[],
+): Promise<NoteGitops> {
+  const notes = new Map<string, { readonly manager: string; readonly note: string }>();
+  const namespaces = new Set(flags.json === true ? [] : keys.map(({ namespace }) => namespace));
+  for (const namespace of namespaces) {
+    const views = ((await client.deployments(namespace).catch(ignoreRefusal)) ?? []).filter(isKnown);
+    for (const [manager, managed] of Map.groupBy(views, (view) => managerOf(view, views))) {
+      if (manager === undefined) continue;
+      const note = await noteFor(client, manager);
+      for (const view of managed) notes.set(deploymentName(view), { manager: deploymentName(manager), note });
+    }
+  }
+  return async (writes) => {
+    const changed = writes.filter(({ answer }) => answer.changed).map(({ key }) => deploymentName(key));
+    for (const name of changed) {
+      const { manager, note } = notes.get(name) ?? {};
+      // `stop --all` and `delete --all` end the add-on too.
+      if (manager !== undefined && !changed.includes(manager))
+        await context.console.complain(`note: ${name}: ${note}\n`);
+    }
+  };
+}
+
+async function noteFor(client: MusterClient, manager: DeploymentView): Promise<string> {
+  const { namespace, name, spec } = manager;
+  if ((await readPause({ client, self: { namespace, name } }, true).catch(ignoreRefusal)) !== undefined)
+    return `GitOps is paused, and will revert this change after muster gitops resume -n ${namespace}`;
+  const when = spec.replicas === 0 ? " when it runs again" : "";
+  return `GitOps manages this deployment and will revert this change${when}; change the repository, or first run muster gitops pause -n ${namespace}`;
+}
+
+/** A note is no reason to fail the command. */
+function ignoreRefusal(error: unknown): undefined {
+  if (error instanceof ProblemError) return undefined;
+  throw error;
+}

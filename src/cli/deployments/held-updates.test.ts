@@ -1,0 +1,96 @@
+/** What `plan` and `apply` say and do where updates wait for each other, against a fleet in memory. */
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
+
+let node: MemoryNode;
+beforeEach(async () => {
+  node = await createMemoryNode();
+});
+afterEach(() => node.close());
+
+/** `code` is the migration's. */
+function release(version: number, code = 0): string {
+  const env = `env: {V: "${version}"}\nupdate: {watch: 10ms}`;
+  return [
+    `name: worker\nimage: web\n${env}\nafter: {web: ready}`,
+    `name: web\nimage: web\n${env}\nafter: {migrate: ended}`,
+    `name: migrate\nimage: job\ncommand: ["${code}"]\nrestart: never\n${env}`,
+    `name: cache\nimage: web\n${env}`,
+  ].join("\n---\n");
+}
+
+const hashOf = async (name: string): Promise<string> => {
+  const view: { templateHash: string } = JSON.parse((await node.muster(`inspect ${name} --json`)).out);
+  return view.templateHash;
+};
+const stepsOf = async (command: string, files: string): Promise<readonly string[]> =>
+  (await node.muster(command, files)).out.split("\n").filter((line) => line.includes("default/"));
+
+test("a failure stops what waits for it, what has changed is named, and only a failed job runs again", async () => {
+  expect(await node.muster("apply -f - --wait", release(1))).toMatchObject({ code: 0 });
+  const before = [await hashOf("web"), await hashOf("worker"), await hashOf("migrate")];
+  await node.muster("apply -f - --wait", release(1));
+  expect(await hashOf("migrate")).toBe(before[2] ?? "");
+  expect(await stepsOf("plan -f -", release(2, 9))).toEqual([
+    "1. default/migrate: runs once",
+    "1. default/cache: change, 1 replica replaced",
+    "2. default/web: change, 1 replica replaced once migrate has ended well",
+    "3. default/worker: change, 1 replica replaced once web is ready",
+  ]);
+  const { code, errors } = await node.muster("apply -f - --wait", release(2, 9));
+  expect(code).toBe(1);
+  expect(errors).toContain("default/web was taken back: default/migrate has failed: exited with 9");
+  expect(errors).toContain(
+    "default/web: version 2 was taken back before it began: default/migrate has failed",
+  );
+  expect(errors).toContain("next: see to what it waited for, then apply both again");
+  expect(errors).toContain(
+    "default/cache has its new version and keeps it; muster rollout undo cache -n default --to 1 takes it back",
+  );
+  expect([await hashOf("web"), await hashOf("worker")]).toEqual(before.slice(0, 2));
+  const failed = await hashOf("migrate");
+  expect(await stepsOf("plan -f -", release(2, 9))).toContain(
+    "1. default/migrate: has failed, and runs again",
+  );
+  expect((await node.muster("apply -f - --wait", release(2, 9))).code).toBe(1);
+  expect(await hashOf("migrate")).not.toBe(failed);
+  expect(await node.muster("apply -f - --wait", release(3))).toMatchObject({ code: 0 });
+  expect((await node.muster("ps")).out).not.toContain("failed");
+});
+
+test("an apply that ended half-way locks nothing, and ps says what the next one waits for", async () => {
+  await node.muster("apply -f - --wait", release(1));
+  const endless = release(2).replace("image: job", "image: web");
+  await node.muster("apply migrate -f -", endless);
+  expect((await node.muster("apply web -f -", endless)).out).toBe(
+    "default/web: accepted, 1 replica once migrate has ended well\ndefault/migrate: unchanged, 1 replica\n",
+  );
+  expect((await node.muster("ps")).out).toContain(
+    "ok; the update to web waits for default/migrate to end well",
+  );
+  expect((await node.muster("apply web --only -f - --wait", endless)).out).toBe(
+    "default/web: running, 1 replica\n",
+  );
+});
+
+test("a job whose run is ended takes back what waits for it, and runs again at the next apply", async () => {
+  const withJob = (version: number): string =>
+    release(version).replace(/restart: never\n(.*)\nupdate: .*/, "job: {tries: 1}\n$1");
+  expect(await node.muster("apply -f - --wait", withJob(1))).toMatchObject({ code: 0 });
+  const endless = withJob(2).replace("image: job", "image: web");
+  await node.muster("apply -f -", endless);
+  expect(await node.muster("runs end migrate")).toMatchObject({ code: 0 });
+  const said = /version 2 was taken back before it began: default\/migrate has failed: run 2 ended: by \w/;
+  await waitFor("ps says why", async () => said.test((await node.muster("ps")).out) || undefined);
+  expect(await stepsOf("plan -f -", endless)).toContain("1. default/migrate: has failed, and runs again");
+});
+
+test.each([
+  ["apply webb -f -", 'the files declare no "webb"'],
+  ["apply web --prune -f -", "--prune needs all"],
+  ["plan --only -f -", "none is named"],
+])("%s is refused", async (command, words) => {
+  const { code, errors } = await node.muster(command, release(1));
+  expect([code, errors.includes(words)]).toEqual([2, true]);
+});

@@ -1,0 +1,36 @@
+/** Readiness that is left to the image: what its own health check says counts, and only where it was asked for. */
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+
+let node: MemoryNode;
+
+beforeAll(async () => {
+  node = await createMemoryNode({ images: ["sick", "well"] });
+  node.world.registry.healthChecks.set("sick", { command: ["exit", "1"] });
+  node.world.registry.healthChecks.set("well", { command: ["exit", "0"] });
+});
+afterAll(() => node.close());
+
+const asking = (image: string): string => `{name: ${image}, image: ${image}, probes: {readiness: image}}`;
+
+test("is ready when the image says so, or says nothing", async () => {
+  for (const image of ["well", "web"])
+    expect((await node.muster("apply -f - --wait", asking(image))).errors).not.toContain("not ready");
+  expect((await node.muster("image inspect well")).out).toMatch(/^health check: +"exit" "0"$/m);
+});
+
+test("is not ready while the image says that it is not well", async () => {
+  await node.muster("apply -f -", asking("sick"));
+  let out = "";
+  while (!out.includes("readiness probe failed: exited with 1"))
+    ({ out } = await node.muster("inspect sick"));
+  expect(out).toContain("running, not ready");
+});
+
+test("nobody asks an image without a word in the manifest", async () => {
+  const ran = await node.muster("run --name plain --wait sick");
+  expect([ran.code, (await node.muster("inspect plain")).out]).toEqual([
+    0,
+    expect.stringContaining("1 of 1 running"),
+  ]);
+});

@@ -1,0 +1,199 @@
+import { jobWords, type JobView } from "../../model/jobs/job.ts";
+import { manifestText, shortManifest } from "../../manifest/manifest-text.ts";
+import type { ReplicaTemplate, Resources } from "../../model/spec.ts";
+import { hasWithheld, withheld } from "../../model/rights/withheld.ts";
+import { prerequisiteWords } from "../../model/order.ts";
+import { updateWords } from "../../model/update.ts";
+import { placeWords } from "../../model/place.ts";
+import { withTroubles, type JudgedDeployment } from "../../model/trouble.ts";
+import type { ContainerView, DeploymentView, ReplicaView } from "../../model/views.ts";
+import { formatBytes, formatCpu } from "../../manifest/quantity.ts";
+import { writtenPort } from "../../manifest/fields.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { failedVersionWords } from "./last-words.ts";
+import { nodeNames, type NodeNames } from "./node-names.ts";
+import { connect, show, type Program } from "../root.ts";
+import { circumstancesOf } from "../../client/circumstances.ts";
+import { troubleFacts } from "../../client/trouble-words.ts";
+import { dueWords, resultWords } from "../../client/run-words.ts";
+import { waitsFor } from "../../client/replica-words.ts";
+import { formatFacts, formatTable } from "../terminal/table.ts";
+import { formatAge } from "../../client/age.ts";
+import { deploymentTarget } from "../terminal/target.ts";
+import { imageWords, mainContainer, portsOf, requestOf } from "../../model/template.ts";
+import { reservedCpuOf, scaleWords } from "../../model/scale.ts";
+import { kindOf, stayWords } from "../../model/config.ts";
+import { withPlaceholders } from "../../model/listed-deployment.ts";
+
+const withheldWords = `a viewer sees ${withheld} in place of commands, variables and the contents of files`;
+
+export function registerInspect(program: Program, context: CliContext): void {
+  program
+    .command("inspect")
+    .argument("<name>", "NAME or NAMESPACE/NAME")
+    .option("--manifest", "print a manifest that declares the same")
+    .action(async (name, options, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      const key = deploymentTarget(name, flags.namespace);
+      const view =
+        options.manifest === true
+          ? await client.inspect(key)
+          : withTroubles(withPlaceholders(await client.find(key)), { nowMs: Date.now() });
+      if (options.manifest === true) {
+        if (hasWithheld(view.spec))
+          await context.console.complain(`note: ${withheldWords}; this manifest cannot be applied\n`);
+        // Only who asks for it pays for the parser.
+        await show(context, flags, shortManifest(view.spec), manifestText);
+        return;
+      }
+      const names = flags.json === true ? String : await nodeNames(client);
+      const words = flags.json === true ? "" : await failedVersionWords(context, client, view);
+      const around = await circumstancesOf(client, [view]);
+      await show(
+        context,
+        flags,
+        withTroubles(view, around),
+        (shown) => formatDeployment(shown, names) + words,
+      );
+    });
+}
+
+function formatDeployment(view: JudgedDeployment, names: NodeNames): string {
+  const { template } = view.spec;
+  const facts: [string, string][] = [
+    ["name", `${view.namespace}/${view.name}`],
+    ["id", view.id],
+    ["status", `${view.status}, ${view.running} of ${view.desired} running`],
+    ["image", imageWords(template)],
+    ["template", view.templateHash],
+    ["reserved", reservedWords(requestOf(template))],
+    ...limitFacts(template),
+    [
+      "restart",
+      template.restartLimit === undefined
+        ? template.restart
+        : `${template.restart}, ${template.restartLimit} times at most`,
+    ],
+    ["steward", view.steward === undefined ? "none" : names(view.steward)],
+    ["epoch", `${view.epoch}`],
+    ["known from", `${view.freshness.source} ${names(view.freshness.node)} at index ${view.freshness.index}`],
+  ];
+  const { entrypoint, command } = mainContainer(template);
+  if (entrypoint !== undefined) facts.splice(4, 0, ["entrypoint", JSON.stringify(entrypoint)]);
+  if (command !== undefined) facts.splice(4, 0, ["command", JSON.stringify(command)]);
+  for (const { image, digest } of view.pins ?? []) facts.push(["digest", `${image}@${digest}`]);
+  for (const port of portsOf(template))
+    facts.push(["port", `${writtenPort(port)}${port.direct === true ? ", direct" : ""}`]);
+  const { allow, aliases, application, after, update, place, guarantee } = view.spec;
+  if (view.scale !== undefined) facts.push(["scale", scaleWords(view.scale)], ["load", loadWords(view)]);
+  if (aliases !== undefined) facts.push(["aliases", aliases.join(", ")]);
+  if (allow !== undefined) facts.push(["allow", allow.join(", ")]);
+  if (view.spec.private === true) facts.push(["private", "true"]);
+  for (const [program, settings] of Object.entries(view.spec.programs ?? {}))
+    facts.push(["program", `${program} ${JSON.stringify(settings)}`]);
+  if (application !== undefined) facts.push(["application", application]);
+  if (after !== undefined) facts.push(["after", prerequisiteWords(after).replaceAll(",", ", ")]);
+  if (update !== undefined) facts.push(["update", updateWords(update)]);
+  if (place !== undefined) facts.push(["place", placeWords(place)]);
+  if (guarantee !== undefined) facts.push(["guarantee", guarantee]);
+  const { job } = view.spec;
+  if (job !== undefined)
+    facts.push(["job", jobWords(job).replace(/^job /, "")], ...runFacts(view.job ?? {}, job.timeZone));
+  for (const copy of template.configs ?? [])
+    facts.push([kindOf(copy), `${copy.name}, version ${copy.version}`]);
+  for (const words of stayWords(template)) facts.push(["note", words]);
+  if (view.freshness.note !== undefined) facts.push(["note", view.freshness.note]);
+  if (hasWithheld(view.spec)) facts.push(["note", withheldWords]);
+  facts.push(...troubleFacts(view, view.troubles));
+  return `${formatFacts(facts)}\n${formatReplicas(view)}${formatContainers(view)}`;
+}
+
+function loadWords({ scale, spec, desired }: DeploymentView): string {
+  if (desired === 0) return "none: it is stopped";
+  if (reservedCpuOf(spec.template) === 0)
+    return "not known: this version reserves no CPU, so the number stays";
+  return scale?.loadPercent === undefined
+    ? "not known: no replica has told of a whole minute since it became ready"
+    : `${scale.loadPercent}% of the reserved CPU over the last minute`;
+}
+
+function runFacts({ working, waiting, last, nextDueMs }: JobView, zone: string): readonly [string, string][] {
+  const runs = [last, working, waiting].filter((run) => run !== undefined);
+  const facts = runs.map((run): [string, string] => [
+    `run ${run.number}`,
+    `due ${dueWords(run.dueMs, zone)}, ${resultWords(run)}`,
+  ]);
+  return nextDueMs === undefined ? facts : [...facts, ["next run", dueWords(nextDueMs, zone)]];
+}
+
+function reservedWords({ cpuMillis, memoryBytes }: Resources): string {
+  return `cpu ${formatCpu(cpuMillis)}, memory ${formatBytes(memoryBytes)}`;
+}
+
+/** Where they are not what is reserved. Each container has its own: what one leaves is not the other's. */
+function limitFacts({ containers }: ReplicaTemplate): readonly [string, string][] {
+  return containers.flatMap(({ name, resources }): readonly [string, string][] => {
+    const { cpuMillis, memoryBytes, reservedCpuMillis, reservedMemoryBytes } = resources;
+    if (reservedCpuMillis === undefined && reservedMemoryBytes === undefined) return [];
+    const cpu = cpuMillis === 0 ? "none" : formatCpu(cpuMillis);
+    const memory = memoryBytes === 0 ? "none" : formatBytes(memoryBytes);
+    return [[containers.length === 1 ? "limits" : `limits of ${name}`, `cpu ${cpu}, memory ${memory}`]];
+  });
+}
+
+function formatReplicas(view: JudgedDeployment): string {
+  const nowMs = Date.now();
+  const hasChosen = view.replicas.some(({ chosenPorts }) => chosenPorts !== undefined);
+  const hasIpv4 = view.replicas.some(({ ipv4 }) => ipv4 !== undefined);
+  return formatTable(
+    [
+      ...["REPLICA", "PHASE", "NODE", "FOR", "RESTARTS", "ADDRESS"],
+      ...(hasIpv4 ? ["IPV4"] : []),
+      ...(hasChosen ? ["PORTS"] : []),
+      "MESSAGE",
+    ],
+    view.replicas.map((replica) => [
+      `${replica.replica}${replica.templateHash === view.templateHash ? "" : " (old)"}`,
+      phaseWords(view, replica),
+      replica.nodeName,
+      formatAge(nowMs - replica.sinceMs),
+      `${replica.restarts}`,
+      replica.address,
+      ...(hasIpv4 ? [replica.ipv4 ?? ""] : []),
+      ...(hasChosen ? [(replica.chosenPorts ?? []).map(writtenPort).join(", ")] : []),
+      waitsFor(view, replica) ?? "",
+    ]),
+  );
+}
+
+function phaseWords({ troubles }: JudgedDeployment, { replica, phase, ready }: ReplicaView): string {
+  if (phase === "running" && !ready) return "running, not ready";
+  if (phase !== "completed") return phase;
+  return troubles.some((one) => one.kind === "failed" && one.replica === replica) ? "failed" : phase;
+}
+
+/** Of replicas that have several: with one, its replica's line says it all. */
+function formatContainers({ replicas }: DeploymentView): string {
+  const rows = replicas.flatMap((replica) =>
+    replica.containers.length < 2
+      ? []
+      : replica.containers.map((container) => [
+          `${replica.replica}`,
+          `${container.name}${container.isInit ? " (init)" : ""}`,
+          container.phase,
+          container.ready ? "yes" : "no",
+          `${container.restarts}`,
+          endWords(container),
+          container.message ?? "",
+        ]),
+  );
+  if (rows.length === 0) return "";
+  const titles = ["REPLICA", "CONTAINER", "PHASE", "READY", "RESTARTS", "LAST EXIT", "MESSAGE"];
+  return `\n${formatTable(titles, rows)}`;
+}
+
+function endWords({ exitCode, oomKilled }: ContainerView): string {
+  if (oomKilled === true) return "out of memory";
+  return exitCode === undefined ? "" : `${exitCode}`;
+}

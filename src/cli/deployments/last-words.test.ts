@@ -1,0 +1,42 @@
+/** What a version that has failed wrote, after its replicas are gone; against a fleet in memory. */
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
+import { withoutReadiness } from "../../../test/without-readiness.ts";
+
+let node: MemoryNode;
+
+beforeEach(async () => {
+  node = await createMemoryNode({ nodes: 2 });
+  await node.muster("apply -f - --wait", manifest(""));
+});
+afterEach(() => node.close());
+
+const manifest = (more: string): string => `{name: web, image: web, place: {on: [node=n2]}, ${more}}`;
+
+test("its last lines are shown wherever it is said to have failed, and go with the deployment", async () => {
+  expect((await node.muster("logs web --previous")).errors).toContain("no lines are kept of a failed run");
+  const words = `version 2 of default/web wrote last:\n${[146, 147, 148, 149, 150].map((at) => `  FATAL ${at}\n`).join("")}`;
+  const applied = await withoutReadiness(node.agent, () =>
+    node.muster("apply -f - --wait", manifest("entrypoint: [fatal, '150']")),
+  );
+  expect([applied.code, applied.errors]).toEqual([1, expect.stringContaining(words)]);
+  await waitFor("the failed replica is gone", async () =>
+    (await node.muster("inspect web")).out.includes("(old)") ? undefined : true,
+  );
+  for (const command of ["inspect web", "rollout status web", "rollout history web"])
+    expect((await node.muster(command)).out).toEndWith(`\n\n${words}`);
+  expect((await node.muster("inspect web --json")).out).not.toContain("FATAL");
+  expect((await node.muster("logs web --previous")).out.trimEnd().split("\n")).toHaveLength(100);
+  expect((await node.muster("logs web -p --of-version 9")).errors).toContain("has no version 9");
+  expect((await node.muster("logs web -p -f")).code).toBe(2);
+  await node.muster("delete web --wait");
+  await node.muster("apply -f - --wait", manifest(""));
+  expect((await node.muster("logs web --previous")).errors).toContain("no lines are kept");
+});
+
+test("so are those of a version that never became ready", async () => {
+  const unready = "probes: {readiness: {exec: [exit, '1']}}, update: {readyWithin: 2s}";
+  const applied = await node.muster("apply -f - --wait", manifest(unready));
+  expect(applied.errors).toContain("version 2 of default/web wrote last:\n  hello\n");
+});

@@ -1,0 +1,94 @@
+/** Which files are read as what, and where their deployments go. */
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import { existsSync } from "node:fs";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { runAgainst, type Ran } from "../cli-bench.ts";
+
+let node: MemoryNode;
+let folder: string;
+
+beforeEach(async () => {
+  node = await createMemoryNode();
+  folder = await mkdtemp(join(tmpdir(), "muster-files-"));
+});
+afterEach(async () => {
+  await node.close();
+  await rm(folder, { recursive: true });
+});
+
+const compose = "name: shop\nservices:\n  web: { image: web, restart: always }\n";
+
+async function file(name: string, text: string): Promise<string> {
+  const path = join(folder, name);
+  await Bun.write(path, text);
+  return path;
+}
+
+const muster = (...words: readonly string[]): Promise<Ran> => runAgainst(node.socketPath, words);
+
+test("a Compose project is a namespace, unless one is named", async () => {
+  const path = await file("compose.yaml", compose);
+  expect((await muster("apply", "-f", path)).out).toBe("shop/web: accepted, 1 replica\n");
+  expect((await muster("apply", "-f", path, "-n", "other")).out).toBe("other/web: accepted, 1 replica\n");
+  expect((await muster("plan", "-f", path)).out).toStartWith("shop/web: unchanged\n");
+});
+
+test("who looks for a project where it is not is told where it is", async () => {
+  await node.muster("run web --name web -n shop");
+  expect(await node.muster("ps")).toMatchObject({
+    code: 0,
+    errors: "note: nothing is in the namespace default, but there is in shop: -n shop shows it, and -A all\n",
+  });
+  for (const quiet of ["ps -n shop", "ps -A", "ps --json"])
+    expect((await node.muster(quiet)).errors).toBe("");
+});
+
+test("a file that is not there is told with those that are", async () => {
+  const folder = node.directory;
+  const missing = `apply -f ${folder}/compose.yml`;
+  expect((await node.muster(missing)).errors).toContain(`next: ${folder} has no .yaml, .yml or .json file\n`);
+  await Bun.write(`${folder}/compose.yaml`, "");
+  expect(await node.muster(missing)).toMatchObject({
+    code: 2,
+    errors: `muster: there is no file ${folder}/compose.yml\nnext: there is ${folder}/compose.yaml\n`,
+  });
+  expect((await node.muster(`apply -f ${folder}/no/compose.yml`)).errors).toContain(
+    `next: there is no folder ${folder}/no either\n`,
+  );
+});
+
+test("as manifests it declares the same", async () => {
+  const { out } = await muster("apply", "--manifest", "-f", await file("compose.yaml", compose));
+  expect(out).toBe(
+    "name: web\nnamespace: shop\napplication: shop\nimage: web\nprobes:\n  readiness: image\nallowNewPrivileges: true\nhostname: web\n",
+  );
+  await muster("apply", "-f", await file("compose.yaml", compose));
+  expect((await muster("plan", "-f", await file("web.yaml", out))).out).toStartWith("shop/web: unchanged\n");
+});
+
+test("files of a project count over each other, and manifests beside them stay what they are", async () => {
+  const paths = [
+    await file("compose.yaml", compose),
+    await file("more.yaml", "services: { web: { environment: { A: '1' } } }\n"),
+    await file("own.yaml", "name: own\nimage: web\n"),
+  ];
+  const { out } = await muster("apply", "--manifest", ...paths.flatMap((path) => ["-f", path]));
+  expect(out.match(/^(name|namespace|  A): .*$/gm)).toEqual([
+    "name: own",
+    "name: web",
+    "namespace: shop",
+    '  A: "1"',
+  ]);
+});
+
+test("a folder that is mounted is made by apply, and by nothing else", async () => {
+  const path = await file("compose.yaml", `${compose.replace(" }", ", volumes: ['./data:/data'] }")}`);
+  await muster("plan", "-f", path);
+  expect(existsSync(join(folder, "data"))).toBe(false);
+  const { errors } = await muster("apply", "-f", path);
+  expect(existsSync(join(folder, "data"))).toBe(true);
+  expect(errors).toContain(`note: ${path}:3:49: what lies beside the Compose file is mounted`);
+});

@@ -1,0 +1,65 @@
+/** `muster manifest`, and what else prints the manifests of files. */
+import { deploymentsIn, type Declaration } from "../../model/declaration.ts";
+import { hasSecrets, toldContent } from "../../model/container/secret-file.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import { kindOf } from "../../applying/kinds.ts";
+import { manifestText } from "../../manifest/manifest-text.ts";
+import { withoutUnseen } from "../../model/unseen.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { applicationOption, envFileOption, fileOption, profileOption, readFiles } from "./applying-flags.ts";
+import { connect, givenNamespace, show, type Program } from "../root.ts";
+
+export function registerManifest(program: Program, context: CliContext): void {
+  program
+    .command("manifest")
+    .option(...fileOption)
+    .option(...envFileOption)
+    .option(...profileOption)
+    .option(...applicationOption)
+    .option("--seal", "with the content of secret files, sealed by the agent for its fleet")
+    .action(async (options, command) => {
+      const flags = command.optsWithGlobals();
+      const { declarations } = await readFiles(flags, givenNamespace(command, flags, context), context);
+      if (options.seal !== true) return writeManifests(context, flags, declarations);
+      const client = connect(flags, context);
+      const sealed: Declaration[] = [];
+      for (const one of declarations) {
+        const isSecret = one.kind === "deployment" && hasSecrets(one.spec.template);
+        sealed.push(isSecret ? { ...one, spec: await client.sealed(one.spec) } : one);
+      }
+      return showManifests(context, flags, sealed);
+    });
+}
+
+/** All documents as one file. */
+export async function showManifests(
+  context: CliContext,
+  flags: { readonly json?: true },
+  declarations: readonly Declaration[],
+): Promise<void> {
+  const manifests = declarations.map((one) => kindOf(one).manifest(one));
+  await show(context, flags, manifests, (all) => all.map(manifestText).join("---\n"));
+}
+
+/** And which secret files have no content in it, to standard error: it is to be applied later. */
+export async function writeManifests(
+  context: CliContext,
+  flags: { readonly json?: true },
+  declarations: readonly Declaration[],
+): Promise<void> {
+  await showManifests(context, flags, declarations);
+  if (flags.json === true) return;
+  for (const spec of deploymentsIn(declarations))
+    for (const path of untoldFiles(spec))
+      await context.console.complain(
+        withoutUnseen(
+          `note: ${deploymentName(spec)}: the content of ${path} is secret and left out: applied, the manifest keeps what the fleet has; muster manifest --seal writes it sealed\n`,
+        ),
+      );
+}
+
+function untoldFiles({ template }: DeploymentSpec): readonly string[] {
+  return [...template.initContainers, ...template.containers].flatMap(({ files }) =>
+    files.filter((file) => file.content !== toldContent(file)).map(({ path }) => path),
+  );
+}

@@ -1,0 +1,91 @@
+/** What `plan`, `apply` and `restart` say and do when a tag was pushed anew, against a fleet in memory. */
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+
+let node: MemoryNode;
+
+beforeEach(async () => {
+  node = await createMemoryNode();
+  push(1);
+});
+afterEach(() => node.close());
+
+const file = (more = ""): string => `{name: web, image: web, update: {order: stop-first}, ${more}}`;
+
+function push(number: number): void {
+  const config = { entrypoint: ["/web"], command: [], workingDirectory: "/", user: "" };
+  node.world.registry.publish("web", { ...config, env: [`BUILD=${number}`] });
+}
+
+function build(): string {
+  const running = node.world
+    .node(1)
+    .machine.all()
+    .filter(({ status }) => status.phase === "running");
+  return running.flatMap(({ spec }) => spec.env.filter((line) => line.startsWith("BUILD="))).join();
+}
+
+async function buildAfter(words: string, input?: string): Promise<string> {
+  expect((await node.muster(`${words} --wait`, input)).code).toBe(0);
+  return build();
+}
+
+test("a tag that has moved is told, and brought by who asks for it; the image before stays for undo", async () => {
+  await buildAfter("apply -f -", file());
+  push(2);
+  const note = /web means another image now \(\w{12}, not \w{12}\); --pull always brings it/;
+  expect(await node.muster("plan -f -", file())).toMatchObject({ code: 0, out: expect.stringMatching(note) });
+  const applied = await node.muster("apply -f -", file());
+  expect([applied.out, applied.errors]).toEqual([
+    "default/web: unchanged, 1 replica\n",
+    expect.stringMatching(note),
+  ]);
+  expect((await node.muster("plan -f - --pull always", file())).out).toMatch(
+    /change, 1 replica replaced\n {2}digest of web: \w{12} -> \w{12}\n/,
+  );
+  expect(await buildAfter("apply -f - --pull always", file())).toBe("BUILD=2");
+  expect((await node.muster("apply -f - --pull always", file())).out).toContain("unchanged");
+  expect((await node.muster("image prune --all")).out).not.toContain("web");
+  expect((await node.muster("rollout history web")).out.match(/web \(\w{12}\)/g)).toHaveLength(2);
+  node.world.registry.isReachable = false;
+  expect(await buildAfter("rollout undo web")).toBe("BUILD=1");
+  // The node has the other one under the name.
+  expect(await buildAfter("apply -f -", file("env: {A: b}"))).toBe("BUILD=1");
+});
+
+test("a restart keeps the image, unless it is to pull or somebody has pulled", async () => {
+  await buildAfter("apply -f -", file());
+  push(2);
+  expect(await buildAfter("restart web")).toBe("BUILD=1");
+  expect(await buildAfter("restart web --pull always")).toBe("BUILD=2");
+  push(3);
+  await node.muster("image pull web");
+  expect(await buildAfter("restart web")).toBe("BUILD=3");
+  expect((await node.muster("restart web/0 --pull always")).errors).toContain("--pull is for all of them");
+});
+
+test("with pull: always both bring it by themselves, and a silent registry stops neither", async () => {
+  const always = file("pull: always");
+  await buildAfter("apply -f -", always);
+  push(2);
+  expect(await buildAfter("apply -f -", always)).toBe("BUILD=2");
+  push(3);
+  expect(await buildAfter("restart web")).toBe("BUILD=3");
+  node.world.registry.isReachable = false;
+  expect(await node.muster("apply -f -", always)).toMatchObject({
+    out: "default/web: unchanged, 1 replica\n",
+    errors: expect.stringContaining("what web means now is not known"),
+  });
+  expect(await buildAfter("restart web")).toBe("BUILD=3");
+});
+
+test("of pull: never no registry is asked", async () => {
+  await node.muster("image pull web");
+  await buildAfter("apply -f -", file("pull: never"));
+  push(2);
+  const applied = await node.muster("apply -f - --pull always", file("pull: never"));
+  expect([applied.out, applied.errors.includes("means")]).toEqual([
+    "default/web: unchanged, 1 replica\n",
+    false,
+  ]);
+});

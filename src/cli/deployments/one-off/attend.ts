@@ -1,0 +1,244 @@
+/** A one-off from its declaration to its deletion, joined to the caller's console. */
+import { ProblemError } from "../../../model/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
+import { mainContainer } from "../../../model/template.ts";
+import type { ReplicaView } from "../../../model/views.ts";
+import type { ExecSession } from "../../../ports/container-runtime.ts";
+import { AgentUnreachable, CommandFailure } from "../../../client/failures.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { poll, waitUntilGone, type Aim } from "../../../client/waiting/wait.ts";
+import { attend } from "../../replicas/session-console.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { exitCodes, usageFailure } from "../../terminal/failure.ts";
+import { copyLogs } from "./logged-output.ts";
+import { exitCodeOf, progressOf } from "./progress.ts";
+import { waitForSourceVolumes } from "./source-volumes.ts";
+import type { OneOffRun } from "./spec.ts";
+import { withoutUnseen } from "../../../model/unseen.ts";
+
+const signalNumbers = { SIGINT: 2, SIGKILL: 9, SIGTERM: 15 } as const;
+/** A wait for the start is told when it takes longer. */
+const quietMs = 3_000;
+/** How often the machine of a program that runs is looked after. */
+const lookMs = 1_000;
+/** So long the fleet may be out of reach. A pull is not bounded by it. */
+const patienceMs = 60_000;
+const goneMs = 5_000;
+
+/** Resolves with the exit code. */
+export async function runOneOff(
+  client: MusterClient,
+  context: CliContext,
+  { spec, pins, timeoutMs }: OneOffRun & { readonly timeoutMs: number },
+): Promise<number> {
+  const { stdin, terminal } = mainContainer(spec.template);
+  if (stdin === true && terminal === true && context.console.terminal === undefined)
+    throw usageFailure("-it needs a terminal for input and output", "leave -t out in scripts");
+  await waitForSourceVolumes(client, spec, { timeoutMs, signal: context.console.interrupted });
+  const run = new Attendance(client, context, spec);
+  const undo = context.console.divertSignals?.((signal) => run.interrupt(signal));
+  try {
+    await client.declare(spec, { createOnly: true, pins });
+    return await run.toEnd(timeoutMs);
+  } finally {
+    undo?.();
+  }
+}
+
+class Attendance {
+  readonly #client: MusterClient;
+  readonly #context: CliContext;
+  readonly #spec: DeploymentSpec;
+  readonly #aim: Aim;
+  /** The caller wants it ended. */
+  readonly #givenUp = new AbortController();
+  #session: ExecSession | undefined;
+  /** The stream that is incomplete because a connection broke. */
+  #loss: "input" | "output" | undefined;
+  /** An attempt to attach broke off, and may have started the program. */
+  #mayHaveStarted = false;
+  #hasSignalled = false;
+  #seenMs = performance.now();
+
+  constructor(client: MusterClient, context: CliContext, spec: DeploymentSpec) {
+    this.#client = client;
+    this.#context = context;
+    this.#spec = spec;
+    const name = deploymentName(spec);
+    this.#aim = { name, lacks: "has not begun", next: "run it again, with a longer --timeout if need be" };
+  }
+
+  /** The first signal is the program's to answer. The second one ends it, as does one that nobody can pass on. */
+  interrupt(signal: "SIGINT" | "SIGTERM"): void {
+    const isFirst = !this.#hasSignalled && this.#session !== undefined;
+    this.#hasSignalled = true;
+    this.#session?.signal?.(signalNumbers[isFirst ? signal : "SIGKILL"]);
+    if (!isFirst) this.#givenUp.abort();
+  }
+
+  async toEnd(timeoutMs: number): Promise<number> {
+    let isOver = true;
+    try {
+      await this.#begin(timeoutMs);
+      const replica = await (this.#session === undefined ? this.#followLog() : this.#follow(this.#session));
+      const [container] = replica.containers;
+      if (container?.oomKilled === true) await this.#note("was killed: out of memory");
+      const exitCode = exitCodeOf(this.#spec, replica);
+      if (this.#loss !== undefined) throw lossFailure(this.#aim.name, this.#loss, exitCode);
+      return exitCode;
+    } catch (error) {
+      if (this.#givenUp.signal.aborted) return exitCodes.interrupted;
+      // Work that may go on well is not ended because this caller has lost its way to the fleet.
+      isOver = !(error instanceof CommandFailure && error.problem.code === "unreachable");
+      // Nobody reads its output any more, or it is lost already.
+      if (isOver) this.#session?.signal?.(signalNumbers.SIGKILL);
+      throw error;
+    } finally {
+      this.#session?.kill();
+      if (isOver) await this.#delete();
+    }
+  }
+
+  async #begin(timeoutMs: number): Promise<void> {
+    const beganMs = performance.now();
+    let told = "";
+    await poll(this.#aim, { timeoutMs, signal: this.#givenUp.signal }, async () => {
+      const { replica, state } = await this.#look(false);
+      if (state !== told && performance.now() > beganMs + quietMs) await this.#note((told = state));
+      const phase = replica?.phase;
+      if (this.#mayHaveStarted && (phase === "running" || phase === "completed")) this.#loss = "output";
+      if (phase === "completed") return { done: true, state };
+      if (phase === "starting" || phase === "running") this.#session = await this.#attach();
+      return {
+        done: this.#session === undefined ? undefined : true,
+        state,
+        againMs: this.#mayHaveStarted ? lookMs : 100,
+      };
+    });
+  }
+
+  async #look(hasBegun: boolean): ReturnType<typeof progressOf> {
+    try {
+      const progress = await progressOf(this.#client, this.#spec, { hasBegun });
+      this.#seenMs = performance.now();
+      return progress;
+    } catch (error) {
+      if (!(error instanceof AgentUnreachable) || performance.now() < this.#seenMs + patienceMs) throw error;
+      const { name } = this.#aim;
+      throw new CommandFailure({
+        code: "unreachable",
+        message: `${name} may run on: ${error.problem.message}`,
+        next: `muster logs ${name} shows its output, and muster delete ${name} ends it`,
+      });
+    }
+  }
+
+  /** Undefined while there is nothing to attach to. */
+  async #attach(): Promise<ExecSession | undefined> {
+    try {
+      return await this.#client.attach(this.#spec, {}, this.#terminal?.size());
+    } catch (error) {
+      const code = error instanceof ProblemError ? error.problem.code : undefined;
+      if (code !== "conflict" && code !== "unreachable") throw error;
+      this.#mayHaveStarted ||= code === "unreachable";
+      return undefined;
+    }
+  }
+
+  get #terminal(): CliContext["console"]["terminal"] {
+    return mainContainer(this.#spec.template).terminal === true ? this.#context.console.terminal : undefined;
+  }
+
+  /**
+   * Returns the replica once it has completed. The cohort's log decides how it ended, because a session cannot tell a failed
+   * start from an exit. After a break the program runs on, unless its input was incomplete.
+   */
+  async #follow(first: ExecSession): Promise<ReplicaView> {
+    const passesInput = mainContainer(this.#spec.template).stdin === true;
+    const input = { isComplete: !passesInput };
+    const join = (session: ExecSession, isFirst: boolean): Promise<unknown> =>
+      attend(session, this.#context, {
+        terminal: this.#terminal,
+        passesInput: passesInput && isFirst,
+        detachKeys: [],
+        onInputEnd: () => (input.isComplete ||= this.#loss === undefined),
+      }).then(
+        () => undefined,
+        (error: unknown) => error,
+      );
+    let joined: Promise<unknown> | undefined = join(first, true);
+    const options = { timeoutMs: Infinity, signal: this.#givenUp.signal };
+    return poll(this.#aim, options, async () => {
+      const end = joined === undefined ? undefined : await within(joined, this.#givenUp.signal);
+      if (end !== undefined) joined = undefined;
+      if (end?.value !== undefined) {
+        if (!(end.value instanceof ProblemError)) throw end.value;
+        this.#session = undefined;
+        this.#loss = input.isComplete ? "output" : "input";
+        await this.#note(
+          `the connection broke; ${input.isComplete ? "attaching again" : "killing the program"}`,
+        );
+      }
+      const { replica, state } = await this.#look(true);
+      if (this.#session === undefined && replica?.phase !== "completed") {
+        this.#session = await this.#attach();
+        // The program's own agent has killed it already, unless that agent runs 0.2.0.
+        if (!input.isComplete) this.#session?.signal?.(signalNumbers.SIGKILL);
+        if (this.#session !== undefined) joined = join(this.#session, false);
+      }
+      return {
+        done: joined === undefined && replica?.phase === "completed" ? replica : undefined,
+        state,
+        againMs: 30,
+      };
+    });
+  }
+
+  #followLog(): Promise<ReplicaView> {
+    const ended = poll(this.#aim, { timeoutMs: Infinity, signal: this.#givenUp.signal }, async () => {
+      const { replica, state } = await this.#look(true);
+      return { done: replica?.phase === "completed" ? replica : undefined, state };
+    });
+    return copyLogs(this.#client, this.#context.console, this.#spec, ended);
+  }
+
+  /** A failure here leaves the exit code the program's. */
+  async #delete(): Promise<void> {
+    try {
+      const write = await this.#client.delete(this.#spec);
+      await waitUntilGone(this.#client, this.#spec, write, {
+        timeoutMs: goneMs,
+        signal: this.#context.console.interrupted,
+      }).catch(() => undefined);
+    } catch (error) {
+      if (!(error instanceof ProblemError || error instanceof AgentUnreachable)) throw error;
+      if (error.problem.code !== "not-found")
+        await this.#note(`is left, until muster delete removes it: ${error.problem.message}`);
+    }
+  }
+
+  #note(words: string): Promise<void> {
+    return this.#context.console.complain(`${withoutUnseen(`muster: ${this.#aim.name}: ${words}`)}\n`);
+  }
+}
+
+function lossFailure(name: string, loss: "input" | "output", exitCode: number): ProblemError {
+  const result = loss === "input" ? "before its input was complete" : "and some of its output may be missing";
+  return new ProblemError({
+    code: "unreachable",
+    message: `the connection to ${name} broke${loss === "input" ? "" : ","} ${result}; the program exited with ${exitCode}`,
+    next: "check what the program has done, then run it again",
+  });
+}
+
+/** Undefined when it is time for a look at the machine, or the caller has given up. */
+async function within<T>(work: Promise<T>, givenUp: AbortSignal): Promise<{ readonly value: T } | undefined> {
+  if (givenUp.aborted) return undefined;
+  const late = Promise.withResolvers<undefined>();
+  const timer = setTimeout(late.resolve, lookMs);
+  try {
+    return await Promise.race([work.then((value) => ({ value })), late.promise]);
+  } finally {
+    clearTimeout(timer);
+  }
+}

@@ -1,0 +1,26 @@
+/** The output of a run that nobody could attach to in time, line by line from its log. */
+import type { DeploymentKey } from "../../../node/node-api.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import type { Console } from "../../terminal/console.ts";
+
+/** A followed log does not tell the end, so the lines that it still owes then are read once more. */
+export async function copyLogs<End>(
+  client: MusterClient,
+  console: Console,
+  key: DeploymentKey,
+  ended: Promise<End>,
+): Promise<End> {
+  let written = 0;
+  const copy = async (follow: boolean, signal: AbortSignal): Promise<void> => {
+    let read = 0;
+    for await (const { stream, text } of client.logs(key, { follow, signal })) {
+      if (++read <= written) continue;
+      written = read;
+      await (stream === "stdout" ? console.write(`${text}\n`) : console.complain(`${text}\n`));
+    }
+  };
+  const over = new AbortController();
+  const [end] = await Promise.all([ended.finally(() => over.abort()), copy(true, over.signal)]);
+  await copy(false, console.interrupted);
+  return end;
+}

@@ -1,0 +1,30 @@
+/** The wait of `run --from` for a new replica of its source, which decides on which machine the volumes are. */
+import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
+import { keepsData } from "../../../model/template.ts";
+import { troublesOf } from "../../../model/trouble.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { symptomWords } from "../../../client/trouble-words.ts";
+import { poll, type WaitOptions } from "../../../client/waiting/wait.ts";
+
+/** Resolves when the source's replica has started a container, or is not on its way to one. */
+export async function waitForSourceVolumes(
+  client: MusterClient,
+  { namespace, template }: DeploymentSpec,
+  options: WaitOptions,
+): Promise<void> {
+  const { from, replica: slot = 0 } = template.oneOff ?? {};
+  if (from === undefined || !keepsData(template)) return;
+  const key = { namespace, name: from };
+  const name = deploymentName(key);
+  const aim = { name, lacks: "has not started", next: `muster inspect ${name} shows why` };
+  await poll(aim, options, async () => {
+    const view = await client.inspect(key);
+    const containers = view.replicas.find(({ replica }) => replica === slot)?.containers ?? [];
+    const troubles = troublesOf(view, { nowMs: Date.now() });
+    const isStarting =
+      slot < view.desired &&
+      containers.every(({ phase }) => phase === "waiting" || phase === "starting") &&
+      troubles.some(({ kind }) => kind === "changing" || kind === "starting");
+    return { done: isStarting ? undefined : true, state: troubles.map(symptomWords).join("; ") };
+  });
+}

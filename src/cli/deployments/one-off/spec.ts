@@ -1,0 +1,184 @@
+/** What `run --rm` and `run --from` declare: the flags' manifest, laid over that of the deployment which the run is from. */
+import { imageAsWritten } from "../../../model/images/own-image.ts";
+import type { Pin } from "../../../model/images/pin.ts";
+import { constraintParts, type Place } from "../../../model/place.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
+import { allVolumeMountsOf, boundPathsOf, keepsData, mainContainer } from "../../../model/template.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { deploymentFields } from "../../../manifest/tables/deployment-fields.ts";
+import type { WrittenFields } from "../../../manifest/tables/field.ts";
+import { allRows, writtenContainer, writtenSpec } from "../../../manifest/tables/spec-fields.ts";
+import type { Written } from "../../../manifest/schemas/text-schemas.ts";
+import { usageFailure } from "../../terminal/failure.ts";
+import { replicaTarget } from "../../terminal/target.ts";
+import { ownFlags } from "../run-flags.ts";
+import { checked, manifestOf, specOfRun, type RunLine } from "../run-manifest.ts";
+
+interface FromLine extends Omit<RunLine, "image"> {
+  readonly from: string;
+  readonly container: string | undefined;
+}
+
+export interface OneOffRun {
+  readonly spec: DeploymentSpec;
+  readonly pins: readonly Pin[];
+}
+
+export async function oneOffOf(
+  line: RunLine | FromLine,
+  client: () => MusterClient,
+  signal: AbortSignal,
+): Promise<OneOffRun> {
+  if (line.typed(ownFlags.restart).some((policy) => policy !== "never"))
+    throw usageFailure("--restart: a one-off runs once", "leave it out, or declare a job with tries");
+  const run =
+    "from" in line ? await derived(line, client(), signal) : { spec: await plain(line, signal), pins: [] };
+  if (run.spec.replicas !== 1 || run.spec.place?.everywhere === true)
+    throw usageFailure("a one-off has one replica", "leave --replicas and --everywhere out");
+  return run;
+}
+
+function isNamed({ typed }: Pick<RunLine, "typed">): boolean {
+  return deploymentFields.name.flags.some((flag) => typed(flag).length > 0);
+}
+
+function freshName(stem: string): string {
+  return `${stem.slice(0, 52).replace(/-+$/, "")}-run-${crypto.randomUUID().slice(0, 6)}`;
+}
+
+async function plain(line: RunLine, signal: AbortSignal): Promise<DeploymentSpec> {
+  const spec = await specOfRun(line, signal);
+  const own = allVolumeMountsOf(spec.template).find(({ shared }) => shared !== true);
+  if (own !== undefined && !isNamed(line))
+    throw usageFailure(
+      `the volume ${own.volume} would belong to this run alone, and stay behind under a random name`,
+      "--from NAME mounts the volumes of a deployment; with --name, the next run of that name finds the volume again",
+    );
+  const name = isNamed(line) ? spec.name : freshName(spec.name);
+  return { ...spec, name, template: { ...spec.template, restart: "never", oneOff: {} } };
+}
+
+async function derived(line: FromLine, client: MusterClient, signal: AbortSignal): Promise<OneOffRun> {
+  const { key, replica } = replicaTarget(line.from, line.namespace);
+  const view = await client.inspect(key);
+  const { initContainers: _init, containers, restartLimit: _limit, ...shared } = view.spec.template;
+  const all = [...containers, ...view.spec.template.initContainers];
+  const chosen =
+    line.container === undefined
+      ? mainContainer(view.spec.template)
+      : all.find(({ name }) => name === line.container);
+  if (chosen === undefined)
+    throw usageFailure(
+      `${key.name} has no container ${line.container}`,
+      `it has ${all.map(({ name }) => name).join(", ")}`,
+    );
+  const slot = replica ?? 0;
+  const holder = view.replicas.find((one) => one.replica === slot);
+  if (holder === undefined && view.desired > 0 && slot >= view.desired)
+    throw usageFailure(
+      `${key.name} has no replica ${slot}`,
+      `muster inspect ${deploymentName(key)} lists its replicas`,
+    );
+  const flags = await manifestOf({ ...line, image: imageAsWritten(chosen.image) }, signal);
+  const { mounts, files } = mainContainer(
+    checked(
+      { name: key.name, image: chosen.image, mounts: flags["mounts"], files: flags["files"] },
+      key.namespace,
+    ).template,
+  );
+  const taken = new Set([...mounts.map(({ target }) => target), ...files.map(({ path }) => path)]);
+  const { preStop: _hook, sidecar: _sidecar, stdin: _stdin, terminal: _terminal, command, ...kept } = chosen;
+  const container = {
+    ...kept,
+    // As in Docker, another entrypoint drops the command.
+    ...(command === undefined || flags["entrypoint"] !== undefined ? {} : { command }),
+    ports: [],
+    probes: {},
+    mounts: chosen.mounts.filter(({ target }) => !taken.has(target)),
+    // The agent seals a secret file anew for the run.
+    files: chosen.files
+      .filter(({ path }) => !taken.has(path))
+      .map(({ content, ...file }) =>
+        file.secret === true || content === undefined ? file : { ...file, content },
+      ),
+  };
+  const oneOff = { from: shared.oneOff?.from ?? key.name, replica: slot };
+  const template = {
+    ...shared,
+    labels: {},
+    restart: "never",
+    oneOff,
+    initContainers: [],
+    containers: [container],
+  } as const;
+  const isTied =
+    replica !== undefined || boundPathsOf(template).length + allVolumeMountsOf(template).length > 0;
+  const place = placeOf(view, { hasHome: keepsData(template), node: isTied ? holder?.node : undefined });
+  const privacy = view.spec.private === true ? { private: true as const } : {};
+  const {
+    containers: _containers,
+    initContainers: _none,
+    ...top
+  } = writtenSpec({ ...key, replicas: 1, template, place, ...privacy });
+  const name = isNamed(line) ? flags["name"] : freshName(key.name);
+  const spec = checked(
+    { ...overlaid({ ...top, ...writtenContainer(container) }, flags), name },
+    key.namespace,
+  );
+  // Secret files are found by the name of their container.
+  const named = spec.template.containers.map((one) => ({ ...one, name: chosen.name }));
+  const isAskedAnew = flags["pull"] === "always";
+  return {
+    spec: { ...spec, template: { ...spec.template, containers: named } },
+    pins: isAskedAnew ? [] : (view.pins ?? []),
+  };
+}
+
+/** Data decides by itself. Without data the run prefers a machine of its source, which has the image. */
+function placeOf(
+  source: DeploymentView,
+  { hasHome, node }: { readonly hasHome: boolean; readonly node: string | undefined },
+): Place {
+  const { on = [], tolerate = [] } = source.spec.place ?? {};
+  if (hasHome) return { tolerate };
+  if (node !== undefined) return { on: [`node=${node}`], tolerate };
+  const name = deploymentName(source);
+  return { on: on.filter((one) => constraintParts(one)?.value !== name), prefer: [`runs=${name}`], tolerate };
+}
+
+/** A flag replaces a text or a command line, and adds to a list or a map. */
+function overlaid(base: WrittenFields, flags: WrittenFields): WrittenFields {
+  const given = allRows.flatMap(({ name, flags: [flag] }) => {
+    const value = flags[name];
+    if (value === undefined) return [];
+    const isLines = name === "env" || flag?.repeats === "lines";
+    const isWhole = name === "command" || name === "entrypoint";
+    return [
+      [name, isWhole ? value : merged(base[name], isLines && isList(value) ? mapOf(value) : value)] as const,
+    ];
+  });
+  return { ...base, ...Object.fromEntries(given) };
+}
+
+function isList(value: Written): value is readonly Written[] {
+  return Array.isArray(value);
+}
+
+function mapOf(lines: readonly Written[]): Written {
+  const texts = lines.filter((line) => typeof line === "string");
+  return Object.fromEntries(
+    texts.map((line) => [line.slice(0, line.indexOf("=")), line.slice(line.indexOf("=") + 1)]),
+  );
+}
+
+function merged(base: Written | undefined, over: Written | undefined): Written | undefined {
+  if (over === undefined) return base;
+  if (base === undefined || typeof base === "string" || typeof over === "string") return over;
+  if (isList(base)) return isList(over) ? [...new Set([...base, ...over])] : over;
+  if (isList(over)) return over;
+  return {
+    ...base,
+    ...Object.fromEntries(Object.entries(over).map(([key, one]) => [key, merged(base[key], one)])),
+  };
+}

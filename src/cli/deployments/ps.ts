@@ -1,0 +1,104 @@
+import { publishedWords } from "../../model/network/published-words.ts";
+import { imageWords, portsOf } from "../../model/template.ts";
+import { withTroubles, type JudgedDeployment } from "../../model/trouble.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { circumstancesOf } from "../../client/circumstances.ts";
+import { statusWords } from "../../client/trouble-words.ts";
+import { connect, show, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { formatTable } from "../terminal/table.ts";
+import { stayWords } from "../../model/config.ts";
+import { withPlaceholders } from "../../model/listed-deployment.ts";
+
+export function registerPs(program: Program, context: CliContext): void {
+  program
+    .command("ps")
+    .option("-A, --all-namespaces", "of every namespace")
+    .action(async (options, command) => {
+      const flags = command.optsWithGlobals();
+      const namespace = options.allNamespaces === true ? undefined : flags.namespace;
+      const client = connect(flags, context);
+      const views = (await client.deployments(namespace)).map(withPlaceholders);
+      const around = await circumstancesOf(client, views);
+      await show(
+        context,
+        flags,
+        views.map((view) => withTroubles(view, around)),
+        formatDeployments,
+      );
+      if (views.length === 0 && namespace !== undefined && flags.json !== true)
+        await tellOthers(context, client, namespace);
+    });
+}
+
+/** Most namespaces that are named. */
+const namedMax = 5;
+
+/** Who has applied a Compose file looks for its services here, and its project is a namespace. */
+async function tellOthers({ console }: CliContext, client: MusterClient, namespace: string): Promise<void> {
+  const others = [...new Set((await client.deployments(undefined)).map((view) => view.namespace))].toSorted();
+  const [first] = others;
+  if (first === undefined) return;
+  const named = `${others.slice(0, namedMax).join(", ")}${others.length > namedMax ? " and others" : ""}`;
+  await console.complain(
+    `note: nothing is in the namespace ${namespace}, but there is in ${named}: -n ${first} shows it, and -A all\n`,
+  );
+}
+
+function formatDeployments(views: readonly JudgedDeployment[]): string {
+  const ports = views.map(({ spec, replicas }) => publishedWords(portsOf(spec.template), replicas).join(","));
+  const hasPorts = ports.some((words) => words !== "");
+  const restarts = views.map(({ replicas }) => replicas.reduce((sum, one) => sum + one.restarts, 0));
+  const hasRestarts = restarts.some((count) => count > 0);
+  const hasScale = views.some(({ scale }) => scale !== undefined);
+  return formatTable(
+    [
+      "NAMESPACE",
+      "NAME",
+      "RUNNING",
+      ...(hasScale ? ["SCALE"] : []),
+      "IMAGE",
+      "NODES",
+      ...(hasPorts ? ["PORTS"] : []),
+      ...(hasRestarts ? ["RESTARTS"] : []),
+      "STATUS",
+    ],
+    views.map((view, at) => [
+      view.namespace,
+      view.name,
+      `${view.running}/${view.desired}`,
+      ...(hasScale ? [scaleCell(view)] : []),
+      heldImages(view).join(","),
+      [...new Set(view.replicas.map((replica) => replica.nodeName))].toSorted().join(","),
+      ...(hasPorts ? [ports[at] ?? ""] : []),
+      ...(hasRestarts ? [`${restarts[at]}`] : []),
+      // Last, because a reason may be long.
+      statusCell(view),
+    ]),
+  );
+}
+
+/** While the failure itself is told, the version that it stays on is enough. */
+function statusCell(view: JudgedDeployment): string {
+  const isTold = view.troubles.some(({ kind }) => kind === "version-failed");
+  const stays = stayWords(view.spec.template).map((words) => (isTold ? words.replace(/:.*/s, "") : words));
+  return [statusWords(view, view.troubles), ...stays].join("; ");
+}
+
+/** `2-10, cpu 93%/60%`: the load, and the wanted one. */
+function scaleCell({ scale }: DeploymentView): string {
+  if (scale === undefined) return "";
+  const load = scale.loadPercent === undefined ? "?" : `${scale.loadPercent}%`;
+  return `${scale.min}-${scale.max}, cpu ${load}/${scale.cpuPercent}%`;
+}
+
+/** Those that its replicas have, the declared one last; that one alone while there are no replicas. */
+function heldImages({ replicas, rollout, spec, templateHash }: DeploymentView): readonly string[] {
+  const held = new Set(replicas.filter(({ phase }) => phase !== "broken").map((one) => one.templateHash));
+  const former = (rollout?.former ?? [])
+    .filter((one) => held.has(one.templateHash))
+    .map(({ images }) => images);
+  const declared = held.has(templateHash) || former.length === 0 ? [imageWords(spec.template)] : [];
+  return [...new Set([...former, ...declared])];
+}

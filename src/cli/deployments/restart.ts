@@ -1,0 +1,174 @@
+import { deploymentName } from "../../model/spec.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { allKnown, isKnown } from "../../model/listed-deployment.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { uncheckedDataProblem, unnamedDataProblem, type DiscardOption } from "../../model/unnamed-data.ts";
+import { harmless } from "../../model/unseen.ts";
+import {
+  tagNotes,
+  tagsOfRestart,
+  tagsOfRestarts,
+  type MovedTags,
+} from "../../applying/deployments/moved-tags.ts";
+import type { Write } from "../../applying/kind.ts";
+import { writeEach } from "../../applying/several-writes.ts";
+import { silentNodes } from "../../client/silent-nodes.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { parseName } from "../../manifest/fields.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { confirm } from "../terminal/confirm.ts";
+import { discardOption } from "../terminal/discard-option.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { flag } from "../terminal/flags.ts";
+import { connect, show, type AgentFlags, type Program } from "../root.ts";
+import { replicaTarget, type Target } from "../terminal/target.ts";
+import { waitUntilRestarted } from "../../client/waiting/wait.ts";
+import { allOf, allOption, nameUnlessAll } from "./all-of-namespace.ts";
+import { pullOption } from "./applying-flags.ts";
+import { watchedWait } from "./watched-wait.ts";
+import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
+
+interface RestartFlags extends AgentFlags, WriteFlags, DiscardOption {
+  readonly pull?: "always";
+  readonly container?: string;
+}
+
+export function registerRestart(program: Program, context: CliContext): void {
+  program
+    .command("restart")
+    .argument("[name]", "NAME or NAME/REPLICA, a namespace may stand before it")
+    .option(...allOption)
+    .option("-c, --container <name>", "of one replica: this container alone", flag(parseName))
+    .addOption(pullOption())
+    .option(...discardOption)
+    .option("--wait", "until what was restarted runs and is ready")
+    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .action(async (given, _options, command) => {
+      const flags = command.optsWithGlobals();
+      const name = nameUnlessAll(given, flags);
+      if (name === undefined) {
+        if (flags.container !== undefined) throw containerAlone();
+        await restartNamespace(context, flags);
+        return;
+      }
+      const { key, replica } = replicaTarget(name, flags.namespace);
+      if (replica !== undefined && flags.pull !== undefined)
+        throw usageFailure(
+          "all replicas have one image, so --pull is for all of them",
+          `leave the replica out: muster restart ${deploymentName(key)} --pull always`,
+        );
+      if (replica !== undefined) await restartOne(context, { key, replica }, flags);
+      else if (flags.container === undefined) await restartAll(context, key, flags);
+      else throw containerAlone();
+    });
+}
+
+/** Asks on a terminal. A script goes on with a note, because new replicas are what the command is for. */
+async function warnOfUnnamedData(
+  { console }: CliContext,
+  client: MusterClient,
+  keys: readonly Target["key"][],
+  { discardUnnamed }: DiscardOption,
+): Promise<void> {
+  if (discardUnnamed === true) return;
+  const names = new Set(keys.map(deploymentName));
+  // A program that may only restart itself is refused the list.
+  const { promises, unreachable } = await client.promises("fleet").catch((error: unknown) => {
+    if (error instanceof ProblemError) return { promises: [], unreachable: [] };
+    throw error;
+  });
+  const loss =
+    unnamedDataProblem(
+      "the restart",
+      promises.filter((one) => names.has(deploymentName(one))),
+    ) ?? uncheckedDataProblem("the restart", await silentHosts(client, keys, unreachable));
+  if (loss === undefined) return;
+  const warning = harmless(`${loss.message}; muster restart NAME/REPLICA keeps them`);
+  if (console.terminal === undefined) await console.complain(`note: ${warning}\n`);
+  else await confirm(console, warning, discardOption[0]);
+}
+
+/** Returns the names of the live machines among `unreachable` that have replicas of these deployments. */
+async function silentHosts(
+  client: MusterClient,
+  keys: readonly Target["key"][],
+  unreachable: readonly string[],
+): Promise<readonly string[]> {
+  const silent = await silentNodes(client, unreachable);
+  if (silent.length === 0) return [];
+  const names = new Set(keys.map(deploymentName));
+  const views = (await client.deployments(undefined)).filter(isKnown);
+  const replicas = views.flatMap((view) =>
+    names.has(deploymentName(view)) && view.spec.job === undefined ? view.replicas : [],
+  );
+  return silent.filter(({ id }) => replicas.some(({ node }) => node === id)).map(({ name }) => name);
+}
+
+function containerAlone(): Error {
+  return usageFailure("--container needs a replica", "name one: NAME/REPLICA");
+}
+
+async function restartNamespace(
+  context: CliContext,
+  flags: RestartFlags & { readonly namespace: string },
+): Promise<void> {
+  const client = connect(flags, context);
+  const all = allKnown(await allOf(client, flags.namespace), "nothing was restarted");
+  const ended = all.filter(hasEndedWell);
+  if (flags.json !== true)
+    for (const name of ended.map(deploymentName))
+      await context.console.complain(
+        `note: ${name} has done its work, and is not run again: muster restart ${name} does that\n`,
+      );
+  const others = all.filter((view) => !ended.includes(view));
+  await warnOfUnnamedData(context, client, others, flags);
+  const tagsOf = await tagsOfRestarts(client, others, flags);
+  const { writes, ...rest } = await writeEach(others, (view) => restarted(client, view, tagsOf(view)));
+  await showWrites(context, client, writes, flags, rest);
+}
+
+/** A migration would run a second time, and while the database that it needs is restarted itself. */
+function hasEndedWell({ desired, replicas, spec, job }: DeploymentView): boolean {
+  if (spec.job !== undefined)
+    return spec.job.schedule === undefined && job?.working === undefined && job?.last?.result === "ok";
+  return (
+    desired > 0 &&
+    replicas.length >= desired &&
+    replicas.every(
+      ({ phase, containers }) => phase === "completed" && containers.every(({ exitCode }) => exitCode === 0),
+    )
+  );
+}
+
+/** In place, by the node that holds it. */
+async function restartOne(
+  context: CliContext,
+  { key, replica }: { readonly key: Target["key"]; readonly replica: number },
+  flags: RestartFlags,
+): Promise<void> {
+  const client = connect(flags, context);
+  const view = await client.inspect(key);
+  const before = view.replicas.find((one) => one.replica === replica)?.restarts ?? 0;
+  await client.restartReplica(key, replica, flags.container);
+  if (flags.wait === true)
+    await watchedWait(context, flags.timeout, (options) =>
+      waitUntilRestarted(client, key, { replica, before }, options),
+    );
+  const done = { ...key, replica, restarted: true };
+  const words = flags.wait === true ? "restarted" : "being restarted";
+  await show(context, flags, done, () => `${deploymentName(key)}/${replica}: ${words}\n`);
+}
+
+/** New replicas, one after the other. */
+async function restartAll(context: CliContext, key: Target["key"], flags: RestartFlags): Promise<void> {
+  const client = connect(flags, context);
+  await warnOfUnnamedData(context, client, [key], flags);
+  const tags = await tagsOfRestart(client, key, flags);
+  await showWrites(context, client, [await restarted(client, key, tags)], flags);
+}
+
+async function restarted(client: MusterClient, key: Target["key"], tags: MovedTags): Promise<Write> {
+  const answer = await client.restart(key, tags.pins);
+  return { kind: "deployment", key, answer, notes: tagNotes(tags) };
+}

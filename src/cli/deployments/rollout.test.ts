@@ -1,0 +1,152 @@
+/** What `muster rollout` says of versions, and does to them, against a fleet in memory. */
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
+import { runAgainst, type Ran } from "../cli-bench.ts";
+
+let node: MemoryNode;
+
+beforeEach(async () => {
+  node = await createMemoryNode();
+});
+afterEach(() => node.close());
+
+function muster(words: string, input = ""): Promise<Ran> {
+  return runAgainst(node.socketPath, words.split(" "), input);
+}
+
+const manifest = (version: number): string =>
+  `{name: web, image: web, env: {VERSION: "${version}"}, update: {order: stop-first}}`;
+const plain = (text: string): string => text.replaceAll(/\S+ ago/g, "ago").replaceAll(/ +/g, " ");
+
+test("versions are numbered by their declarations, and one goes back to those that ran", async () => {
+  await muster("apply -f - --wait", manifest(1));
+  await muster("scale web 2 --wait");
+  await muster("apply -f - --wait", manifest(2).replace("{", "{replicas: 2, "));
+  const history = (await muster("rollout history web")).out;
+  // It may be out in any moment from here on.
+  expect(plain(history)).toMatch(/^VERSION DECLARED IMAGE OUTCOME\n1 ago web ran\n3 ago web .+\n$/);
+  expect(plain((await muster("rollout status web")).out)).toMatch(
+    /version: 3, web, declared ago\nstatus: (under way|out), 2 of 2 replicas run it\n/,
+  );
+  expect((await muster("rollout undo web --wait")).out).toBe("default/web: running, 2 replicas\n");
+  expect((await muster("inspect web --manifest")).out).toContain('VERSION: "1"');
+  expect(plain((await muster("rollout history web")).out)).toContain("3 ago web ran\n4 ago web");
+  expect(await muster("rollout undo web --to 9")).toEqual({
+    code: 1,
+    out: "",
+    errors:
+      "muster: default/web has no earlier version 9\n" +
+      "next: muster rollout history web -n default lists those that are kept\n",
+  });
+});
+
+test("while updates are paused nothing is replaced, and everybody who looks is told", async () => {
+  await muster("apply -f - --wait", manifest(1));
+  expect((await muster("rollout pause web")).out).toBe("default/web: updates are paused\n");
+  expect((await muster("rollout pause web")).out).toBe("default/web: updates are paused already\n");
+  const waited = await muster("apply -f - --wait --timeout 1s", manifest(2));
+  expect([waited.code, waited.errors]).toEqual([4, expect.stringContaining("updates are paused")]);
+  expect((await muster("ps")).out).toContain("updates are paused");
+  expect((await muster("rollout resume web --wait")).out).toBe("default/web: running, 1 replica\n");
+  expect((await muster("inspect web --manifest")).out).toContain('VERSION: "2"');
+});
+
+test("a first version is under way until a replica of it has started", async () => {
+  await muster("apply -f -", "{name: web, image: web, after: {db: ready}}");
+  expect((await muster("rollout status web")).out).toContain("under way, 0 of 1 replicas run it");
+  expect(plain((await muster("rollout history web")).out)).toContain("web under way");
+  await muster("apply -f - --wait", "{name: db, image: web}");
+  expect((await muster("rollout status db")).out).toContain("out, 1 of 1 replicas run it");
+});
+
+const release = (name: string, more = ""): string =>
+  `{name: web, image: web, env: {RELEASE: ${name}, PW: {from: pw}}, update: {order: stop-first}, ${more}}`;
+
+function runningContainers() {
+  return node.world
+    .node(1)
+    .machine.all()
+    .filter(({ status }) => status.phase === "running");
+}
+
+const releaseAndPassword = (): readonly string[] =>
+  runningContainers().flatMap(({ spec }) =>
+    spec.env.filter((line) => /^(PW|RELEASE)=/.test(line)).toSorted(),
+  );
+
+test("undo --to restores the template with the current secret, in one update", async () => {
+  await muster("secret set pw", "one");
+  for (const name of ["A", "B"]) await muster("apply -f - --wait", release(name));
+  await muster("secret set pw --wait", "two");
+  expect((await muster("rollout undo web --to 1 --wait")).code).toBe(0);
+  expect(releaseAndPassword()).toEqual(["PW=two", "RELEASE=A"]);
+  expect(JSON.parse((await muster("rollout status web --json")).out).version).toBe(4);
+  expect((await muster("apply -f -", release("A"))).out).toContain("unchanged");
+});
+
+test("undo --wait follows the update that brings a secret which only the restored template names", async () => {
+  await muster("secret set pw", "one");
+  for (const file of [release("A"), manifest(2)]) await muster("apply -f - --wait", file);
+  await muster("secret set pw", "two");
+  expect((await muster("rollout undo web --wait")).code).toBe(0);
+  expect(releaseAndPassword()).toEqual(["PW=two", "RELEASE=A"]);
+});
+
+test("a plain undo after a changed secret names the value that returns", async () => {
+  await muster("secret set pw", "one");
+  for (const name of ["A", "B"]) await muster("apply -f - --wait", release(name));
+  await muster("secret set pw --wait", "two");
+  const { errors } = await muster("rollout undo web --wait");
+  expect(errors).toContain("goes back to secret pw version 1, although version 2 is the newest");
+  expect(releaseAndPassword()).toEqual(["PW=one", "RELEASE=B"]);
+  await muster("secret set default/pw --again --wait", "two");
+  expect(releaseAndPassword()).toEqual(["PW=two", "RELEASE=B"]);
+});
+
+test.each([
+  ["restart web", "apply -f -"],
+  ["secret set pw", "apply -f -"],
+  ["secret set pw", "rollout undo web --to 1"],
+])("after %s and a bad tag, %s keeps the running replica", async (change, back) => {
+  await muster("secret set pw", "one");
+  await muster("apply -f - --wait", release("A"));
+  await muster(`${change} --wait`, "two");
+  const ids = (): readonly string[] => runningContainers().map(({ spec }) => spec.id);
+  const before = ids();
+  await muster("apply -f -", release("A").replace("image: web", "image: wbe"));
+  const planned = (await muster("plan -f -", release("A"))).out;
+  expect(planned).toContain("nothing that runs is replaced");
+  const returned = await muster(`${back} --wait`, release("A"));
+  expect([returned.code, ids()]).toEqual([0, before]);
+  expect(planned + returned.errors).not.toContain("stops the only replica");
+});
+
+test("plan, apply, restart and secret set warn when an update stops the only replica first", async () => {
+  const warning = "the update stops the only replica first";
+  const db = (version: number): string =>
+    `{name: db, image: web, env: {V: "${version}", PW: {from: pw}}, mounts: [{volume: data, target: /data}]}`;
+  await muster("secret set pw", "one");
+  expect((await muster("apply -f - --wait", db(1))).errors).not.toContain(warning);
+  expect((await muster("plan -f -", db(1))).out).not.toContain(warning);
+  expect((await muster("plan -f -", db(2))).out).toContain(warning);
+  expect((await muster("apply -f - --wait", db(2))).errors).toContain(warning);
+  expect((await muster("restart db --wait")).errors).toContain(warning);
+  expect((await muster("secret set pw", "one")).errors).toBe("");
+  expect((await muster("secret set pw --wait", "two")).errors).toContain(`note: default/db: ${warning}`);
+  await muster("apply -f - --wait", "{name: web, image: web}");
+  const stateless = "{name: web, image: web, env: {A: b}}";
+  expect((await muster("plan -f -", stateless)).out).not.toContain(warning);
+  expect((await muster("apply -f -", stateless)).errors).not.toContain(warning);
+});
+
+test("plan says that applying the running template clears the failure of a later one", async () => {
+  await muster("apply -f - --wait", manifest(1));
+  await muster("apply -f - --wait", manifest(1).replace("{", "{entrypoint: [exit, 3], "));
+  const planned = () => muster("plan -f -", manifest(1));
+  await waitFor("the rollback", async () => ((await planned()).code === 0 ? true : undefined));
+  expect((await planned()).out).toContain("apply clears the problem");
+  await muster("apply -f - --wait", manifest(1));
+  expect((await planned()).out).not.toContain("apply clears the problem");
+  expect((await muster("ps")).out).not.toContain("failed");
+});

@@ -1,0 +1,230 @@
+/** `muster rollout ...`: how a new version comes out, and the way back. */
+import { copyWords, kindOf } from "../../model/config.ts";
+import { pinFor, pinsField, shortDigest, type Pin } from "../../model/images/pin.ts";
+import { isReadyOrDone } from "../../model/promise.ts";
+import { hashAlone } from "../../model/spec-version.ts";
+import { deploymentName } from "../../model/spec.ts";
+import { versionContents } from "../../model/template.ts";
+import { troublesOf } from "../../model/trouble.ts";
+import type { DeploymentView, ReplicaView, RolloutView } from "../../model/views.ts";
+import type { RolloutChange, WriteAnswer } from "../../node/node-api.ts";
+import { formatAge } from "../../client/age.ts";
+import { CommandFailure } from "../../client/failures.ts";
+import { waitsFor } from "../../client/replica-words.ts";
+import { troubleFacts } from "../../client/trouble-words.ts";
+import { parseVersion } from "../../manifest/fields.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
+import { connect, show, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { flag } from "../terminal/flags.ts";
+import { formatFacts, formatTable } from "../terminal/table.ts";
+import { deploymentTarget } from "../terminal/target.ts";
+import { prepareGitopsNotes } from "./gitops-notes.ts";
+import { failedVersionWords } from "./last-words.ts";
+import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
+
+const nameWords = ["<name>", "NAME or NAMESPACE/NAME"] as const;
+
+export function registerRollout(program: Program, context: CliContext): void {
+  const rollout = program.command("rollout").helpCommand(false);
+  const look = async (
+    name: string,
+    flags: Parameters<typeof connect>[0] & { readonly namespace: string; readonly json?: true },
+    format: (view: DeploymentView, rollout: RolloutView) => string,
+    failed?: (rollout: RolloutView) => readonly number[],
+  ): Promise<void> => {
+    const client = connect(flags, context);
+    const view = await client.inspect(deploymentTarget(name, flags.namespace));
+    const known = view.rollout;
+    if (known === undefined) throw unknownRollout(view);
+    const words = flags.json === true ? "" : await failedVersionWords(context, client, view, failed?.(known));
+    await show(context, flags, known, () => format(view, known) + words);
+  };
+  const steer = async (
+    name: string,
+    flags: Parameters<typeof connect>[0] & WriteFlags & { readonly namespace: string },
+    change: RolloutChange,
+  ): Promise<void> => {
+    const client = connect(flags, context);
+    const key = deploymentTarget(name, flags.namespace);
+    const noteGitops = await prepareGitopsNotes(context, flags, client, change.kind === "undo" ? [key] : []);
+    const answer = await client.steer(key, change);
+    await noteGitops([{ key, answer }]);
+    const write = (answered: WriteAnswer): Promise<void> =>
+      showWrites(context, client, [{ kind: "deployment", key, answer: answered }], flags);
+    if (change.kind !== "undo" || !answer.changed) return write(answer);
+    const inspect = (): Promise<DeploymentView | undefined> => client.inspect(key).catch(() => undefined);
+    const notes = [...answer.notes, ...returnedValueNotes(await inspect())];
+    await write({ ...answer, notes }).catch(async (error: unknown) => {
+      const isOvertaken = error instanceof CommandFailure && error.problem.code === "conflict";
+      const view = isOvertaken ? await inspect() : undefined;
+      if (view === undefined || !hasNewerValues(view, answer)) throw error;
+      const { templateHash, epoch, freshness } = view;
+      await write({ ...answer, templateHash, epoch, index: freshness.index, notes: [] });
+    });
+  };
+  rollout
+    .command("status")
+    .description("show how far the version is that is declared, what is watched, and what has failed")
+    .argument(...nameWords)
+    .action((name, _options, command) => look(name, command.optsWithGlobals(), formatStatus));
+  rollout
+    .command("history")
+    .description("list the versions, when they were declared and what became of them")
+    .argument(...nameWords)
+    .action((name, _options, command) =>
+      look(name, command.optsWithGlobals(), formatHistory, failedVersions),
+    );
+  rollout
+    .command("undo")
+    .description("go back to the last version that ran, as by an update")
+    .argument(...nameWords)
+    .option(
+      "--to <version>",
+      "to this version of the history, with the current secrets and configs",
+      flag(parseVersion),
+    )
+    .option("--wait", "until all replicas run it")
+    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .action((name, { to }, command) =>
+      steer(name, command.optsWithGlobals(), { kind: "undo", ...(to === undefined ? {} : { to }) }),
+    );
+  rollout
+    .command("pause")
+    .description("let no further replica get another version; lost ones run again as they were")
+    .argument(...nameWords)
+    .action(async (name, _options, command) => {
+      const flags = command.optsWithGlobals();
+      const key = deploymentTarget(name, flags.namespace);
+      const answer = await connect(flags, context).steer(key, { kind: "pause" });
+      await show(
+        context,
+        flags,
+        answer,
+        ({ changed }) => `${deploymentName(key)}: updates are paused${changed ? "" : " already"}\n`,
+      );
+    });
+  rollout
+    .command("resume")
+    .description("let an update go on that is paused, or try a version anew that has failed")
+    .argument(...nameWords)
+    .option("--wait", "until all replicas run what is declared")
+    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .action((name, _options, command) => steer(name, command.optsWithGlobals(), { kind: "resume" }));
+}
+
+/** Returns a note for each secret or config whose newest version the deployment has declined. */
+function returnedValueNotes(view: DeploymentView | undefined): readonly string[] {
+  return (view?.spec.template.configs ?? []).flatMap(({ declined, ...copy }) =>
+    declined === undefined
+      ? []
+      : `goes back to ${copyWords(copy)}, although version ${declined.version} is the newest; ` +
+        `to use the newest value, set it again with muster ${kindOf(copy)} set ${view?.namespace}/${copy.name} --again`,
+  );
+}
+
+/** Returns whether the restored template is still declared, and has since taken newer secrets or configs by itself. */
+function hasNewerValues(
+  { status, templateHash, spec, rollout }: DeploymentView,
+  undone: WriteAnswer,
+): boolean {
+  const restored = rollout?.former.find((one) => one.templateHash === undone.templateHash);
+  const isSameTemplate = status === "active" && hashAlone(templateHash) === hashAlone(undone.templateHash);
+  return (
+    isSameTemplate && restored?.contents !== undefined && restored.contents !== versionContents(spec.template)
+  );
+}
+
+function unknownRollout(view: DeploymentView): Error {
+  return new CommandFailure({
+    code: "no-steward",
+    message: `no member of the cohort of ${deploymentName(view)} tells of its versions`,
+    next: "muster cohort shows who is in it",
+  });
+}
+
+const statusWords: Readonly<Record<string, string>> = { "under-way": "under way", done: "out" };
+
+function formatStatus(view: DeploymentView, { version, status, declaredMs }: RolloutView): string {
+  const nowMs = Date.now();
+  const fresh = view.replicas.filter(({ templateHash }) => templateHash === view.templateHash);
+  const run = fresh.filter(isReadyOrDone).length;
+  // Replicas have their own lines.
+  const troubles = troublesOf(view, { nowMs }).filter(
+    (one) => (one.needs !== "time" || one.kind === "held") && !("replica" in one),
+  );
+  return formatFacts([
+    ["name", deploymentName(view)],
+    [
+      "version",
+      `${version}, ${versionContents(view.spec.template)}, declared ${formatAge(nowMs - declaredMs)} ago`,
+    ],
+    ["status", `${statusWords[status] ?? status}, ${run} of ${view.desired} replicas run it`],
+    ...(status === "done" ? [] : watched(view, fresh, nowMs)).map((words) => ["watched", words] as const),
+    ...troubleFacts(view, troubles),
+  ]);
+}
+
+/** What runs for longer without being said to be watched has proved itself. */
+const watchMsDefault = 10_000;
+const namedMax = 10;
+
+/** Those that are not ready by name, and how many have yet to run for a while. */
+function watched(view: DeploymentView, fresh: readonly ReplicaView[], nowMs: number): readonly string[] {
+  const waiting = fresh.filter(({ ready, phase }) => !ready && phase !== "completed");
+  const watchMs = view.spec.update?.watchMs ?? watchMsDefault;
+  const young = fresh.filter(({ ready, sinceMs }) => ready && nowMs - sinceMs < watchMs);
+  const more = waiting.length - namedMax;
+  const replicas = young.length === 1 ? "1 replica runs" : `${young.length} replicas run`;
+  return [
+    ...waiting.slice(0, namedMax).map((replica) => waitingWords(view, replica)),
+    ...(more > 0 ? [`${more} more that are not ready`] : []),
+    ...(young.length > 0 ? [`${replicas} for less than ${formatAge(watchMs)}`] : []),
+  ];
+}
+
+function waitingWords(view: DeploymentView, replica: ReplicaView): string {
+  const { phase, nodeName, restarts } = replica;
+  const again = restarts === 0 ? "" : `, started again ${restarts === 1 ? "once" : `${restarts} times`}`;
+  const why = waitsFor(view, replica);
+  const how = phase === "running" ? "not ready" : phase;
+  return `${view.name}/${replica.replica} on ${nodeName}, ${how}${again}${why === undefined ? "" : `: ${why}`}`;
+}
+
+function failedVersions({ former, failure }: RolloutView): readonly number[] {
+  const versions = former.filter(({ outcome }) => outcome === "failed").map(({ version }) => version);
+  return [...new Set([...versions, ...(failure === undefined ? [] : [failure.version])])];
+}
+
+function formatHistory(
+  view: DeploymentView,
+  { version, declaredMs, status, former, failure }: RolloutView,
+): string {
+  const nowMs = Date.now();
+  const isFailed = failure?.templateHash === view.templateHash;
+  const current = {
+    ...{ version, declaredMs, images: versionContents(view.spec.template), ...pinsField(view.pins) },
+    outcome: isFailed ? "failed" : status === "done" ? "runs" : status === "paused" ? "paused" : "under way",
+    ...(isFailed ? { cause: failure.cause } : {}),
+  };
+  // A held update that is taken back joins the former versions before the one that it was to replace.
+  const told = former.map((one) => ({ ...one, images: one.contents ?? one.images }));
+  const all = [...told.toSorted((a, b) => a.version - b.version), current];
+  return formatTable(
+    ["VERSION", "DECLARED", "IMAGE", "OUTCOME"],
+    all.map((one) => [
+      `${one.version}`,
+      `${formatAge(nowMs - one.declaredMs)} ago`,
+      `${one.images}${digestWords(one.pins ?? [], all)}`,
+      one.cause === undefined ? one.outcome : `${one.outcome}: ${one.cause}`,
+    ]),
+  );
+}
+
+/** Of the tags that mean another image in some other version. */
+function digestWords(own: readonly Pin[], versions: readonly { readonly pins?: readonly Pin[] }[]): string {
+  const moved = own.filter(({ image, digest }) =>
+    versions.some(({ pins }) => (pinFor(pins, image)?.digest ?? digest) !== digest),
+  );
+  return moved.length === 0 ? "" : ` (${moved.map(({ digest }) => shortDigest(digest)).join(", ")})`;
+}

@@ -1,0 +1,230 @@
+/** Every flag of `muster run`, held against the manifest that says the same. */
+import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
+import { join } from "node:path";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { runAgainst, type Ran } from "../cli-bench.ts";
+
+let node: MemoryNode;
+let directory: string;
+
+beforeAll(async () => {
+  node = await createMemoryNode();
+  ({ directory } = node);
+});
+afterAll(() => node.close());
+
+function muster(
+  args: readonly string[],
+  { input = "", socket = node.socketPath }: { readonly input?: string; readonly socket?: string } = {},
+): Promise<Ran> {
+  return runAgainst(socket, args, input);
+}
+
+test("has a flag for each thing that one container needs", async () => {
+  const conf = join(directory, "app.conf");
+  await Bun.write(conf, "listen 8080\n");
+  await Bun.write(join(directory, "vars"), "# two\nA=1\n\n  B=x=y\r\nFROM_CALLER\nNOT_SET_ANYWHERE\n");
+  process.env["FROM_CALLER"] = "theirs";
+  const flags =
+    "-v data:/data -v /srv/www:/www:ro --tmpfs /run:16Mi -u 1000:app -w /srv --entrypoint /bin/web --hostname web.local " +
+    "-l team=shop --cap-add net_admin --cap-drop ALL --read-only --allow-new-privileges --device /dev/fuse:rwm --device /dev/sdb:/dev/disk:r --runtime crun " +
+    "--pull always --stop-signal int --stop-timeout 1m --cpu 2 --cpu-reservation 250m --memory 1Gi --memory-reservation 256Mi --pids 64 --disk 1Gi --shm-size 256Mi --ulimit nofile=1024:2048 --ulimit core=-1 --sysctl net.core.somaxconn=1024 --add-host db:192.0.2.7 --add-host up:host-gateway --dns 192.0.2.53 --dns 2001:db8::53 --dns-search Example.com --dns-option ndots:2 --pid host --restart never --name web";
+  const ran = await muster([
+    "run",
+    ...flags.split(" "),
+    "--file",
+    `${conf}:/etc/app.conf:600`,
+    "-e",
+    "A=2",
+    "--env-file",
+    join(directory, "vars"),
+    "app",
+    "--",
+    "x",
+  ]);
+  delete process.env["FROM_CALLER"];
+  expect(ran).toEqual({
+    code: 0,
+    out: "default/web: accepted, 1 replica\n",
+    errors: "note: default/web: one node: no loss is tolerated\n",
+  });
+  const manifest = `
+    name: web
+    labels: {team: shop}
+    image: app
+    pull: always
+    entrypoint: [/bin/web]
+    command: [x]
+    env: {A: 2, B: x=y, FROM_CALLER: theirs}
+    workingDir: /srv
+    user: 1000:app
+    resources: {cpu: 2, cpuReservation: 250m, memory: 1Gi, memoryReservation: 256Mi, pids: 64, disk: 1Gi}
+    mounts: [data:/data, "/srv/www:/www:ro", "tmpfs:/run:16Mi"]
+    files: [{path: /etc/app.conf, content: "listen 8080\\n", mode: 0600}]
+    capabilities: {add: [NET_ADMIN], drop: [ALL]}
+    readOnlyRoot: true
+    allowNewPrivileges: true
+    devices: [/dev/sdb:/dev/disk:r, /dev/fuse]
+    stopSignal: SIGINT
+    stopTimeout: 60
+    runtime: crun
+    hostname: web.local
+    sharedMemory: 256Mi
+    sysctls: [net.core.somaxconn=1024]
+    ulimits: {core: unlimited, nofile: 1024:2048}
+    extraHosts: [up:host-gateway, "DB:192.0.2.7"]
+    dns: {servers: [192.0.2.53, "2001:DB8:0::53"], search: [example.com.], options: ["ndots:2"]}
+    pid: host
+    restart: never`;
+  const plan = await muster(["plan", "-f", "-"], { input: manifest });
+  expect(plan).toEqual({
+    code: 0,
+    out: "default/web: unchanged\n  what app means now is not known: there is no image app\nplan: 0 to create, 0 to change, 1 unchanged; nothing was done\n",
+    errors: "",
+  });
+});
+
+test("writes a privileged container as such", async () => {
+  const { out } = await muster(["run", "app", "--privileged", "--manifest"]);
+  expect(out).toBe("name: app\nimage: app\nprivileged: true\n");
+});
+
+test("runs a program of the machine", async () => {
+  const { out } = await muster(["run", "--runtime", "process", "--manifest", "none", "/bin/true"]);
+  expect(out).toBe("name: none\nimage: none\ncommand: [/bin/true]\nruntime: process\n");
+});
+
+test("takes what a manifest refuses: a name a second time, and a fourth resolver", async () => {
+  const servers = ["192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4"];
+  const twice = "-l a=1 -l a=2 --ulimit core=1 --ulimit core=2 --after db=ready --after db=ended";
+  const { out } = await node.muster(`run ${twice} --dns ${servers.join(" --dns ")} --manifest --json app`);
+  expect(JSON.parse(out)).toMatchObject({
+    labels: { a: "2" },
+    ulimits: { core: "2:2" },
+    after: { db: "ended" },
+    dns: { servers },
+  });
+});
+
+test("writes what is shared with the machine", async () => {
+  const { out } = await muster([
+    "run",
+    "app",
+    "-p",
+    "80",
+    "--network",
+    "host",
+    "--ipc",
+    "host",
+    "--manifest",
+  ]);
+  expect(out).toBe("name: app\nimage: app\nports: [80/tcp]\nnetwork: host\nipc: host\n");
+});
+
+test("writes the manifest of its flags instead, and asks no agent", async () => {
+  const words = ["run", "nginx:1.27", "-p", "8080:80", "-r", "2", "--manifest", "-n", "shop", "--", "serve"];
+  expect(await muster(words, { socket: join(directory, "none") })).toEqual({
+    code: 0,
+    out: 'name: nginx\nnamespace: shop\nreplicas: 2\nimage: nginx:1.27\ncommand: [serve]\nports: ["8080:80/tcp"]\n',
+    errors: "",
+  });
+});
+
+test("a byte-order mark belongs to a file, and to no variable", async () => {
+  const file = join(directory, "marked");
+  await Bun.write(file, "\ufeffA=1\n");
+  const flags = ["--file", `${file}:/etc/marked`, "--env-file", file, "--manifest", "--json"];
+  expect(JSON.parse((await muster(["run", ...flags, "app"])).out)).toMatchObject({
+    env: { A: "1" },
+    files: [{ content: "\ufeffA=1\n" }],
+  });
+});
+
+test("a variable that cannot be set is named without its value", async () => {
+  const { code, errors } = await muster(["run", "app", "-e", "DB PASS=hunter2 it's\n"]);
+  expect([code, errors]).toEqual([2, expect.stringContaining("argument 'DB PASS=...' is invalid")]);
+  expect(errors).not.toContain("hunter2");
+});
+
+test("refuses what does not fit together or cannot be read, before it asks the agent", async () => {
+  const declaring = spyOn(node.agent.deployments, "declare");
+  await Bun.write(join(directory, "binary"), new Uint8Array([0xfe, 0xed]));
+  for (const [flags, error] of [
+    ["-v a:/x -v b:/x", "mounts[1]: has the target of mounts[0]"],
+    ["-p 80 -p 80", "ports[1]: stands here a second time"],
+    [`--file ${directory}/none:/etc/x`, "cannot read"],
+    [`--env-file ${directory}/app.conf`, "app.conf:1 is neither NAME=value nor the name of a variable"],
+    [`--file ${directory}:/etc/x`, "is a directory"],
+    [`--env-file ${directory}/binary`, "no text in UTF-8"],
+    ["-v ./here:/x", "no absolute path"],
+    ["--env-file /dev/null --runtime process", "image: the runtime process takes none: write none"],
+    ["--after app=ready", "--after app: a deployment cannot wait for itself"],
+    ["--constraint runs=app", "--constraint asks for machines on which it runs already"],
+    [`-e A=${"x".repeat(40_000)}`, "--env: the value of A is longer than 32768 characters"],
+    ["--stop-timeout 2h", "longer than an hour"],
+    ["--shm-size 64m", "m means thousandths, write 64Mi"],
+    ["--shm-size 0", "is less than 4Ki"],
+    ["--ulimit nofile", "is not of the form NAME=SOFT[:HARD]"],
+    ["--ulimit nofiles=1", "did you mean nofile?"],
+    ["--ulimit nofile=2:1", "has a soft limit above the hard one"],
+    ["--sysctl vm.swappiness=1", "the whole machine's, not a replica's"],
+    ["--device ttyUSB0", "is not of the form SOURCE[:TARGET][:ACCESS]"],
+    ["--device /dev/a:/b", "has a target that is not below /dev"],
+    ["--device /dev/a --user-namespace", "devices: cannot be had beside userNamespace"],
+    ["--privileged --cap-drop ALL", "capabilities: cannot stand beside privileged"],
+    ["--add-host db", "is not of the form NAME:ADDRESS"],
+    ["--add-host db:here", "neither one such as 192.0.2.7 or 2001:db8::7 nor host-gateway"],
+    ["--add-host db:::1 -v a:/etc/hosts", "takes the place of /etc/hosts"],
+  ]) {
+    const { code, errors } = await muster(["run", ...(flags ?? "").split(" "), "app"]);
+    expect([flags, code]).toEqual([flags, 2]);
+    expect(errors).toContain(error ?? "");
+  }
+  expect(declaring).not.toHaveBeenCalled();
+});
+
+test("inspect tells what is reserved, and the limits where they are others", async () => {
+  await muster(["run", "--name", "some", "--cpu", "500m", "nginx"]);
+  const same = (await muster(["inspect", "some"])).out;
+  expect(same).toMatch(/^reserved: +cpu 500m, memory 0$/m);
+  expect(same).not.toContain("limits");
+  await muster(["run", "--name", "other", "--memory", "1Gi", "--memory-reservation", "64Mi", "nginx"]);
+  const { out } = await muster(["inspect", "other"]);
+  expect(out).toMatch(/^reserved: +cpu 0, memory 64Mi$/m);
+  expect(out).toMatch(/^limits: +cpu none, memory 1Gi$/m);
+  const refused = await muster(["run", "--memory", "64Mi", "--memory-reservation", "1Gi", "nginx"]);
+  expect(refused.errors).toContain("reserves more memory (1Gi) than its limit (64Mi)");
+});
+
+test("where it goes is said as Docker says it, or in short", async () => {
+  const flags =
+    "--constraint node.labels.disk==ssd --constraint runs!=db --prefer zone=a --tolerate gpu --per-node 2";
+  const { out } = await node.muster(`run nginx -n shop ${flags} --manifest`);
+  expect(out).toContain(
+    'place:\n  "on": [disk=ssd, runs!=shop/db]\n  prefer: [zone=a]\n  tolerate: [gpu]\n  perNode: 2\n',
+  );
+  expect((await node.muster("run nginx --everywhere --manifest")).out).toContain(
+    "place:\n  everywhere: true\n",
+  );
+  expect((await node.muster("run nginx --everywhere --replicas 2")).errors).toContain("--replicas");
+  const refused = await node.muster("run nginx --constraint node.role==manager");
+  expect(refused).toMatchObject({ code: 2, errors: expect.stringContaining("is none of node.labels.NAME") });
+});
+
+test("that a replica never runs twice is said by one flag, and shown", async () => {
+  expect((await node.muster("run nginx --guarantee exclusive --manifest")).out).toContain(
+    "guarantee: exclusive\n",
+  );
+  expect((await node.muster("run nginx --guarantee available --manifest")).out).not.toContain("guarantee");
+  await node.muster("run nginx --name single --guarantee exclusive");
+  expect((await node.muster("inspect single")).out).toMatch(/^guarantee: +exclusive$/m);
+  expect((await node.muster("run nginx --guarantee twice")).errors).toContain("exclusive");
+});
+
+test("what fits no machine is refused with the reason, and changes nothing", async () => {
+  const { code, errors } = await node.muster("run nginx --name nowhere --constraint disk=ssd");
+  expect(code).toBe(1);
+  expect(errors).toContain("without disk=ssd");
+  expect(errors).toContain("muster node label");
+  expect((await node.muster("inspect nowhere")).code).toBe(1);
+});

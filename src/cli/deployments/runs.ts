@@ -1,0 +1,139 @@
+/** `muster runs ...`: the runs of jobs, and beginning or ending one. */
+import { defined } from "../../model/assert.ts";
+import type { RunsView, RunView } from "../../model/jobs/job.ts";
+import { deploymentName } from "../../model/spec.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { isKnown } from "../../model/listed-deployment.ts";
+import { noteUnknown } from "./unknown-note.ts";
+import type { DeploymentKey } from "../../node/node-api.ts";
+import { formatAge } from "../../client/age.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { dueWords, resultWords, tookWords } from "../../client/run-words.ts";
+import { runFailure } from "../../client/waiting/job-fulfilment.ts";
+import { waitUntilOver } from "../../client/waiting/run-wait.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
+import { connect, show, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { flag } from "../terminal/flags.ts";
+import { formatTable } from "../terminal/table.ts";
+import { deploymentTarget } from "../terminal/target.ts";
+import { tellLastWordsOfRun } from "./last-words.ts";
+import { watchedWait } from "./watched-wait.ts";
+
+const nameWords = ["<name>", "NAME or NAMESPACE/NAME"] as const;
+const timeoutOption = ["--timeout <span>", "how long to wait (default: no limit)", flag(parseSpan)] as const;
+const headings = ["RUN", "DUE", "BEGUN", "TOOK", "TRIES", "NODE", "RESULT"];
+
+export function registerRuns(program: Program, context: CliContext): void {
+  const runs = program
+    .command("runs")
+    .helpCommand(false)
+    .argument("[name]", "NAME or NAMESPACE/NAME (default: the newest run of each job)")
+    .option("-A, --all-namespaces", "without a name: of every namespace")
+    .action(async (name, options, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      if (name === undefined) {
+        const views = await client.deployments(options.allNamespaces === true ? undefined : flags.namespace);
+        const jobs = views.filter(isKnown).filter(({ spec }) => spec.job !== undefined);
+        const json = jobs.map(({ namespace, name: own, job }) => ({ namespace, name: own, ...job }));
+        await show(context, flags, json, () => formatJobs(jobs));
+        await noteUnknown(context, views);
+        return;
+      }
+      const key = deploymentTarget(name, flags.namespace);
+      const [listed, view] = await Promise.all([client.runs(key), client.inspect(key)]);
+      await show(context, flags, listed, () => formatRuns(listed, zoneOf(view)));
+    });
+  const over = (client: MusterClient, key: DeploymentKey, run: number, timeoutMs = Infinity) =>
+    watchedWait(context, timeoutMs, (wait) => waitUntilOver(client, key, run, wait));
+  runs
+    .command("begin")
+    .description("begin a run now, beside those of the schedule")
+    .argument(...nameWords)
+    .option("--wait", "until it is over; exit code 1 unless it ended well")
+    .option(...timeoutOption)
+    .action(async (name, options, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      const key = deploymentTarget(name, flags.namespace);
+      const answer = await client.beginRun(key);
+      const number = defined(answer.run, "the number of the run");
+      const about = `${deploymentName(key)}: run ${number}`;
+      if (options.wait !== true) {
+        await show(context, flags, { ...key, ...answer }, () => `${about} begins\n`);
+        return;
+      }
+      const run = await over(client, key, number, options.timeout);
+      if (run.result !== "ok") {
+        if (flags.json !== true) await tellLastWordsOfRun(context, client, key, run.number);
+        throw runFailure(key, run);
+      }
+      await show(context, flags, { ...key, ...run }, () => `${about} ok after ${tookOf(run)}\n`);
+    });
+  runs
+    .command("end")
+    .description("end the run that is at work; the schedule goes on")
+    .argument(...nameWords)
+    .option("--wait", "until it is over")
+    .option(...timeoutOption)
+    .action(async (name, options, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      const key = deploymentTarget(name, flags.namespace);
+      const answer = await client.endRun(key);
+      const number = defined(answer.run, "the number of the run");
+      if (options.wait === true) await over(client, key, number, options.timeout);
+      const words = `${deploymentName(key)}: run ${number} ${options.wait === true ? "has ended" : "ends"}\n`;
+      await show(context, flags, { ...key, ...answer }, () => words);
+    });
+}
+
+function zoneOf({ spec }: DeploymentView): string {
+  return spec.job?.timeZone ?? "UTC";
+}
+
+function formatRuns({ runs, nextDueMs }: RunsView, zone: string): string {
+  const table = formatTable(
+    headings,
+    runs.map((run) => cellsOf(run, zone)),
+  );
+  if (nextDueMs === undefined) return table;
+  return `${table}next: ${dueWords(nextDueMs, zone)}, in ${formatAge(nextDueMs - Date.now())}\n`;
+}
+
+function formatJobs(jobs: readonly DeploymentView[]): string {
+  const rows = jobs.map((view) => {
+    const { working, last, nextDueMs } = view.job ?? {};
+    const run = working ?? last;
+    return [
+      view.namespace,
+      view.name,
+      nextDueMs === undefined ? "" : dueWords(nextDueMs, zoneOf(view)),
+      ...(run === undefined ? headings.map(() => "") : cellsOf(run, zoneOf(view))),
+    ];
+  });
+  return formatTable(["NAMESPACE", "NAME", "NEXT", ...headings], rows);
+}
+
+function cellsOf(run: RunView, zone: string): readonly string[] {
+  const { number, dueMs, untilMs, begunMs, tries, nodeNames, cause, by } = run;
+  const remarks = [
+    ...(untilMs === undefined ? [] : [`all times until ${dueWords(untilMs, zone)}`]),
+    ...(cause === "asked" ? [`begun by ${by ?? "hand"}`] : []),
+    ...(run.isOfOtherSide === true ? ["on the other side of a cut"] : []),
+  ];
+  return [
+    `${number}`,
+    dueWords(dueMs, zone),
+    begunMs === undefined ? "" : `+${tookWords(begunMs - dueMs)}`,
+    begunMs === undefined ? "" : tookOf(run),
+    tries === 0 ? "" : `${tries}`,
+    [...new Set(nodeNames)].join(","),
+    `${resultWords(run)}${remarks.length === 0 ? "" : ` (${remarks.join("; ")})`}`,
+  ];
+}
+
+function tookOf({ dueMs, begunMs = dueMs, endedMs = Date.now() }: RunView): string {
+  return tookWords(endedMs - begunMs);
+}

@@ -1,0 +1,52 @@
+import type { DeploymentView } from "../../model/views.ts";
+import { isKnown } from "../../model/listed-deployment.ts";
+import { writeEach } from "../../applying/several-writes.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { flag } from "../terminal/flags.ts";
+import { connect, show, type Program } from "../root.ts";
+import { deploymentTarget } from "../terminal/target.ts";
+import { waitUntilWhole } from "../../client/waiting/wait.ts";
+import { allOf, allOption, nameUnlessAll } from "./all-of-namespace.ts";
+import { prepareGitopsNotes } from "./gitops-notes.ts";
+import { watchedWait } from "./watched-wait.ts";
+import { showWrites, stopLine, waitTimeoutMsDefault } from "./writes.ts";
+
+export function registerStop(program: Program, context: CliContext): void {
+  program
+    .command("stop")
+    .argument("[name]", "NAME or NAMESPACE/NAME")
+    .option(...allOption)
+    .option("--wait", "until no replica runs")
+    .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
+    .action(async (given, options, command) => {
+      const flags = command.optsWithGlobals();
+      const name = nameUnlessAll(given, flags);
+      const client = connect(flags, context);
+      if (name === undefined) {
+        const all = await allOf(client, flags.namespace);
+        const noteGitops = await prepareGitopsNotes(context, flags, client, all);
+        const { writes, ...rest } = await writeEach(all, async (key) => {
+          const replicasBefore = replicasOf(isKnown(key) ? key : await client.inspect(key));
+          return { kind: "deployment", key, answer: await client.scale(key, 0), end: { replicasBefore } };
+        });
+        await noteGitops(writes);
+        await showWrites(context, client, writes, flags, rest);
+        return;
+      }
+      const key = deploymentTarget(name, flags.namespace);
+      const desired = replicasOf(await client.inspect(key));
+      const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
+      const answer = await client.scale(key, 0);
+      await noteGitops([{ key, answer }]);
+      if (options.wait === true)
+        await watchedWait(context, options.timeout, (wait) => waitUntilWhole(client, key, answer, wait));
+      const stopped = { ...key, ...answer, replicasBefore: desired };
+      await show(context, flags, stopped, () => stopLine({ key, answer }, desired, options.wait === true));
+    });
+}
+
+/** With how many it starts again. A job at rest wants none, and is on all the same. */
+function replicasOf({ spec, desired }: DeploymentView): number {
+  return spec.job === undefined ? desired : spec.replicas;
+}

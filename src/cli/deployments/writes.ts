@@ -1,0 +1,107 @@
+/** What commands that change deployments say, and how they wait. */
+import { deploymentName } from "../../model/spec.ts";
+import type { Key, Write } from "../../applying/kind.ts";
+import { kindOf } from "../../applying/kinds.ts";
+import { nothingWritten, type SeveralWrites } from "../../applying/several-writes.ts";
+import { waitForAll, type Arrived, type Waited } from "../../applying/waiting.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { withoutUnseen } from "../../model/unseen.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { SeveralFailures } from "../terminal/failure.ts";
+import { show } from "../root.ts";
+import { noteWords, stayingWords } from "./applying-words.ts";
+import { tellLastWords } from "./last-words.ts";
+import { watchedWait } from "./watched-wait.ts";
+
+export const waitTimeoutMsDefault = 60_000;
+
+export interface WriteFlags {
+  readonly json?: true;
+  readonly wait?: true;
+  readonly timeout: number;
+  /** Nobody has named the timeout: it does not count while a job is at work. */
+  readonly outlastsJobs?: boolean;
+}
+
+/**
+ * Waits if asked to, for all at the same time, then prints what was written, with notes on standard error.
+ * Throws what went wrong, `refusals` included, once all that went well is told.
+ */
+export async function showWrites(
+  context: CliContext,
+  client: MusterClient,
+  writes: readonly Write[],
+  flags: WriteFlags,
+  { refusals, isCutOff, untried }: Omit<SeveralWrites, "writes"> = nothingWritten,
+): Promise<void> {
+  if (flags.json !== true)
+    for (const write of writes)
+      for (const note of write.end === undefined ? notesOf(write) : [])
+        await context.console.complain(withoutUnseen(`note: ${deploymentName(write.key)}: ${note}\n`));
+  const work = flags.outlastsJobs === true ? { work: { seenMs: 0 } } : {};
+  const { arrived, missed }: Waited =
+    flags.wait === true && !isCutOff
+      ? await watchedWait(context, flags.timeout, (options) =>
+          waitForAll(client, writes, { ...options, ...work }),
+        )
+      : { arrived: writes.map((write) => ({ write, reached: "accepted" })), missed: [] };
+  const failures = [...refusals, ...missed.map(({ failure }) => failure)];
+  if (arrived.length > 0 || failures.length === 0)
+    await show(context, flags, arrived.map(jsonOf), () => arrived.map(lineOf).join(""));
+  const failed = missed.map(({ write }) => write.key);
+  if (flags.json !== true && failed.length > 0) await tellLastWords(context, client, failed);
+  if (flags.json !== true && failures.length > 0)
+    for (const { write } of arrived.filter(isUpdated))
+      await context.console.complain(withoutUnseen(`note: ${stayingWords(write)}\n`));
+  if (flags.json !== true && untried.length > 0)
+    await context.console.complain(withoutUnseen(`note: not tried any more: ${someOf(untried)}\n`));
+  if (failures.length > 1) throw new SeveralFailures(failures);
+  if (failures.length === 1) throw failures[0];
+}
+
+function isUpdated({ write, reached }: Arrived): boolean {
+  return write.update !== undefined && (reached !== "accepted" || write.awaits === undefined);
+}
+
+function notesOf({ key, answer, notes = [] }: Write): readonly string[] {
+  return [...answer.notes, ...notes.map((note) => noteWords(key, note))];
+}
+
+function jsonOf({ write }: Arrived): object {
+  const { key, answer, end } = write;
+  return {
+    ...{ namespace: key.namespace, name: key.name, ...answer, notes: notesOf(write) },
+    ...(end === undefined ? {} : end === "deleted" ? { deleted: true } : end),
+  };
+}
+
+const namedMax = 8;
+
+function someOf(keys: readonly Key[]): string {
+  const more = keys.length - namedMax;
+  const named = keys.slice(0, namedMax).map(deploymentName).join(", ");
+  return more > 0 ? `${named} and ${more} more` : named;
+}
+
+function lineOf({ write, reached }: Arrived): string {
+  const { key, end } = write;
+  const hasWaited = reached !== "accepted";
+  if (end === "deleted") return deletionLine(key, hasWaited);
+  if (end !== undefined) return stopLine(write, end.replicasBefore, hasWaited);
+  return `${deploymentName(key)}: ${kindOf(write).writeWords(write, reached)}\n`;
+}
+
+export function deletionLine(key: Key, hasWaited: boolean): string {
+  return `${deploymentName(key)}: ${hasWaited ? "gone" : "being deleted"}\n`;
+}
+
+export function stopLine(
+  { key, answer }: Pick<Write, "key" | "answer">,
+  replicasBefore: number,
+  hasWaited: boolean,
+): string {
+  const name = deploymentName(key);
+  return answer.changed
+    ? `${name}: ${hasWaited ? "stopped" : "stopping"}; muster scale ${name} ${replicasBefore} starts it again\n`
+    : `${name}: stopped already; muster scale ${name} N starts it\n`;
+}

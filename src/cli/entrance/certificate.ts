@@ -1,0 +1,93 @@
+/** `muster entrance certificate`: a certificate of one's own. It goes into the entrance's store, and the feeders take it from there. */
+import { parseHost } from "../../model/entrance/site-values.ts";
+import { entranceKey } from "../../model/entrance/status.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { harmless } from "../../model/unseen.ts";
+import { lacksIssuer, readPair, type ReadPair } from "../../addons/entrance/certificates/pem.ts";
+import { namesCovering, ownCommand, timeWords } from "../../addons/entrance/certificates/served.ts";
+import { keyOf, type Stored } from "../../addons/entrance/certificates/stored.ts";
+import { readAtMost } from "../../client/bounded-input.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { connect, show, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { requestRenewal } from "./renew.ts";
+
+export const entranceParent = (program: Program) => program.command("entrance").helpCommand(false);
+
+const inputBytesMax = 1024 * 1024;
+
+export function registerCertificate(entrance: ReturnType<typeof entranceParent>, context: CliContext): void {
+  entrance
+    .command("certificate")
+    .description("serve a certificate of your own for a name: its key and chain, as PEM on standard input")
+    .argument("<host>", "the name, or a wildcard for all its names")
+    .option("--remove", "take it away, so that one is ordered")
+    .option("--renew", "order a new certificate now; the old one is served until then")
+    .action(async (typed, options, command) => {
+      const flags = command.optsWithGlobals();
+      const read = parseHost(typed);
+      if (!read.ok) throw usageFailure(`${harmless(typed)} ${read.error}`);
+      const host = read.value;
+      if (options.renew === true) {
+        if (options.remove === true) throw usageFailure("--renew and --remove cannot be used together");
+        const renewal = await requestRenewal(connect(flags, context).stores, host, Date.now());
+        const what = renewal.changed ? "a new certificate is requested" : "a new certificate is due already";
+        return show(context, flags, renewal, () => `${host}: ${what}. muster entrance shows the result.\n`);
+      }
+      if (options.remove === true) {
+        await remove(connect(flags, context), host);
+        return show(
+          context,
+          flags,
+          { host, changed: true },
+          () => `${host}: your own certificate is removed\n`,
+        );
+      }
+      const pair = await pairOfInput(host, context);
+      const text = JSON.stringify({ host, ...pair } satisfies Stored["own"]);
+      const { changed } = await connect(flags, context).stores.put(entranceKey, keyOf("own", host), text, {
+        secret: true,
+      });
+      const isAlone = lacksIssuer(pair);
+      const lines = [
+        `${host}: your own certificate is ${changed ? "stored" : "unchanged"}. It ends on ${timeWords(pair.notAfterMs)}, and nothing renews it.\n`,
+        isAlone
+          ? "It came without its issuer's certificate, which many clients need: give the whole chain, such as fullchain.pem.\n"
+          : "",
+      ];
+      return show(context, flags, { host, changed, notAfterMs: pair.notAfterMs, lacksIssuer: isAlone }, () =>
+        lines.join(""),
+      );
+    });
+}
+
+async function pairOfInput(host: string, { console }: CliContext): Promise<ReadPair> {
+  const usage = `cat privkey.pem fullchain.pem | ${ownCommand(host)}`;
+  if (console.terminal !== undefined)
+    throw usageFailure("the key and the chain come on standard input", usage);
+  const bytes = await readAtMost(console.input(), inputBytesMax, console.interrupted);
+  if (bytes === undefined) throw usageFailure("the input is larger than 1 MiB", usage);
+  // PEM is ASCII, so without its zeros a file in UTF-16 is the same.
+  const pair = readPair(bytes.toString("latin1").replaceAll("\0", ""), host, Date.now());
+  if (!("fault" in pair)) return pair;
+  throw new ProblemError({
+    code: "invalid-request",
+    message: `the input is refused: ${pair.fault}`,
+    ...(pair.next === undefined ? {} : { next: pair.next }),
+  });
+}
+
+async function remove(client: MusterClient, host: string): Promise<void> {
+  const has = async (name: string) =>
+    (await client.stores.get(entranceKey, keyOf("own", name))) !== undefined;
+  if (await has(host)) return void (await client.stores.remove(entranceKey, keyOf("own", host)));
+  const [, wildcard = host] = namesCovering(host);
+  throw new ProblemError({
+    code: "not-found",
+    message: `no certificate of your own was given for ${host}`,
+    next: (await has(wildcard))
+      ? `a wildcard covers it: ${ownCommand(wildcard)} --remove`
+      : "muster entrance lists the names with their certificates",
+  });
+}

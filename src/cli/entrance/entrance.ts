@@ -1,0 +1,108 @@
+/** `muster entrance`, and the parent of its subcommands. */
+import { siteValues } from "../../model/entrance/site-values.ts";
+import { refused, type Outcome } from "../../model/outcome.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { isKnown } from "../../model/listed-deployment.ts";
+import { Feeders } from "../../client/entrance/feeders.ts";
+import { declarerOf, nameRows, notesOf, type NameRow } from "../../client/entrance/overview.ts";
+import { readEntrance } from "../../client/entrance/reading.ts";
+import { entranceTroubles } from "../../client/entrance/troubles.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { connect, givenNamespace, show, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { flag } from "../terminal/flags.ts";
+import { groups } from "../words/groups.ts";
+import { entranceParent, registerCertificate } from "./certificate.ts";
+import { formatHost, formatNames, type Shown } from "./names.ts";
+import { registerPassword } from "./password.ts";
+import { registerRelease } from "./release.ts";
+
+export const entranceCommand = {
+  name: "entrance",
+  group: groups.network,
+  description: "list the host names of the fleet: where they lead, their certificates, requests and errors",
+  register: registerEntrance,
+};
+
+function registerEntrance(program: Program, context: CliContext): void {
+  const entrance = entranceParent(program);
+  registerCertificate(entrance, context);
+  registerPassword(entrance, context);
+  registerRelease(entrance, context);
+  entrance
+    .argument("[host]", "show this name in full, machine by machine", flag(parseHost))
+    .action(async (host, _options, command) => {
+      const flags = command.optsWithGlobals();
+      const namespace = givenNamespace(command, flags, context);
+      const shown = await lookAt(connect(flags, context), namespace, host);
+      await show(context, flags, shown, () =>
+        host === undefined ? formatNames(shown, namespace, Date.now()) : formatHost(shown, Date.now()),
+      );
+    });
+}
+
+/** Also as it is copied from a browser, or from the table. */
+function parseHost(text: string): Outcome<string, string> {
+  const host = siteValues.host(
+    text
+      .trim()
+      .replace(/^https?:\/\//i, "")
+      .replace(/(:\d+)?([/?#].*)?$/, ""),
+  );
+  return host.ok ? host : refused("is no host name such as shop.example.org");
+}
+
+async function lookAt(
+  client: MusterClient,
+  namespace: string | undefined,
+  host: string | undefined,
+): Promise<Shown> {
+  const feeders = new Feeders(client);
+  const [deployments, reading] = await Promise.all([
+    client.deployments(namespace),
+    readEntrance(client, feeders, namespace),
+  ]).finally(() => feeders.close());
+  const declarers = deployments.filter(isKnown).flatMap(
+    ({ spec, ...view }) =>
+      declarerOf({
+        ...view,
+        ...(spec.programs && { programs: spec.programs }),
+        ports: spec.template.containers.flatMap(({ ports }) => ports),
+      }) ?? [],
+  );
+  const all = nameRows(declarers, reading);
+  const names = host === undefined ? all : rowsOfHost(all, host, namespace);
+  const concerned =
+    host === undefined
+      ? declarers
+      : declarers.filter((one) => names.some(({ deployment }) => deployment === one.deployment));
+  return {
+    entrance: reading.kind,
+    names,
+    machines: (reading.kind === "read" ? reading.feeders : []).map((one) => {
+      if ("silence" in one) return { node: one.node, silence: one.silence };
+      const { isOrdering, countedMs } = one.status;
+      return { node: one.node, isOrdering, ...(countedMs === undefined ? {} : { countedMs }) };
+    }),
+    troubles: entranceTroubles(concerned, names, reading, Date.now()),
+    notes: notesOf(reading),
+  };
+}
+
+/** The host's own, and those of a wildcard that answers for its other paths. */
+function rowsOfHost(
+  all: readonly NameRow[],
+  host: string,
+  namespace: string | undefined,
+): readonly NameRow[] {
+  const own = all.filter((row) => row.host === host);
+  const isWhole = own.some(({ name }) => name === host);
+  const wildcard = host.replace(/^[^.]+/, "*");
+  const rows = isWhole || wildcard === host ? own : [...own, ...all.filter((row) => row.host === wildcard)];
+  if (rows.length > 0) return rows;
+  throw new ProblemError({
+    code: "not-found",
+    message: `no deployment ${namespace === undefined ? "that you see" : `of ${namespace}`} has the name ${host}`,
+    next: "muster entrance lists the names",
+  });
+}

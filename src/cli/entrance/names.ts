@@ -1,0 +1,129 @@
+/** The words of `muster entrance`: all names in a table, or one host machine by machine. */
+import { joined } from "../../model/counting.ts";
+import {
+  certificateWords,
+  counterTitles,
+  counterWords,
+  leadsToWords,
+  namesTable,
+  readyWords,
+  withDown,
+} from "../../client/entrance/cells.ts";
+import { formatAge } from "../../client/age.ts";
+import type { EntranceReading, NameRow } from "../../client/entrance/overview.ts";
+import { addingHelp, type EntranceTrouble } from "../../client/entrance/troubles.ts";
+import { formatFacts, formatTable } from "../terminal/table.ts";
+
+/** What `--json` prints. */
+export interface Shown {
+  readonly entrance: EntranceReading["kind"];
+  readonly names: readonly NameRow[];
+  readonly machines: readonly ShownMachine[];
+  readonly troubles: readonly EntranceTrouble[];
+  readonly notes: readonly string[];
+}
+
+export interface ShownMachine {
+  readonly node: string;
+  readonly isOrdering?: boolean;
+  readonly countedMs?: number;
+  readonly silence?: string;
+}
+
+const upper = (title: string): string => title.toUpperCase();
+
+export function formatNames(shown: Shown, namespace: string | undefined, nowMs: number): string {
+  if (shown.names.length === 0) {
+    const none = `no deployment${namespace === undefined ? "" : ` of ${namespace}`} has a name`;
+    const how = "next: give one a name in its manifest, as hosts: [shop.example.org]\n";
+    const absent = `note: the fleet has no entrance\nnext: ${addingHelp.next}\n`;
+    const hidden = shown.entrance === "read" ? { ...shown, notes: [] } : shown;
+    return `${none}\n${how}${shown.entrance === "absent" ? absent : ""}${below(hidden)}`;
+  }
+  const { titles, figureTitles, rows } = namesTable(shown.names, nowMs);
+  const cells = rows.map(({ words, figures }) => [...words, ...figures]);
+  return formatTable([...titles, ...figureTitles].map(upper), cells) + below(shown);
+}
+
+export function formatHost(shown: Shown, nowMs: number): string {
+  const orderer = shown.machines.find(({ isOrdering }) => isOrdering)?.node;
+  const parts = shown.names.map((row) => {
+    const { served } = row.certificate ?? {};
+    const facts: readonly (readonly [string, string])[] = [
+      ["name", row.name.endsWith("*") ? row.name : (row.url ?? row.name)],
+      ["leads to", leadsToWords(row)],
+      ["ready", readyWords(row)],
+      ["certificate", certificateWords(row, nowMs)],
+      ["valid", served ? [served.notBeforeMs, served.notAfterMs].map(momentWords).join(" to ") : ""],
+      ["ordering", row.certificate === undefined || served?.isOwn ? "" : (orderer ?? "")],
+    ];
+    const said = formatFacts(facts.filter(([, value]) => value !== ""));
+    const leads = row.takenBy === undefined && row.kind !== "closed";
+    return shown.machines.length === 0 || !leads
+      ? said
+      : `${said}\n${machinesTable(row, shown.machines, nowMs)}${backendsTable(row)}`;
+  });
+  return parts.join("\n") + below(shown);
+}
+
+function momentWords(atMs: number): string {
+  return new Date(atMs).toISOString().replace(/\.\d+Z$/, "Z");
+}
+
+function machinesTable(row: NameRow, machines: readonly ShownMachine[], nowMs: number): string {
+  const rows = machines.map(({ node, silence }) => {
+    const one = row.machines.find((other) => other.node === node);
+    if (one === undefined)
+      return [
+        node,
+        "",
+        silence === undefined ? "does not know the name yet" : "no answer",
+        ...counterWords(undefined),
+        "",
+      ];
+    return [
+      node,
+      row.replicas === undefined ? "" : withDown(`${one.ready}`, one.down),
+      certificateWords({ ...one, kind: row.kind }, nowMs),
+      ...counterWords(one.counters),
+      one.countedMs === undefined ? "" : formatAge(one.countedMs),
+    ];
+  });
+  return formatTable(["Machine", "Ready", "Certificate", ...counterTitles, "Over"].map(upper), rows);
+}
+
+/** Returns one row for each replica and state, with the machines whose proxies see it so. */
+function backendsTable({ machines }: NameRow): string {
+  const views = machines.flatMap(({ node: proxy, backends = [] }) =>
+    backends.map((backend) => ({ proxy, ...backend })),
+  );
+  const groups = Map.groupBy(
+    views.toSorted((a, b) => a.replica - b.replica),
+    ({ address, state, reason }) => `${address} ${state} ${reason}`,
+  );
+  const rows = [...groups.values()].flatMap((alike) =>
+    alike
+      .slice(0, 1)
+      .map(({ replica, node, address, state, reason }) => [
+        `${replica}`,
+        node,
+        address,
+        reason === undefined ? state : `${state}: ${reason}`,
+        alike.length === machines.length ? "all" : joined(alike.map(({ proxy }) => proxy)),
+      ]),
+  );
+  return rows.length === 0
+    ? ""
+    : `\n${formatTable(["REPLICA", "MACHINE", "ADDRESS", "STATE", "SEEN FROM"], rows)}`;
+}
+
+function below({ notes, troubles }: Shown): string {
+  const lines = [
+    ...notes.map((note) => `note: ${note}\n`),
+    // Neighbours that the same thing helps share the advice.
+    ...troubles.map(
+      ({ what, next }, at) => `trouble: ${what}\n${troubles[at + 1]?.next === next ? "" : `next: ${next}\n`}`,
+    ),
+  ];
+  return lines.length === 0 ? "" : `\n${lines.join("")}`;
+}

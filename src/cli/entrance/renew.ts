@@ -1,0 +1,85 @@
+/** `muster entrance certificate HOST --renew`: makes a name's order due in the store. The old certificate is served meanwhile. */
+import { entranceKey } from "../../model/entrance/status.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { namesCovering, ownCommand } from "../../addons/entrance/certificates/served.ts";
+import { keyOf, readStored, type Kind, type Stored } from "../../addons/entrance/certificates/stored.ts";
+import type { StoreClient } from "../../client/store-client.ts";
+
+export interface Renewal {
+  readonly host: string;
+  /** False: the order was due already, and no pause held it up. */
+  readonly changed: boolean;
+}
+
+const triesMax = 5;
+
+/** Also ends the pause after failed orders, but not a pause that the authority has asked for. */
+export async function requestRenewal(stores: StoreClient, host: string, nowMs: number): Promise<Renewal> {
+  for (const name of namesCovering(host))
+    if ((await read(stores, "own", name)) !== undefined)
+      throw new ProblemError({
+        code: "conflict",
+        message: `${host} has an uploaded certificate, which the ingress cannot renew`,
+        next: `upload a new one with ${ownCommand(name)} < FILE, or have one ordered with ${ownCommand(name)} --remove`,
+      });
+  const ordered = await read(stores, "ordered", host);
+  const isKnown =
+    ordered === undefined ? await isWaiting(stores, host) : ordered.value.unwantedSinceMs === undefined;
+  if (!isKnown) throw await nothingToRenew(stores, host);
+  const changes = [
+    await update(stores, "attempt", host, (one) => (one.failures > 0 ? { ...one, failures: 0 } : undefined)),
+    // Zero is in the past on every machine's clock.
+    await update(stores, "ordered", host, (one) =>
+      one.renewAtMs > nowMs ? { ...one, renewAtMs: 0 } : undefined,
+    ),
+  ];
+  return { host, changed: changes.includes(true) };
+}
+
+async function isWaiting(stores: StoreClient, host: string): Promise<boolean> {
+  if ((await read(stores, "attempt", host)) !== undefined) return true;
+  return (await read(stores, "notes"))?.value.byHost.some(([name]) => name === host) === true;
+}
+
+async function nothingToRenew(stores: StoreClient, host: string): Promise<ProblemError> {
+  const [, wildcard = host] = namesCovering(host);
+  const covering = wildcard === host ? undefined : await read(stores, "ordered", wildcard);
+  const isCovered = covering !== undefined && covering.value.unwantedSinceMs === undefined;
+  return new ProblemError({
+    code: "not-found",
+    message: `${host} has no ordered certificate in use, and waits for none`,
+    next: isCovered
+      ? `a wildcard covers it: ${ownCommand(wildcard)} --renew`
+      : "muster entrance lists the names with their certificates",
+  });
+}
+
+async function read<K extends Kind>(stores: StoreClient, kind: K, host?: string) {
+  const key = keyOf(kind, host);
+  const found = await stores.get(entranceKey, key);
+  if (found === undefined || readStored(key, found.bytes) === undefined) return undefined;
+  // The JSON as it is stored, with the fields of later releases.
+  return { version: found.version, value: JSON.parse(Buffer.from(found.bytes).toString()) as Stored[K] };
+}
+
+/** Changes a value by compare-and-set, because the ingress writes it too. Returns whether there was something to change. */
+async function update<K extends Kind>(
+  stores: StoreClient,
+  kind: K,
+  host: string,
+  change: (value: Stored[K]) => Stored[K] | undefined,
+): Promise<boolean> {
+  for (let tries = 1; ; tries += 1) {
+    const found = await read(stores, kind, host);
+    const value = found && change(found.value);
+    if (found === undefined || value === undefined) return false;
+    try {
+      const conditions = { secret: true, ifVersion: found.version };
+      await stores.put(entranceKey, keyOf(kind, host), JSON.stringify(value), conditions);
+      return true;
+    } catch (error) {
+      if (tries === triesMax || !(error instanceof ProblemError && error.problem.code === "changed"))
+        throw error;
+    }
+  }
+}

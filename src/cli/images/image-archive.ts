@@ -1,0 +1,126 @@
+/** `muster image load|save|push`: images in and out of the node other than by a pull. */
+import { closeSync, openSync, realpathSync, renameSync, rmSync, statSync, writeSync } from "node:fs";
+import { resolve } from "node:path";
+import { defined } from "../../model/assert.ts";
+import type { ImageEvent } from "../../node/containers/node-images.ts";
+import { spool } from "../../server/spooled-archive.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { CommandFailure } from "../../client/failures.ts";
+import type { ImageCommand } from "./image-command.ts";
+import { formatImage, imagesOf } from "./image-pull.ts";
+import { formatSize } from "./image-words.ts";
+import { archiveAt, pipedArchive } from "./sent-archive.ts";
+import { connect, show } from "../root.ts";
+
+export function registerImageArchives(image: ImageCommand, context: CliContext): void {
+  registerLoad(image, context);
+  registerSave(image, context);
+  registerPush(image, context);
+}
+
+function registerLoad(image: ImageCommand, context: CliContext): void {
+  image
+    .command("load")
+    .description("take the images of an archive: an OCI layout (directory or tar) or what docker save writes")
+    .argument("<archive>", "path on this computer, or - for standard input")
+    .option("--name <name>", "what to call an image that the archive leaves nameless")
+    .action(async (archive, options, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      const signal = context.console.interrupted;
+      const name = options.name === undefined ? {} : { name: options.name };
+      await using spooled =
+        archive === "-" ? await spool(pipedArchive(context.console), "standard input") : undefined;
+      const path = spooled?.path ?? resolve(archive);
+      const events: AsyncIterable<ImageEvent> =
+        context.remote === undefined
+          ? client.loadImages(path, { ...name, signal })
+          : client.uploadImages(archiveAt(path), { ...name, signal });
+      const images = await imagesOf(events, `loading ${archive}`, context);
+      await show(context, flags, images, (loaded) => loaded.map(formatImage).join(""));
+    });
+}
+
+function registerSave(image: ImageCommand, context: CliContext): void {
+  image
+    .command("save")
+    .description("write images as one archive that load, docker load and skopeo read")
+    .argument("<reference...>", "as in muster image ls")
+    .option("-o, --output <file>", "where to (default: standard output, unless that is a terminal)")
+    .action(async (references, options, command) => {
+      const flags = command.optsWithGlobals();
+      const { output } = options;
+      if (output === undefined && context.console.terminal !== undefined)
+        throw usageFailure("an archive is nothing for a terminal", "say where it goes with --output FILE");
+      const signal = context.console.interrupted;
+      const pieces = await connect(flags, context).saveImages(references, signal);
+      if (output === undefined) {
+        for await (const piece of pieces) await context.console.write(piece);
+        return;
+      }
+      const bytes = await written(output, pieces, signal);
+      await show(context, flags, { path: resolve(output), bytes }, () => `${output}: ${formatSize(bytes)}\n`);
+    });
+}
+
+function registerPush(image: ImageCommand, context: CliContext): void {
+  image
+    .command("push")
+    .description("send an image of this node to a registry")
+    .argument("<reference>", "as in muster image ls")
+    .argument("[destination]", "registry, name and tag there (default: as it is called here)")
+    .action(async (reference, destination, _options, command) => {
+      const flags = command.optsWithGlobals();
+      const to = destination ?? reference;
+      const signal = context.console.interrupted;
+      const events = connect(flags, context).pushImage(reference, { destination: to, signal });
+      const [pushed] = await imagesOf(events, `pushing ${to}`, context);
+      await show(context, flags, defined(pushed, "the image that was pushed"), formatImage);
+    });
+}
+
+/**
+ * A whole file or none; the answer is its length. What was there stays until the new one is complete; a pipe or a
+ * device is written to as it is.
+ */
+async function written(
+  path: string,
+  pieces: AsyncIterable<Uint8Array>,
+  interrupted: AbortSignal,
+): Promise<number> {
+  const known = statSync(path, { throwIfNoEntry: false });
+  const isFile = known?.isFile() ?? true;
+  // A link stays one.
+  const real = known === undefined ? path : realpathSync(path);
+  const target = isFile ? `${real}.${Bun.randomUUIDv7()}.part` : path;
+  try {
+    const bytes = await writtenTo(target, isFile ? "wx" : "w", pieces);
+    if (isFile) renameSync(target, real);
+    return bytes;
+  } catch (error) {
+    if (isFile) rmSync(target, { force: true });
+    if (interrupted.aborted)
+      throw new CommandFailure({ code: "interrupted", message: `writing ${path} was given up` });
+    const detail = error instanceof Error ? error.message : String(error);
+    throw new CommandFailure({ code: "internal", message: `${path} could not be written: ${detail}` });
+  }
+}
+
+async function writtenTo(
+  path: string,
+  flags: "w" | "wx",
+  pieces: AsyncIterable<Uint8Array>,
+): Promise<number> {
+  const file = openSync(path, flags, 0o600);
+  let bytes = 0;
+  try {
+    for await (const piece of pieces) {
+      for (let at = 0; at < piece.length;) at += writeSync(file, piece, at);
+      bytes += piece.length;
+    }
+  } finally {
+    closeSync(file);
+  }
+  return bytes;
+}

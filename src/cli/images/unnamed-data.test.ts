@@ -1,0 +1,109 @@
+/** Commands that would destroy the files in an image's `VOLUME` without a mount. */
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
+import { createMemoryNode, type MemoryNode, MemoryRuntime } from "../../../test/memory-node.ts";
+import { pause } from "../../ports/clock.ts";
+import { defined } from "../../model/assert.ts";
+
+let node: MemoryNode;
+
+beforeEach(async () => {
+  node = await createMemoryNode({ nodes: 2 });
+  await node.muster("secret set word", "first");
+});
+
+afterEach(() => node.close());
+
+/** Starts `wiki` on n2, and lets it write to `/uploads`. */
+async function start(fields: string): Promise<void> {
+  const manifest = `{ name: wiki, image: web, place: { prefer: [node=n2] }, ${fields} }`;
+  expect(await node.muster("apply -f - --wait", manifest)).toMatchObject({ code: 0 });
+  defined(node.world.node(2).machine.all()[0], "its container").writtenVolumes = ["/uploads"];
+}
+
+test.each([
+  ["volume move wiki --to n1", "mounts: [config:/config]"],
+  ["node drain n2 --move-data", "mounts: [config:/config]"],
+  ["node drain n2", "replicas: 1"],
+  ["secret set word --wait", "env: { WORD: { from: word } }"],
+])("`%s` is refused and names the path, unless it discards the files", async (command, fields) => {
+  await start(fields);
+  const promises = (): readonly string[] => node.world.running().map(({ promise }) => promise);
+  const before = promises();
+  const refused = await node.muster(command, "second");
+  expect(refused.errors).toContain('would destroy the files in "/uploads" of default/wiki/0');
+  expect(refused.code).toBe(1);
+  expect(promises()).toEqual(before);
+  expect((await node.muster("nodes")).out).not.toContain("drain");
+  expect(await node.muster(`${command} --discard-unnamed`, "second")).toMatchObject({ code: 0 });
+  expect(promises()).not.toEqual(before);
+});
+
+test.each(["node drain n2", "secret set word"])(
+  "`%s` waits for a machine that needs over a second to look for the files",
+  async (command) => {
+    await start("env: { WORD: { from: word } }");
+    using _slow = spyOn(MemoryRuntime.prototype, "writtenVolumes").mockImplementation(async () => {
+      await pause(node.world.clock, 1_200);
+      return ["/uploads"];
+    });
+    const { code, errors } = await node.muster(command, "second");
+    expect(errors).toContain("would destroy the files");
+    expect(code).toBe(1);
+  },
+);
+
+/** Makes each search for files outlast the call that waits for it, while the machine stays alive. */
+function silenceSearch(): Disposable {
+  return spyOn(MemoryRuntime.prototype, "writtenVolumes").mockImplementation(async () => {
+    await pause(node.world.clock, 8_000);
+    return [];
+  });
+}
+
+test.each(["node drain n2", "secret set word"])(
+  "`%s` is refused and names a live machine that does not respond, unless it discards the files",
+  async (command) => {
+    await start("env: { WORD: { from: word } }");
+    using _silence = silenceSearch();
+    const { code, errors } = await node.muster(command, "second");
+    expect(errors).toContain("n2 did not respond");
+    expect(errors).toContain("--discard-unnamed");
+    expect(code).toBe(1);
+    expect((await node.muster("nodes")).out).not.toContain("drain");
+    expect(JSON.parse((await node.muster("secret ls --json")).out)).toMatchObject([{ version: 1 }]);
+    const discarding = `${command} --discard-unnamed${command.includes("drain") ? " --no-wait" : ""}`;
+    expect(await node.muster(discarding, "second")).toMatchObject({ code: 0 });
+  },
+);
+
+test("a restart names a live machine that does not respond", async () => {
+  await start("replicas: 1");
+  using _silence = silenceSearch();
+  const { code, errors } = await node.muster("restart wiki");
+  expect(errors).toContain("n2 did not respond");
+  expect(code).toBe(0);
+});
+
+test("a secret is set although the machine of its user has just died", async () => {
+  await node.close();
+  node = await createMemoryNode({ nodes: 3 });
+  await node.muster("secret set word", "first");
+  await start("env: { WORD: { from: word } }");
+  node.world.powerOff(node.world.node(2));
+  expect(await node.muster("secret set word", "second")).toMatchObject({ code: 0 });
+});
+
+test("a restart names the files that it destroys", async () => {
+  await start("replicas: 1");
+  const { code, errors } = await node.muster("restart wiki");
+  expect(errors).toContain('note: the restart would destroy the files in "/uploads" of default/wiki/0');
+  expect(code).toBe(0);
+});
+
+test("commands that leave the replica in place are not refused", async () => {
+  await start("mounts: [config:/config], env: { WORD: { from: word } }");
+  expect(await node.muster("secret set word", "first")).toMatchObject({ code: 0 });
+  expect(await node.muster("secret set word --again", "first")).toMatchObject({ code: 0 });
+  expect(await node.muster("secret set other", "first")).toMatchObject({ code: 0 });
+  expect(await node.muster("node drain n2")).toMatchObject({ code: 0 });
+});

@@ -1,0 +1,294 @@
+/** `muster volume move`, and the moves of a drain. */
+import { joined } from "../../model/counting.ts";
+import { passWords, type MoveRequest, type MoveView } from "../../model/move.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { ProblemError, type Problem } from "../../model/problem.ts";
+import { deploymentName } from "../../model/spec.ts";
+import { sharedVolumesOf } from "../../model/template.ts";
+import { tookWords } from "../../model/story/episode.ts";
+import { isEverywhere } from "../../model/place.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { CommandFailure } from "../../client/failures.ts";
+import { moveData, Stayed, type Moved } from "../../client/moving.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
+import { connect, show } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { flag } from "../terminal/flags.ts";
+import { ProgressLine } from "../terminal/progress-line.ts";
+import { replicaTarget } from "../terminal/target.ts";
+import { isSameName } from "../../model/member.ts";
+import { isKnown, unknownProblem } from "../../model/listed-deployment.ts";
+import type { DiscardOption } from "../../model/unnamed-data.ts";
+import { discardOption } from "../terminal/discard-option.ts";
+import { readAll } from "../../client/known-views.ts";
+import { formatSize } from "./image-words.ts";
+import type { VolumeCommand } from "./volume.ts";
+
+export interface MoveOptions extends DiscardOption {
+  readonly to?: string;
+  readonly within?: number;
+  readonly timeout: number;
+}
+
+export const withinHelp = "stop nothing if the last pass beside the running replicas took longer";
+const readyTimeoutMs = 5 * 60_000;
+
+export function parseWithin(text: string): Outcome<number, string> {
+  const span = parseSpan(text);
+  return span.ok && span.value === 0 ? refused("is no time at all, and each pass takes some") : span;
+}
+
+function parseMachine(text: string): Outcome<string, string> {
+  return text === "" ? refused("names no machine") : ok(text);
+}
+
+export function registerMove(volume: VolumeCommand, context: CliContext): void {
+  volume
+    .command("move")
+    .description(
+      "move data to another machine: it is copied while its replicas run, which stop only for the last pass",
+    )
+    .argument("<name>", "a deployment, DEPLOYMENT/REPLICA, or a volume that the namespace shares")
+    .option("--to <node>", "the machine that gets the data; without it, one that fits", flag(parseMachine))
+    .option("--from <node>", "only the data on this machine", flag(parseMachine))
+    .option("--shared", "the name is a shared volume's, also where a deployment has it")
+    .option("--within <span>", withinHelp, flag(parseWithin))
+    .option(...discardOption)
+    .option(
+      "--timeout <span>",
+      "how long to wait for the replicas to run again",
+      flag(parseSpan),
+      readyTimeoutMs,
+    )
+    .action(async (text, options, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      const { key, replica } = replicaTarget(text, flags.namespace);
+      const view = options.shared === true ? undefined : await deploymentUnlessShared(client, key);
+      const mover = new Mover(client, context, options);
+      if (view === undefined) {
+        if (replica !== undefined || options.from !== undefined)
+          throw usageFailure(
+            "a shared volume is on one machine, and moves with all its replicas",
+            "name the volume alone",
+          );
+        await mover.move({ namespace: key.namespace, volume: key.name });
+      } else await mover.telling(mover.moveReplicas(view, chosen(view, replica, options)));
+      const nothing = `${deploymentName(key)}: the data is on ${options.to} already\n`;
+      await show(
+        context,
+        flags,
+        { moves: mover.moved },
+        ({ moves }) => moves.map(movedWords).join("") || nothing,
+      );
+    });
+}
+
+async function deploymentUnlessShared(
+  client: MusterClient,
+  key: { namespace: string; name: string },
+): Promise<DeploymentView | undefined> {
+  try {
+    return await client.inspect(key);
+  } catch (error) {
+    if (!(error instanceof ProblemError) || error.problem.code !== "not-found") throw error;
+    const volumes = (await client.allVolumes()).nodes.flatMap((node) => node.volumes);
+    if (
+      volumes.some(
+        ({ namespace, name, volume }) =>
+          namespace === key.namespace && name === undefined && volume === key.name,
+      )
+    )
+      return undefined;
+    throw error;
+  }
+}
+
+type Home = NonNullable<DeploymentView["homes"]>[number];
+
+/** Without any home the agent is asked all the same, and says why nothing can move. */
+function chosen(
+  view: DeploymentView,
+  replica: number | undefined,
+  { from, to }: { readonly from?: string; readonly to?: string },
+): readonly { readonly replica?: number }[] {
+  const isAt = ({ node, nodeName }: Home, wanted: string): boolean =>
+    isSameName(nodeName, wanted) || (wanted.length >= 4 && node.startsWith(wanted));
+  const all = (view.homes ?? []).filter((home) => home.replica === (replica ?? home.replica));
+  if (all.length === 0) return [replica === undefined ? {} : { replica }];
+  const where = `${deploymentName(view)} has data on ${joined(all.map(({ nodeName }) => nodeName))}`;
+  const homes = all.filter((home) => from === undefined || isAt(home, from));
+  if (homes.length === 0)
+    throw new ProblemError({ code: "not-found", message: `${where}, and none on ${from}` });
+  if (to === undefined && new Set(homes.map(({ node }) => node)).size > 1)
+    throw usageFailure(
+      where,
+      `say which is to move: --from NODE, or ${view.name}/REPLICA; or --to NODE for all`,
+    );
+  return homes.filter((home) => to === undefined || !isAt(home, to));
+}
+
+/** One move after the other, each told on standard error as it goes. */
+export class Mover {
+  readonly moved: Moved[] = [];
+  readonly #client: MusterClient;
+  readonly #context: CliContext;
+  readonly #options: MoveOptions;
+
+  constructor(client: MusterClient, context: CliContext, options: MoveOptions) {
+    this.#client = client;
+    this.#context = context;
+    this.#options = options;
+  }
+
+  /**
+   * All data that counts on a machine. The own volumes of deleted deployments stay.
+   * Data that cannot move holds up no other: the command fails at the end, and names all of it.
+   */
+  async moveAllOf({ node, name: nodeName }: { readonly node: string; readonly name: string }): Promise<void> {
+    const stayed: { readonly message: string }[] = [];
+    const tried = new Set<string>();
+    const attempt = (work: Promise<void>): Promise<void> =>
+      work.catch((error: unknown) => {
+        if (error instanceof Stayed || (error instanceof ProblemError && isOfOneMove(error.problem)))
+          stayed.push(error.problem);
+        // It has been deleted meanwhile, or this machine's copy was given up.
+        else if (!(error instanceof ProblemError) || error.problem.code !== "not-found") throw error;
+      });
+    const listed = await readAll(() => this.#client.deployments(undefined));
+    for (const view of listed.filter(isKnown)) {
+      const homes = view.homes?.filter((home) => home.node === node) ?? [];
+      if (view.status !== "active" || isEverywhere(view.spec.place) || homes.length === 0) continue;
+      const shared = sharedVolumesOf(view.spec);
+      if (!shared.some((volume) => tried.has(volume))) await attempt(this.moveReplicas(view, homes, node));
+      for (const volume of shared) tried.add(volume);
+    }
+    const { nodes, unreachable } = await this.#client.allVolumes();
+    const { volumes = [] } = nodes.find((one) => one.node === node) ?? {};
+    if (unreachable.includes(nodeName)) stayed.push({ message: `${nodeName} did not list its volumes` });
+    for (const one of listed)
+      if (
+        !isKnown(one) &&
+        volumes.some(({ namespace, name }) => namespace === one.namespace && name === one.name)
+      )
+        stayed.push(unknownProblem(one, "its data cannot move"));
+    for (const { namespace, name, volume } of volumes)
+      if (name === undefined && !tried.has(`${namespace}/${volume}`))
+        await attempt(this.move({ namespace, volume, from: node }));
+    if (stayed.length === 0) return;
+    throw new CommandFailure({
+      code: "failed",
+      message: `${nodeName} is drained, but still has data: ${[...new Set(stayed.map(({ message }) => message))].join("; ")}`,
+      next: "run the command again when the cause is gone",
+    });
+  }
+
+  /** Where a later move fails, the earlier ones stay done, and are told before the failure. */
+  async telling(work: Promise<void>): Promise<void> {
+    try {
+      await work;
+    } catch (error) {
+      await this.#context.console.complain(this.moved.map(movedWords).join(""));
+      throw error;
+    }
+  }
+
+  async moveReplicas(
+    { namespace, name }: DeploymentView,
+    homes: ReturnType<typeof chosen>,
+    from?: string,
+  ): Promise<void> {
+    for (const { replica } of homes) {
+      const isTakenAlong = this.moved.some(
+        (move) =>
+          move.namespace === namespace &&
+          move.deployments.some((one) => one.name === name && one.replicas.some((each) => each === replica)),
+      );
+      if (!isTakenAlong)
+        await this.move({
+          namespace,
+          name,
+          ...(replica === undefined ? {} : { replica }),
+          ...(from === undefined ? {} : { from }),
+        });
+    }
+  }
+
+  async move(whose: MoveRequest): Promise<void> {
+    const { console } = this.#context;
+    const { to, within, timeout, discardUnnamed } = this.#options;
+    const line = new ProgressLine(this.#context);
+    const said = new Set<string>();
+    const onView = async (view: MoveView): Promise<void> => {
+      const news = [...(said.size === 0 ? [beginningWords(view)] : []), ...newsOf(view)];
+      for (const words of news.filter((one) => !said.has(one))) {
+        said.add(words);
+        await line.clear();
+        await console.complain(`${words}\n`);
+      }
+      await line.show(progressWords(view));
+    };
+    const request = {
+      ...whose,
+      ...(to === undefined ? {} : { to }),
+      ...(discardUnnamed === true ? { discardUnnamed } : {}),
+      ...(within === undefined ? {} : { withinMs: within }),
+    };
+    const watch = {
+      signal: console.interrupted,
+      timeoutMs: timeout,
+      onView,
+      onState: (state: string) => void line.show(state),
+    };
+    try {
+      this.moved.push(await moveData(this.#client, request, watch));
+    } finally {
+      await line.clear();
+    }
+  }
+}
+
+/** It says nothing about the next move. */
+function isOfOneMove({ code }: Problem): boolean {
+  return code === "unplaceable" || code === "conflict" || code === "no-steward";
+}
+
+function cargoWords({ namespace, volumes }: MoveView): string {
+  return joined(volumes.map((volume) => `${namespace}/${volume}`));
+}
+
+function beginningWords(view: MoveView): string {
+  const size = view.bytes === undefined ? "" : ` (${formatSize(view.bytes)})`;
+  return `copying ${cargoWords(view)}${size} from ${view.fromName} to ${view.toName}`;
+}
+
+/** Each is said once. */
+function newsOf(view: MoveView): readonly string[] {
+  const { deployments, stage, passMs, reason } = view;
+  const who = joined(deployments.map(({ name }) => name));
+  const news: string[] = [];
+  if (stage === "waiting" || (stage === "deciding" && reason !== undefined)) news.push(`waiting: ${reason}`);
+  if (passMs !== undefined && who !== "")
+    news.push(
+      `pass ${view.passes} took ${passWords(passMs)}: expect ${who} to be away for a stop, a start and one more such pass`,
+    );
+  return news;
+}
+
+function progressWords({ stage, passes, sentBytes, toName }: MoveView): string {
+  const sent = `${formatSize(sentBytes)} sent`;
+  if (stage === "preparing") return `${toName} gets the images`;
+  if (stage === "copying") return `pass ${passes + 1}: ${sent}`;
+  return stage === "finishing" ? `last pass: ${sent}` : stage.replace("-", " ");
+}
+
+export function movedWords(move: Moved): string {
+  const { fromName, toName, outageMs, deployments } = move;
+  const away =
+    outageMs === undefined
+      ? ""
+      : `; ${joined(deployments.map(({ name }) => name))} away for ${tookWords(outageMs)}`;
+  return `${cargoWords(move)}: moved from ${fromName} to ${toName}${away}\n`;
+}

@@ -1,0 +1,137 @@
+/** `muster volume ...`: what deployments keep on nodes. */
+import type { OldCopyView } from "../../model/move.ts";
+import { deploymentName } from "../../model/spec.ts";
+import type { VolumeView } from "../../model/views.ts";
+import { commandOf } from "../../model/advice-words.ts";
+import type { VolumeKey } from "../../node/requests/node-volumes.ts";
+import { volumeNameOf } from "../../manifest/compose/volumes/mount-lists.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { confirm } from "../terminal/confirm.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { formatSize } from "./image-words.ts";
+import { connect, type Program, show } from "../root.ts";
+import { formatAge } from "../../client/age.ts";
+import { formatTable } from "../terminal/table.ts";
+import { deploymentTarget } from "../terminal/target.ts";
+import { registerMove } from "./volume-move.ts";
+
+const emptyStart =
+  "Its replicas start on another machine with an empty volume, unless that machine has older data";
+
+const volumeCommand = (program: Program) => program.command("volume").helpCommand(false);
+export type VolumeCommand = ReturnType<typeof volumeCommand>;
+
+export function registerVolume(program: Program, context: CliContext): void {
+  const volume = volumeCommand(program);
+  volume
+    .command("ls")
+    .description(
+      "list the volumes of all nodes, those of deleted deployments too; -n limits it to a namespace",
+    )
+    .option("--old", "only the old copies that moves have left; --json has them only with this flag")
+    .action(async (options, command) => {
+      const flags = command.optsWithGlobals();
+      const { nodes, unreachable } = await connect(flags, context).allVolumes();
+      const isLimited = command.getOptionValueSourceWithGlobals("namespace") === "cli";
+      const isListed = ({ namespace }: VolumeKey): boolean => !isLimited || namespace === flags.namespace;
+      const volumes = nodes.flatMap((one) =>
+        one.volumes.filter(isListed).map((each) => ({ ...each, node: one.nodeName })),
+      );
+      const old = nodes.flatMap(({ oldCopies = [], nodeName }) =>
+        oldCopies.filter(isListed).map((each) => ({ ...each, node: nodeName })),
+      );
+      // A script that looks for a volume's machine must not find an old copy.
+      if (options.old === true) await show(context, flags, old, formatVolumes);
+      else await show(context, flags, volumes, () => formatVolumes([...volumes, ...old]));
+      if (unreachable.length > 0)
+        await context.console.complain(
+          `note: this list may be incomplete: no response from ${unreachable.join(", ")}\n`,
+        );
+    });
+  registerMove(volume, context);
+  volume
+    .command("forget")
+    .description(
+      "give up the data on a machine that is lost for good: the replicas that wait for it start elsewhere with an empty volume",
+    )
+    .argument("<deployment>", "its name, a namespace may stand before it")
+    .argument("<node>", "the machine that will not come back")
+    .option("--yes", "do not ask on a terminal")
+    .action(async (name, node, options, command) => {
+      const flags = command.optsWithGlobals();
+      const key = deploymentTarget(name, flags.namespace);
+      const deployment = deploymentName(key);
+      if (options.yes !== true)
+        await confirm(
+          context.console,
+          `This gives up the data of ${deployment} on ${node}. ${emptyStart}.\nTo restore a backup before they start, first run: ${commandOf({ kind: "stop", deployment })}`,
+        );
+      await connect(flags, context).forgetData(key, node);
+      await show(
+        context,
+        flags,
+        { ...key, node, forgotten: true },
+        () => `${deployment}: the data on ${node} is given up. ${emptyStart}.\n`,
+      );
+    });
+  volume
+    .command("rm")
+    .description("remove volumes of this node that no replica uses, with all that they hold")
+    .argument(
+      "<volume...>",
+      "DEPLOYMENT/VOLUME, a namespace may stand before it; VOLUME alone is one that the namespace shares",
+    )
+    .option("--old", "remove the old copies that moves of these volumes have left here, and no volume")
+    .action(async (names, options, command) => {
+      const isOld = options.old === true;
+      const flags = command.optsWithGlobals();
+      const targets = names.map((text) => volumeTarget(text, flags.namespace));
+      const client = connect(flags, context);
+      const removed: string[] = [];
+      const failures: unknown[] = [];
+      for (const { key, volume: name } of targets)
+        await client.removeVolume(key, name, { isOld }).then(
+          () => removed.push([key.namespace, ...(key.name === undefined ? [] : [key.name]), name].join("/")),
+          (error: unknown) => failures.push(error),
+        );
+      // What could be removed is told before the first that could not.
+      if (removed.length > 0)
+        await show(context, flags, { removed }, () =>
+          removed.map((name) => `${name}: ${isOld ? "old copy " : ""}removed\n`).join(""),
+        );
+      if (failures.length > 0) throw failures[0];
+    });
+}
+
+function volumeTarget(text: string, namespace: string): { readonly key: VolumeKey; readonly volume: string } {
+  const at = text.lastIndexOf("/");
+  if (at === -1 && text !== "")
+    return { key: { namespace }, volume: /^[a-z0-9][\w.-]*$/i.test(text) ? volumeNameOf(text) : text };
+  if (at < 1 || at === text.length - 1)
+    throw usageFailure(
+      `${JSON.stringify(text)} names no volume`,
+      "use DEPLOYMENT/VOLUME, or VOLUME for one that is shared",
+    );
+  return { key: deploymentTarget(text.slice(0, at), namespace), volume: text.slice(at + 1) };
+}
+
+function formatVolumes(volumes: readonly ((VolumeView | OldCopyView) & { readonly node: string })[]): string {
+  const place = ({ namespace, name = "", volume, node }: (typeof volumes)[number]): string =>
+    `${namespace}/${name}/${volume}/${node}`;
+  return formatTable(
+    ["NAMESPACE", "DEPLOYMENT", "VOLUME", "NODE", "SIZE", "LAST USED", "STATUS"],
+    volumes
+      .toSorted((a, b) => (place(a) < place(b) ? -1 : 1))
+      .map((one) => [
+        ...[one.namespace, one.name ?? "(shared)", one.volume, one.node],
+        one.bytes === undefined ? "?" : formatSize(one.bytes),
+        ...useWords(one),
+      ]),
+  );
+}
+
+function useWords(one: VolumeView | OldCopyView): readonly [lastUsed: string, status: string] {
+  const ago = (atMs: number): string => `${formatAge(Date.now() - atMs)} ago`;
+  if ("isInUse" in one) return one.isInUse ? ["now", "in use"] : [ago(one.usedAtMs), "left over"];
+  return [ago(one.atMs), one.movedTo === undefined ? "old copy" : `old copy: moved to ${one.movedTo}`];
+}

@@ -1,0 +1,19 @@
+/** The start of a `muster lock` process, which passes its PATH, open files and ignored signals on to its command, as flock(1) does. */
+import { ignoreSignals, readInheritance } from "../../linux/inheritance.ts";
+import { runCli } from "../run-cli.ts";
+import { processConsole } from "../terminal/process-console.ts";
+
+/** Returns whether `lock` is the first word after the global options. All of these take a value, except `--json`. */
+export function isLockCommand([word = "", ...rest]: readonly string[]): boolean {
+  if (!word.startsWith("-")) return word === "lock";
+  const takesNext = word !== "--json" && /^(--[^=]+|-.)$/.test(word);
+  return isLockCommand(rest.slice(takesNext ? 1 : 0));
+}
+
+export function lockMain(argv: readonly string[]): Promise<number> {
+  const inherited = readInheritance();
+  const console = processConsole();
+  // The console has installed handlers for SIGINT and SIGTERM.
+  ignoreSignals(inherited.ignored);
+  return runCli(argv, { console, env: process.env, exitCode: 0, inherited });
+}

@@ -1,0 +1,93 @@
+import { sinceBootMs } from "../../linux/since-boot.ts";
+import { lockNamePattern, lockNameWords } from "../../model/lock.ts";
+import { CommandFailure, Interrupted } from "../../client/failures.ts";
+import { LockLost, withLock } from "../../client/locks/with-lock.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { namePattern } from "../../manifest/fields.ts";
+import { formatSpan, parseSpan } from "../../manifest/quantity.ts";
+import { connect, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { formatProblem, usageFailure } from "../terminal/failure.ts";
+import { flag } from "../terminal/flags.ts";
+import { GuardedCommand } from "./guarded-command.ts";
+import { lostExitCode } from "./lock-guard.ts";
+
+/** Has the locks that people name without a store. */
+const commonStore = "locks";
+
+export function registerLock(program: Program, context: CliContext): void {
+  program
+    .command("lock")
+    .argument("<name>", "LOCK, STORE/LOCK or NAMESPACE/STORE/LOCK")
+    .argument("<command...>", "what to run; options behind it are its own")
+    .option("--timeout <span>", "how long to wait for the lock (default: for ever)", flag(parseSpan))
+    .option("--no-wait", "give up at once when another one has the lock")
+    .action(async (name, words, { timeout, wait }, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      const target = await lockTarget(name, flags.namespace, client);
+      const whole = `${target.store.namespace}/${target.store.name}/${target.lock}`;
+      const waiting = new AbortController();
+      const isTimed = timeout !== undefined && timeout > 0;
+      const timer = isTimed ? setTimeout(() => waiting.abort(), Math.min(timeout, 2 ** 31 - 1)) : undefined;
+      const guarded = new GuardedCommand();
+      let holder: string | undefined;
+      const notHeld = (): CommandFailure => {
+        const within = isTimed && wait ? ` after ${formatSpan(timeout)}` : "";
+        const how = holder === undefined ? "not to be had" : `held by ${holder}`;
+        return new CommandFailure({
+          code: "timeout",
+          message: `the lock ${whole} is ${how}${within}: nothing was run`,
+        });
+      };
+      const onWaiting = (by: string | undefined): void => {
+        const isNews = holder === undefined && by !== undefined;
+        holder = by ?? holder;
+        if (!wait || timeout === 0) throw notHeld();
+        if (isNews && context.console.terminal !== undefined)
+          void context.console.complain(
+            formatProblem({ code: "conflict", message: `waiting for ${whole}, which ${by} holds` }),
+          );
+      };
+      const signal = AbortSignal.any([context.console.interrupted, waiting.signal]);
+      const options = {
+        signal,
+        onWaiting,
+        now: sinceBootMs,
+        onLease: (until: number) => guarded.leased(until),
+      };
+      try {
+        context.exitCode = await withLock(client.stores, target, options, (held) => {
+          clearTimeout(timer);
+          return guarded.run(words, held, context);
+        });
+        guarded.endIfInterrupted(context.exitCode);
+      } catch (error) {
+        if (error instanceof Interrupted && waiting.signal.aborted) throw notHeld();
+        if (!(error instanceof LockLost)) throw error;
+        const problem = {
+          code: "unreachable",
+          message: `the lock ${whole} was lost, and the command was ended: ${error.message}`,
+        } as const;
+        await context.console.complain(
+          flags.json === true ? `${JSON.stringify({ problem })}\n` : formatProblem(problem),
+        );
+        context.exitCode = lostExitCode;
+      } finally {
+        clearTimeout(timer);
+      }
+    });
+}
+
+/** A bare name is a lock of the caller's own store; a person has none. */
+async function lockTarget(text: string, given: string, client: MusterClient) {
+  const [lock = "", store, namespace = given, ...more] = text.split("/").toReversed();
+  const areNames = [store ?? commonStore, namespace].every((name) => namePattern.test(name));
+  if (more.length > 0 || !areNames || !lockNamePattern.test(lock))
+    throw usageFailure(
+      `${JSON.stringify(text)} names no lock`,
+      `use LOCK, STORE/LOCK or NAMESPACE/STORE/LOCK; LOCK has ${lockNameWords}`,
+    );
+  const name = store ?? (await client.self()).deployment?.split("/")[1] ?? commonStore;
+  return { store: { namespace, name }, lock };
+}

@@ -1,0 +1,83 @@
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { accessNamesMax, grantNamespacesMax, peopleMax } from "../../model/rights/access.ts";
+import { runAgainst } from "../cli-bench.ts";
+
+let node: MemoryNode;
+beforeEach(async () => {
+  node = await createMemoryNode();
+});
+afterEach(() => node.close());
+
+const said = async (words: string): Promise<string> => (await node.muster(`access ${words}`)).out;
+
+test("each answer says what holds now, and what held before", async () => {
+  expect(await said("ls")).toBe("only root has access\n");
+  expect(await said("add ann --role viewer")).toBe("ann is viewer of all namespaces\n");
+  expect(await said("add ann --role editor -n shop --namespace=blog -nshop")).toBe(
+    "ann is editor of blog, shop (was viewer of all namespaces)\n",
+  );
+  expect(await said("add ann -n blog -n shop --role editor")).toBe("ann is editor of blog, shop already\n");
+  expect(await said("add bob --role viewer -n default")).toBe("bob is viewer of default\n");
+  expect(await said("ls")).toMatch(/\nann +editor +blog,shop +root +\w+\nbob +viewer +default /);
+  expect(await said("ls -n shop")).not.toContain("bob");
+  expect(await said("rm ann")).toBe("ann has no access any more (was editor of blog, shop)\n");
+  expect(await said("rm ann")).toBe("ann has no access\n");
+  expect(JSON.parse(await said("ls --json"))).toMatchObject([{ name: "bob", namespaces: ["default"] }]);
+});
+
+test("the environment's namespace neither makes a grant nor is passed over", async () => {
+  const env = { MUSTER_NAMESPACE: "blog" };
+  const add = (words: string) =>
+    runAgainst(node.socketPath, `access add ann --role ${words}`.split(" "), "", { env });
+  expect(await add("editor")).toMatchObject({
+    code: 2,
+    errors: expect.stringContaining("add -n blog, or -A"),
+  });
+  expect(node.agent.access.current()).toEqual([]);
+  expect((await add("editor -n shop")).out).toBe("ann is editor of shop\n");
+  expect((await add("viewer -A")).out).toStartWith("ann is viewer of all namespaces");
+});
+
+const tooMany = Array.from({ length: grantNamespacesMax + 1 }, (_, at) => `-n team-${at}`).join(" ");
+
+test("what is refused says why, and changes nothing", async () => {
+  await said("add ann --role viewer -n shop");
+  const before = node.agent.access.current();
+  const refusals = {
+    "add root --role viewer": "root may always do everything",
+    "add ../ann --role viewer": "the name of an account has",
+    [`add ${"a".repeat(33)} --role viewer`]: "1 to 32",
+    "add ann": "--role",
+    "add ann --role admin": "viewer, editor, operator",
+    "add ann --role operator -n shop": "always one of the whole fleet",
+    "add ann --role editor -n shop blog": "too many arguments",
+    "add ann --role editor -n shop,blog": "is not a name",
+    "add ann --role editor -n shop -A": "contradict",
+    [`add ann --role editor ${tooMany}`]: "1 to 32 namespaces, not 33",
+    "rm ann -n shop": "takes no -n",
+    "rm anne": "these have: ann",
+  };
+  for (const [words, reason] of Object.entries(refusals))
+    expect(await node.muster(`access ${words}`), words).toMatchObject({
+      out: "",
+      errors: expect.stringContaining(reason),
+    });
+  expect(node.agent.access.current()).toEqual(before);
+  const none = await node.agent.access.add({ name: "ann", role: "editor", namespaces: [] }, { by: "root" });
+  expect(none.ok).toBe(false);
+});
+
+test("a full record takes no further person, and still changes and takes back", async () => {
+  const names = Array.from({ length: accessNamesMax }, (_, at) => `p${at}`);
+  await node.agent.access.restore({
+    access: names.slice(0, peopleMax).map((name) => ({ name, role: "viewer", sinceMs: 0, by: "root" })),
+    takenBack: names.slice(peopleMax),
+  });
+  const refusal = async (name: string) => (await node.muster(`access add ${name} --role editor`)).errors;
+  expect(await refusal("p3000")).toContain("500 people have access");
+  expect(await refusal("p1")).toBe("");
+  await said("rm p0");
+  expect(await refusal("ann")).toContain("4000 names have had access");
+  expect(await refusal("p3000")).toBe("");
+});

@@ -1,0 +1,142 @@
+/** `muster access ...`: what people with an account on the machines may do, and the holders of tokens. */
+import { isSameRight, rightWords, type AccessChange, type Grant } from "../../model/rights/access.ts";
+import { hasNamespace, roles, type Role } from "../../model/rights/caller.ts";
+import { isExpired, tokenTtlMsMax, tokenTtlMsMin, type KeptToken } from "../../model/rights/token.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { formatAge } from "../../client/age.ts";
+import { formatSpan, parseSpan } from "../../manifest/quantity.ts";
+import { connect, show, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { flag } from "../terminal/flags.ts";
+import { formatTable } from "../terminal/table.ts";
+
+export function registerAccess(program: Program, context: CliContext): void {
+  // The flag is the program's, which keeps only its last value and falls back on a default: here every typed one counts, and no other.
+  const typed: string[] = [];
+  program.on("option:namespace", () => void typed.push(program.opts().namespace));
+  const access = program.command("access").helpCommand(false);
+  access
+    .command("add")
+    .description("give a person a role, in place of what the person had; -n once for each namespace")
+    .argument("<name>", "the person's account on the machines, or a name for the token")
+    .requiredOption("--role <role>", `one of ${roles.join(", ")}`, flag(parseRole))
+    .option("-A, --all-namespaces", "for all namespaces, also future ones; the same as no -n")
+    .option("--token", "for somebody without an account: print a new token, once; the former one ends")
+    .option("--expires <span>", "the token ends after so long, such as 90d", flag(parseTtl))
+    .action(async (name, { role, allNamespaces, token, expires }, command) => {
+      const flags = command.optsWithGlobals();
+      if (allNamespaces === true && typed.length > 0)
+        throw usageFailure("-A and -n contradict each other", "give one of them");
+      if (allNamespaces !== true && typed.length === 0 && role !== "operator") refuseInherited(context);
+      const client = connect(flags, context);
+      const change = await client.giveAccess({
+        name,
+        role,
+        ...(typed.length === 0 ? {} : { namespaces: typed }),
+        ...(token && { token }),
+        ...(expires === undefined ? {} : { ttlMs: expires }),
+      });
+      // Standard output has the token alone, for a pipe.
+      await show(context, flags, change, () => (token ? `${change.token}\n` : changeWords(change)));
+      if (token && flags.json !== true) await context.console.complain(changeWords(change));
+      await noteUnreached(context, change);
+    });
+  access
+    .command("ls")
+    .description("list who has access; with -n, to that namespace")
+    .action(async (_options, command) => {
+      const flags = command.optsWithGlobals();
+      const { access: grants } = await connect(flags, context).access();
+      const wanted = grants.filter(
+        (grant) => typed.length === 0 || typed.some((one) => hasNamespace(grant, one)),
+      );
+      await show(context, flags, wanted, formatGrants);
+    });
+  access
+    .command("rm")
+    .description("take back all access of a person")
+    .argument("<name>", "the person's account on the machines, or the name of a token")
+    .action(async (name, _options, command) => {
+      const flags = command.optsWithGlobals();
+      if (typed.length > 0)
+        throw usageFailure(
+          "access rm takes back all namespaces, so it takes no -n",
+          "to take back only some, name those that stay with muster access add",
+        );
+      const change = await connect(flags, context).takeAccessBack(name);
+      await show(context, flags, change, changeWords);
+      await noteUnreached(context, change);
+    });
+}
+
+function parseRole(text: string): Outcome<Role, string> {
+  const role = roles.find((known) => known === text);
+  return role === undefined ? refused(`is not one of ${roles.join(", ")}`) : ok(role);
+}
+
+/** Whoever has set the variable expects commands to stay within that namespace. */
+function refuseInherited({ env }: CliContext): void {
+  const inherited = env["MUSTER_NAMESPACE"] ?? "";
+  if (inherited === "") return;
+  throw usageFailure(
+    "$MUSTER_NAMESPACE is set, and a grant is only for namespaces that are typed",
+    `add -n ${inherited}, or -A for all namespaces`,
+  );
+}
+
+function parseTtl(text: string): Outcome<number, string> {
+  const span = parseSpan(text);
+  if (!span.ok || (span.value >= tokenTtlMsMin && span.value <= tokenTtlMsMax)) return span;
+  return refused(`is not from ${formatSpan(tokenTtlMsMin)} to ${formatSpan(tokenTtlMsMax)}`);
+}
+
+function changeWords(change: AccessChange): string {
+  return `${rightChangeWords(change)}${tokenChangeWords(change)}\n`;
+}
+
+function rightChangeWords({ name, grant, before }: AccessChange): string {
+  if (grant === undefined)
+    return before === undefined
+      ? `${name} has no access`
+      : `${name} has no access any more (was ${rightWords(before)})`;
+  const now = `${name} is ${rightWords(grant)}`;
+  if (before === undefined) return now;
+  return isSameRight(before, grant) ? `${now} already` : `${now} (was ${rightWords(before)})`;
+}
+
+function tokenChangeWords({ grant, before, token }: AccessChange): string {
+  if (grant?.token === undefined) return before?.token === undefined ? "" : "; the token has ended";
+  const expiry = expiryWords(grant.token);
+  if (token === undefined) return `; the token stays${expiry}, and --token replaces it`;
+  return `, by this token${expiry}. It is shown only once${before === undefined ? "" : ", and the former token has ended"}`;
+}
+
+async function noteUnreached(context: CliContext, { unreachable, withinMs }: AccessChange): Promise<void> {
+  if (unreachable.length === 0) return;
+  await context.console.complain(
+    `note: not reached: ${unreachable.join(", ")}. The former access may hold there until ${formatSpan(withinMs)} after the machine is back\n`,
+  );
+}
+
+function formatGrants(grants: readonly Grant[]): string {
+  if (grants.length === 0) return "only root has access\n";
+  const hasTokens = grants.some(({ token }) => token !== undefined);
+  return formatTable(
+    ["NAME", "ROLE", "NAMESPACES", "GIVEN BY", "AGE", ...(hasTokens ? ["COMES IN BY"] : [])],
+    grants.map(({ name, role, namespaces, by, sinceMs, token }) => [
+      name,
+      role,
+      namespaces?.join(",") ?? "(all)",
+      by,
+      formatAge(Date.now() - sinceMs),
+      ...(hasTokens ? [token === undefined ? "account" : `token${expiryWords(token)}`] : []),
+    ]),
+  );
+}
+
+function expiryWords(token: KeptToken): string {
+  if (token.expiresMs === undefined) return "";
+  const time = new Date(token.expiresMs).toISOString().replace(/\.\d+/, "");
+  return `, ${isExpired(token, Date.now()) ? "expired" : "until"} ${time}`;
+}

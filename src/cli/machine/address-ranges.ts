@@ -1,0 +1,36 @@
+/** The ranges of IPv4 addresses that an agent is told to take for replicas and services. */
+import { contains, formatIpv4Range, overlaps, parseIpv4Range } from "../../model/network/ipv4-range.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { blockSize, reservedRanges } from "../../node/network/blocks.ts";
+
+/** Those of RFC 1918, and the ones for carriers (RFC 6598) and for benchmarks (RFC 2544): nobody has them on the internet. */
+const privateRanges = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "198.18.0.0/15"];
+
+export function parseReplicaRange(text: string): Outcome<string, string> {
+  const range = parseIpv4Range(text);
+  const reserved = reservedRanges.find((one) => range !== undefined && contains(one, range));
+  if (reserved !== undefined)
+    return refused(`lies in ${formatIpv4Range(reserved)}, which agents keep for other uses`);
+  return parseServiceRange(text);
+}
+
+export function parseServiceRange(text: string): Outcome<string, string> {
+  const range = parseIpv4Range(text);
+  if (range === undefined) return refused("is not a range of IPv4 addresses such as 172.20.0.0/16");
+  const exact = formatIpv4Range(range);
+  if (exact !== text) return refused(`is not written by its first address; write ${exact}`);
+  if (range.size < blockSize) return refused(`has fewer than ${blockSize} addresses; a /23 is the least`);
+  const isPrivate = privateRanges
+    .flatMap((one) => parseIpv4Range(one) ?? [])
+    .some((one) => contains(one, range));
+  return isPrivate ? ok(text) : refused(`lies in none of the private ranges ${privateRanges.join(", ")}`);
+}
+
+/** Why the two cannot stand beside each other; undefined when they can. */
+export function clashOfRanges(replicaRange: string, serviceRange: string): string | undefined {
+  const [replicas, services] = [parseIpv4Range(replicaRange), parseIpv4Range(serviceRange)];
+  if (replicas === undefined || services === undefined) return undefined;
+  // Blocks keep out of a smaller one.
+  if (!overlaps(replicas, services) || services.size < replicas.size) return undefined;
+  return `serviceRange (${serviceRange}) leaves nothing of replicaRange (${replicaRange})`;
+}

@@ -1,0 +1,283 @@
+import type { JobView } from "../../model/jobs/job.ts";
+import {
+  closeSync,
+  existsSync,
+  fsyncSync,
+  realpathSync,
+  openSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname, resolve } from "node:path";
+import type { AccessView } from "../../model/rights/access.ts";
+import { pinsField } from "../../model/images/pin.ts";
+import { ProblemError, type Problem } from "../../model/problem.ts";
+import type { NamedQuota } from "../../model/quota/quota.ts";
+import { issuerOf, loadIdentity } from "../../node/identity/identity.ts";
+import type { SavedDeployment } from "../../node/identity/restored.ts";
+import { readBackup, writeBackup, type FleetKeys } from "../../backup/backup-file.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { connect, dataDirectoryOf, show, type Program } from "../root.ts";
+import type { CliContext, Remote } from "../terminal/console.ts";
+import { CommandFailure } from "../../client/failures.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { readPassphrase } from "./passphrase.ts";
+import type { SavedStore } from "../../model/store.ts";
+import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
+import { savedStores } from "../../backup/saved-stores.ts";
+
+/** An election takes a second or two; who does not answer after this needs somebody to look. */
+const patienceMs = 5_000;
+const pauseMs = 200;
+
+export interface BackupAnswer {
+  readonly path: string;
+  readonly bytes: number;
+  readonly deployments: number;
+  /** Absent where there are none. */
+  readonly stores?: number;
+  /** How many have access; absent where nobody has ever had any. */
+  readonly people?: number;
+  readonly encrypted: boolean;
+  /** Declared as a member knew them last. */
+  readonly stale: readonly string[];
+  readonly missing: readonly string[];
+}
+
+export function registerBackup(program: Program, context: CliContext): void {
+  program
+    .command("backup")
+    .argument("<file>", "where to; - for standard output")
+    .option("--passphrase-file <path>", "encrypt it with the passphrase in the first line of this file")
+    .option("--force", "replace the file when it exists")
+    .option(
+      "--partial",
+      "also when a steward does not answer: with what a member knew last, or without the deployment",
+    )
+    .addHelpText(
+      "after",
+      "\nIn it: the keys of the fleet, who has access, the quotas, the stores, and the declarations of all deployments of all namespaces.\nNot in it: what is in volumes and images, logs, and events.\n",
+    )
+    .action(async (file, options, command) => {
+      const flags = command.optsWithGlobals();
+      const isStream = file === "-";
+      if (isStream && context.console.terminal !== undefined)
+        throw usageFailure("private keys are nothing for a terminal", "name a file, or pipe it on");
+      if (!isStream) refusePlace(file, options.force === true);
+      const passphrase =
+        options.passphraseFile === undefined
+          ? undefined
+          : await readPassphrase(options.passphraseFile, context.console.interrupted);
+      const client = connect(flags, context);
+      const fleet = await (context.remote === undefined
+        ? keysOf(client, dataDirectoryOf(flags, context))
+        : farKeysOf(context.remote));
+      const told = await withStores(client, options.partial === true);
+      const members = (await client.nodes())
+        .filter(({ status }) => status !== "left")
+        .map(({ name, addresses }) => ({ name, addresses }));
+      const people = await peopleOf(client);
+      const bytes = writeBackup(
+        { fleet, members, ...told, ...(people && { people }) },
+        passphrase,
+        Date.now(),
+      );
+      if (isStream) await context.console.write(bytes);
+      else writeWhole(file, bytes);
+      const answer: BackupAnswer = {
+        path: isStream ? file : resolve(file),
+        bytes: bytes.byteLength,
+        deployments: told.deployments.length,
+        ...(told.stores && { stores: told.stores.length }),
+        ...(people && { people: people.access.length }),
+        encrypted: passphrase !== undefined,
+        stale: told.stale,
+        missing: told.missing,
+      };
+      if (isStream) await context.console.complain(answerWords(answer));
+      else await show(context, flags, answer, answerWords);
+    });
+}
+
+function answerWords({
+  path,
+  deployments,
+  stores = 0,
+  people = 0,
+  encrypted,
+  stale,
+  missing,
+}: BackupAnswer): string {
+  const count = deployments === 1 ? "1 deployment" : `${deployments} deployments`;
+  const lines = [
+    `${path === "-" ? "standard output" : path}: ${count} and the keys of the fleet`,
+    ...(stores === 0 ? [] : [`with ${stores === 1 ? "1 store" : `${stores} stores`}`]),
+    ...(people === 0 ? [] : [`with the access of ${people === 1 ? "1 person" : `${people} people`}`]),
+    ...stale.map((name) => `as a member knew it last: ${name}`),
+    ...missing.map((name) => `not in it: ${name}`),
+    ...(encrypted ? [] : ["whoever has this file has the fleet: keep it secret, or use --passphrase-file"]),
+  ];
+  return `${lines.join("\n")}\n`;
+}
+
+/** From the disk of the agent that answers: keys travel by no API. */
+async function keysOf(client: MusterClient, dataDirectory: string): Promise<FleetKeys> {
+  const { id } = await client.status();
+  const identity = await loadIdentity(dataDirectory).catch((cause: unknown) => {
+    if (!(cause instanceof Error && "code" in cause && cause.code === "EACCES")) throw cause;
+    const message = `a backup has the fleet's keys, and this account may not read them in ${dataDirectory}`;
+    throw new ProblemError(
+      { code: "forbidden", message, next: "run it as root, such as with sudo" },
+      { cause },
+    );
+  });
+  if (identity?.id === id) return issuerOf(identity, identity.chain);
+  throw new ProblemError({
+    code: "invalid-request",
+    message: `${dataDirectory} does not hold the keys of the agent that answers on ${(await client.way()).socketPath}`,
+    next: "name that agent's directory with --data-dir",
+  });
+}
+
+/** Out of a backup that the machine's own `muster` takes. The passphrase and the file stay on this computer. */
+async function farKeysOf(remote: Remote): Promise<FleetKeys> {
+  // The keys are to be those of the agent that tells the rest.
+  const { host } = await remote.client.way();
+  return remote.ask({
+    words: ["backup", "-", "--partial"],
+    bySudo: "backup - > FILE",
+    read: (out) => readBackup(out, `the backup that ${host} sent`, undefined).fleet,
+  });
+}
+
+interface Told {
+  readonly deployments: readonly SavedDeployment[];
+  readonly stale: readonly string[];
+  readonly missing: readonly string[];
+  readonly quotas?: readonly NamedQuota[];
+  readonly stores?: readonly SavedStore[];
+}
+
+async function withStores(client: MusterClient, isPartial: boolean): Promise<Told> {
+  const told = await declarations(client, isPartial);
+  const { stores, stale, missing } = await savedStores(client.stores, isPartial);
+  return {
+    ...told,
+    stale: [...told.stale, ...stale],
+    missing: [...told.missing, ...missing],
+    ...(stores.length === 0 ? {} : { stores }),
+  };
+}
+
+/** Throws ProblemError when a steward does not answer, unless that is expected. */
+async function declarations(client: MusterClient, isPartial: boolean): Promise<Told> {
+  const views = (await client.deployments(undefined)).filter(isWanted);
+  const giveUpAt = performance.now() + patienceMs;
+  const answers = await Promise.all(views.map((view) => untilTold(client, view, giveUpAt)));
+  const living = answers.filter((view) => view !== undefined);
+  const stale = living.filter(({ freshness }) => freshness.source === "member");
+  const missing = living.filter((view) => !isKnown(view));
+  if (!isPartial && stale.length + missing.length > 0)
+    throw new ProblemError(silence([...stale, ...missing]));
+  const namespaces = await client.namespaces();
+  const closed = new Set(namespaces.filter(({ isOpen }) => !isOpen).map(({ name }) => name));
+  const quotas = namespaces.flatMap(({ name, quota }) => (quota === undefined ? [] : [{ name, quota }]));
+  return {
+    deployments: living.filter(isKnown).map(({ epoch, spec, pins, job }) => ({
+      epoch,
+      spec,
+      ...pinsField(pins),
+      ...lastRunOf(job),
+      ...(closed.has(spec.namespace) ? { isClosed: true } : {}),
+    })),
+    stale: stale.map(nameOf),
+    missing: missing.map(nameOf),
+    ...(quotas.length === 0 ? {} : { quotas }),
+  };
+}
+
+/** So that a restored job does not do its work again. */
+function lastRunOf(job: JobView | undefined): Pick<SavedDeployment, "lastRun"> {
+  const newest = job?.working ?? job?.last;
+  if (newest === undefined) return {};
+  const { nodeNames: _names, ...lastRun } = newest;
+  return { lastRun };
+}
+
+/** Also those from whom it was taken back: a machine with an older disk may join the restored fleet. */
+async function peopleOf(client: MusterClient): Promise<AccessView | undefined> {
+  const people = await client.access();
+  return people.access.length + people.takenBack.length === 0 ? undefined : people;
+}
+
+/** What is on its way out is not backed up. */
+function isWanted({ status }: ListedDeployment): boolean {
+  return status === "active";
+}
+
+/** As its steward tells it, or as it is known when time is up; undefined when it was deleted meanwhile. */
+async function untilTold(
+  client: MusterClient,
+  first: ListedDeployment,
+  giveUpAt: number,
+): Promise<ListedDeployment | undefined> {
+  let view = first;
+  while (view.freshness.source !== "steward" && performance.now() < giveUpAt) {
+    await Bun.sleep(pauseMs);
+    try {
+      view = await client.find(view);
+    } catch (error) {
+      if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
+      throw error;
+    }
+  }
+  return isWanted(view) ? view : undefined;
+}
+
+function silence(views: readonly ListedDeployment[]): Problem {
+  return {
+    code: "no-steward",
+    message: `no backup was written: ${views.length === 1 ? "a deployment" : `${views.length} deployments`} cannot be told, because no steward answers`,
+    places: views.map((view) => ({
+      path: nameOf(view),
+      message: view.freshness.note ?? "no steward answers",
+    })),
+    next: "bring the nodes named above back; or take what is known with --partial, best on a node that is a member of these cohorts",
+  };
+}
+
+function nameOf({ namespace, name }: ListedDeployment): string {
+  return `${namespace}/${name}`;
+}
+
+function refusePlace(path: string, isToReplace: boolean): void {
+  const known = statSync(path, { throwIfNoEntry: false });
+  if (known === undefined) return;
+  if (!known.isFile()) throw usageFailure(`${path} is no file`, "name a file, or - for standard output");
+  if (isToReplace) return;
+  throw new ProblemError({
+    code: "already-exists",
+    message: `${path} exists already`,
+    next: "name another file, or replace this one with --force",
+  });
+}
+
+/** For its owner's eyes, and whole or not at all: also when the machine loses power now. */
+function writeWhole(name: string, bytes: Uint8Array): void {
+  // A link stays one.
+  const path = existsSync(name) ? realpathSync(name) : resolve(name);
+  const staged = `${path}.${Bun.randomUUIDv7()}.part`;
+  try {
+    writeFileSync(staged, bytes, { flag: "wx", mode: 0o600, flush: true });
+    renameSync(staged, path);
+    const directory = openSync(dirname(path), "r");
+    fsyncSync(directory);
+    closeSync(directory);
+  } catch (error) {
+    rmSync(staged, { force: true });
+    const detail = error instanceof Error ? error.message : String(error);
+    throw new CommandFailure({ code: "internal", message: `${name} could not be written: ${detail}` });
+  }
+}

@@ -1,0 +1,97 @@
+/** `up --detach`: the same command line once more, in a session of its own. */
+import { open, readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { shortId } from "../../model/ids.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { AgentUnreachable, CommandFailure } from "../../client/failures.ts";
+import { agentEnvironment } from "./agent-environment.ts";
+import { dataDirectoryOf, show, type AgentFlags } from "../root.ts";
+import { selfCommand } from "./self-command.ts";
+import { joinedLine } from "./status.ts";
+
+const readyTimeoutMs = 30_000;
+/** A fleet of thousands of deployments is founded before its agent answers. */
+const restoredTimeoutMs = 600_000;
+const pauseMs = 5;
+/** How much of the log is shown when the agent ends early. */
+const logTailChars = 2000;
+
+export async function startDetached(
+  context: CliContext,
+  flags: AgentFlags & { readonly json?: true; readonly invite?: string; readonly restore?: string },
+  socketPath: string,
+): Promise<void> {
+  const logPath = join(dataDirectoryOf(flags, context), "agent.log");
+  const log = await open(logPath, "a", 0o600);
+  const { size: earlierBytes } = await log.stat();
+  const child = Bun.spawn([...selfCommand(), ...detachedWords(process.argv.slice(2))], {
+    detached: true,
+    // The log is one JSON object a line; what the agent says to whoever waits for it would be none.
+    stdio: ["ignore", "ignore", log.fd],
+    env: {
+      ...agentEnvironment,
+      ...(flags.invite === undefined ? context.env : withInvite(context.env, flags.invite)),
+    },
+  });
+  await log.close();
+  child.unref();
+  const client = new MusterClient(socketPath);
+  const patienceMs = flags.restore === undefined ? readyTimeoutMs : restoredTimeoutMs;
+  const giveUpAt = performance.now() + patienceMs;
+  for (;;) {
+    try {
+      const status = await client.status();
+      await show(
+        context,
+        flags,
+        status,
+        () =>
+          `${status.name} (${shortId(status.id)}) is ready (pid ${status.pid}); its log is ${logPath}\n${joinedLine(status)}`,
+      );
+      return;
+    } catch (error) {
+      if (!(error instanceof AgentUnreachable)) throw error;
+    }
+    if (child.exitCode !== null || child.signalCode !== null) {
+      const whole = await readFile(logPath);
+      // Shorter than it was: it has begun anew.
+      const said = whole.subarray(whole.length < earlierBytes ? 0 : earlierBytes).toString();
+      throw new CommandFailure({
+        code: "internal",
+        ...(said === ""
+          ? {
+              message: `the agent ended while it was starting, and could not even write to ${logPath}`,
+              next: `is that disk full? Without --detach, muster up says the reason`,
+            }
+          : {
+              message: `the agent ended while it was starting:\n${said.slice(-logTailChars).trimEnd()}`,
+              next: `the whole log is ${logPath}`,
+            }),
+      });
+    }
+    if (performance.now() > giveUpAt)
+      throw new CommandFailure({
+        code: "timeout",
+        message: `the agent (pid ${child.pid}) does not answer after ${patienceMs / 1000} s`,
+        next: `look into ${logPath}`,
+      });
+    await Bun.sleep(pauseMs);
+  }
+}
+
+/** Without the invite: everybody on the machine can read the command line of an agent for as long as it runs. */
+function detachedWords(words: readonly string[]): readonly string[] {
+  return words.filter(
+    (word, at) =>
+      word !== "--detach" &&
+      word !== "--invite" &&
+      !word.startsWith("--invite=") &&
+      words[at - 1] !== "--invite",
+  );
+}
+
+function withInvite(env: CliContext["env"], invite: string): CliContext["env"] {
+  const { MUSTER_INVITE_FILE: _other, ...rest } = env;
+  return { ...rest, MUSTER_INVITE: invite };
+}

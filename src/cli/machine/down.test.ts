@@ -1,0 +1,95 @@
+import { expect, spyOn, test } from "bun:test";
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createMemoryNode } from "../../../test/memory-node.ts";
+import { foundFleet } from "../../node/identity/found.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import type { Ran } from "../cli-bench.ts";
+
+const web = { namespace: "default", name: "web" };
+
+const keysStay =
+  "note: the fleet's keys stay on this machine, and muster up makes it a member again; muster down --forget removes them\n";
+
+/** Of a node that runs a replica: what the command said, and how many replicas are left. */
+async function down(words: string): Promise<readonly [Ran, number]> {
+  const node = await createMemoryNode();
+  try {
+    await node.muster("run web --wait");
+    expect((await new MusterClient(node.socketPath).inspect(web)).running).toBe(1);
+    const ran = await node.muster(words);
+    await node.agent.closed;
+    return [ran, node.world.running().length];
+  } finally {
+    await node.close();
+  }
+}
+
+test("down says what becomes of the containers", async () => {
+  const ended = "the agent of n1 has ended; its containers go on\n";
+  expect(await down("down --keep")).toEqual([{ code: 0, out: ended, errors: "" }, 1]);
+  expect(await down("down")).toEqual([{ code: 0, out: "n1 has left the fleet\n", errors: keysStay }, 0]);
+});
+
+test("down says when nobody heard of it", async () => {
+  const note = "note: no other machine was there to hear it; to them n1 will be dead and not have left\n";
+  for (const [status, errors] of [
+    ["alive", ""],
+    ["suspect", note],
+    ["dead", note],
+    ["left", ""],
+  ] as const) {
+    const node = await createMemoryNode({ nodes: 2 });
+    const seen = node.agent.fleet.nodes();
+    expect(seen.map(({ name }) => name)).toEqual(["n1", "n2"]);
+    spyOn(node.agent.fleet, "nodes").mockReturnValue(
+      seen.map((one) => (one.self ? one : { ...one, status })),
+    );
+    expect([status, (await node.muster("down")).errors]).toEqual([status, errors + keysStay]);
+    await node.close();
+  }
+});
+
+test("down --forget takes the keys of an agent that has ended, unless it left containers", async () => {
+  const directory = mkdtempSync(join(tmpdir(), "muster-forget-"));
+  const node = await createMemoryNode();
+  try {
+    await foundFleet(directory, { name: "muster", nowMs: Date.now() });
+    mkdirSync(join(directory, "volumes"));
+    const left = join(directory, "containers/containers/web-0");
+    mkdirSync(left, { recursive: true });
+    const forget = (): Promise<Ran> => node.muster(`--data-dir ${directory} down --forget`);
+    expect(await forget()).toMatchObject({
+      code: 1,
+      errors: expect.stringContaining("run muster up, and then"),
+    });
+    rmSync(left, { recursive: true });
+    expect(await forget()).toMatchObject({
+      code: 0,
+      out: expect.stringContaining("the fleet's keys are gone"),
+    });
+    expect(readdirSync(directory).toSorted()).toEqual(["containers", "volumes"]);
+    expect((await forget()).code).toBe(3);
+  } finally {
+    await node.close();
+    rmSync(directory, { recursive: true });
+  }
+});
+
+test("down --forget changes nothing where the keys are another agent's", async () => {
+  const directory = mkdtempSync(join(tmpdir(), "muster-forget-"));
+  const node = await createMemoryNode();
+  try {
+    await foundFleet(directory, { name: "muster", nowMs: Date.now() });
+    const { code, errors } = await node.muster(
+      `--socket ${node.socketPath} --data-dir ${directory} down --forget`,
+    );
+    expect([code, errors]).toEqual([2, expect.stringContaining(`the keys of n1 are not in ${directory}`)]);
+    expect((await node.muster("status")).code).toBe(0);
+    expect(existsSync(join(directory, "identity"))).toBe(true);
+  } finally {
+    await node.close();
+    rmSync(directory, { recursive: true });
+  }
+});

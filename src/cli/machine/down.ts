@@ -1,0 +1,141 @@
+import { existsSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+import { ProblemError } from "../../model/problem.ts";
+import type { NodeView } from "../../model/views.ts";
+import { hasIdentity } from "../../node/data-directory.ts";
+import { AgentUnreachable } from "../../client/failures.ts";
+import { storesNeeding, storesWords } from "../../client/stores-needing.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { connect, dataDirectoryOf, show, type AgentFlags, type Program } from "../root.ts";
+import { isShuttingDown } from "./halt-unit.ts";
+
+export function registerDown(program: Program, context: CliContext): void {
+  program
+    .command("down")
+    .option("--keep", "only end the agent: the containers go on, and the next agent adopts them")
+    .option("--halt", "before the machine goes off: stop the containers and end the agent, and stay a member")
+    .option("--at-shutdown", "with --halt: do nothing unless systemd is shutting the machine down")
+    .option("--force", "leave also when deployments cannot be changed any more without this machine")
+    .option("--forget", "leave for good: remove the fleet's keys from this machine, too")
+    .action(async (options, command) => {
+      const flags = command.optsWithGlobals();
+      const kept = options.keep === true;
+      const isToForget = options.forget === true;
+      if (kept && isToForget)
+        throw usageFailure("--keep and --forget exclude each other: who has no keys is no member");
+      if (options.halt === true) {
+        if (kept || isToForget || options.force === true)
+          throw usageFailure(
+            "--halt neither keeps the containers nor leaves the fleet",
+            "leave out --keep, --force and --forget",
+          );
+        if (options.atShutdown !== true || (await isShuttingDown())) await halt(context, flags);
+        return;
+      }
+      if (options.atShutdown === true) throw usageFailure("--at-shutdown goes with --halt");
+      const directory = dataDirectoryOf(flags, context);
+      const client = connect(flags, context);
+      const answers = await Promise.all([client.status(), client.nodes()]).catch((error: unknown) => {
+        if (isToForget && error instanceof AgentUnreachable && hasIdentity(directory)) return undefined;
+        throw error;
+      });
+      if (answers === undefined) {
+        await forgetLeft(directory);
+        await show(context, flags, { forgotten: directory }, () => forgottenText(directory));
+        return;
+      }
+      const [{ name, id }, nodes] = answers;
+      if (isToForget) await checkKeys(directory, { name, id });
+      // With another machine up the agent hands the votes over, or refuses.
+      const isAlone = !kept && nodes.every(({ self, status }) => self || status !== "alive");
+      const stores = isAlone ? await storesNeeding(client, name) : [];
+      if (stores.length > 0 && isToForget && options.force !== true) throw lastCopy(name, stores);
+      try {
+        await client.down(kept, options.force === true);
+      } catch (error) {
+        // It answered a moment ago: the connection went because the agent did.
+        if (!(error instanceof AgentUnreachable)) throw error;
+      }
+      if (isToForget) await forget(directory);
+      const forgotten = isToForget ? { forgotten: directory } : {};
+      await show(context, flags, { node: id, name, kept, ...forgotten }, () => {
+        if (kept) return `the agent of ${name} has ended; its containers go on\n`;
+        return `${name} has left the fleet\n${isToForget ? forgottenText(directory) : ""}`;
+      });
+      if (kept) return;
+      if (stores.length > 0 && !isToForget)
+        await context.console.complain(
+          `note: no other machine took ${storesWords(stores)} over; the newest values are on this disk\n`,
+        );
+      if (isUnheard(nodes))
+        await context.console.complain(
+          `note: no other machine was there to hear it; to them ${name} will be dead and not have left\n`,
+        );
+      if (!isToForget)
+        await context.console.complain(
+          "note: the fleet's keys stay on this machine, and muster up makes it a member again; muster down --forget removes them\n",
+        );
+    });
+}
+
+async function halt(context: CliContext, flags: AgentFlags & { readonly json?: true }): Promise<void> {
+  const client = connect(flags, context);
+  const { id, name } = await client.status();
+  await client.halt().catch((error: unknown) => {
+    if (!(error instanceof AgentUnreachable)) throw error;
+  });
+  const words = `the agent of ${name} has stopped its containers and ended; the next one starts them again\n`;
+  await show(context, flags, { node: id, name, halted: true }, () => words);
+}
+
+function lastCopy(machine: string, stores: readonly string[]): ProblemError {
+  return new ProblemError({
+    code: "conflict",
+    message: `${machine} has not left: no other machine is up to take ${storesWords(stores)} over, and --forget removes the values`,
+    next: "start another machine, or save them with muster backup; --force leaves all the same",
+  });
+}
+
+/** There are others, and none that could be told. */
+function isUnheard(nodes: readonly NodeView[]): boolean {
+  const others = nodes.filter(({ self, status }) => !self && status !== "left");
+  return others.length > 0 && others.every(({ status }) => status !== "alive");
+}
+
+function forgottenText(directory: string): string {
+  return `the fleet's keys are gone from ${directory}; volumes, images and logs are still there\n`;
+}
+
+/** The socket may be that of another agent than the one whose directory this is. */
+async function checkKeys(
+  directory: string,
+  { name, id }: { readonly name: string; readonly id: string },
+): Promise<void> {
+  const { loadIdentity } = await import("../../node/identity/identity.ts");
+  if ((await loadIdentity(directory))?.id === id) return;
+  throw usageFailure(
+    `the keys of ${name} are not in ${directory}`,
+    "name its data directory with --data-dir; nothing was changed",
+  );
+}
+
+async function forget(directory: string): Promise<void> {
+  const { forgetMembership } = await import("../../node/compose.ts");
+  await forgetMembership(directory);
+}
+
+/** Of an agent that has ended: nobody would know any more what it left running. */
+async function forgetLeft(directory: string): Promise<void> {
+  const left = ["containers", "processes"].flatMap((runtime) => {
+    const place = join(directory, runtime, "containers");
+    return existsSync(place) ? readdirSync(place) : [];
+  });
+  if (left.length > 0)
+    throw new ProblemError({
+      code: "conflict",
+      message: `there are still containers in ${directory}`,
+      next: "run muster up, and then muster down --forget",
+    });
+  await forget(directory);
+}

@@ -1,0 +1,53 @@
+import { expect, test } from "bun:test";
+import { createMemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
+import { defined } from "../../model/assert.ts";
+
+test("invites are listed until they end, and one that is taken back is good nowhere", async () => {
+  const node = await createMemoryNode({ nodes: 3 });
+  const { muster, world } = node;
+  try {
+    await muster("invite --ttl 2h");
+    await muster("invite --once");
+    const rows = (await muster("invite ls")).out.split("\n").map((row) => row.split(/ {2,}/));
+    expect(rows).toEqual([
+      ["INVITE", "MADE BY", "AGE", "ENDS IN", "LETS IN"],
+      ["00010000", "n1", expect.any(String), expect.any(String), "any number"],
+      ["00020000", "n1", expect.any(String), expect.any(String), "one, at n1"],
+      [""],
+    ]);
+    expect((await muster("invite rm 0001")).out).toBe("00010000: taken back\n");
+    expect((await muster("invite ls")).out).not.toContain("00010000");
+    for (const { agent } of world.nodes) {
+      const { invites } = defined(agent, "an agent").fleet;
+      expect(await invites.isTakenBack("0001".padEnd(32, "0"))).toBe(true);
+      expect(await invites.isTakenBack("0002".padEnd(32, "0"))).toBe(false);
+    }
+    expect((await muster("invite rm 0003")).errors).toContain("no invite begins with 0003");
+    expect((await muster("invite rm web")).errors).toContain("is neither an invite nor the id of one");
+    expect((await muster("invite web")).code).toBe(2);
+  } finally {
+    await node.close();
+  }
+});
+
+test("a member that was off when an invite was taken back hears of it before it admits by it", async () => {
+  const node = await createMemoryNode({ nodes: 3 });
+  const { muster, world } = node;
+  const third = world.node(3);
+  try {
+    await muster("invite");
+    world.powerOff(third);
+    expect((await muster("invite rm 0001")).errors).toContain("n3 could not be told, and asks others");
+    await world.startAgent(third);
+    const { fleet } = defined(third.agent, "its agent");
+    await waitFor("it knows the others", async () =>
+      fleet.nodes().every(({ status }) => status === "alive") && fleet.nodes().length === 3
+        ? true
+        : undefined,
+    );
+    expect(await fleet.invites.isTakenBack("0001".padEnd(32, "0"))).toBe(true);
+  } finally {
+    await node.close();
+  }
+});

@@ -1,0 +1,155 @@
+/** `muster node ...`: machines are taken out of work and back into it, get labels, or are shut out for good. */
+import { noChange, type MarksChange } from "../../model/node-marks.ts";
+import { isKnown } from "../../model/listed-deployment.ts";
+import { refuseUnnamedData } from "./drained-data.ts";
+import { discardOption } from "../terminal/discard-option.ts";
+import type { NodeAvailability } from "../../node/node-api.ts";
+import { DrainWatch } from "../../client/waiting/drain-watch.ts";
+import { dataReason, heldOn, type HeldThere } from "../../client/waiting/drained.ts";
+import { CommandFailure } from "../../client/failures.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { poll, type WaitOptions } from "../../client/waiting/wait.ts";
+import { watchedWait } from "../deployments/watched-wait.ts";
+import { parseLabelChange, parseTaintChange } from "../../manifest/node-words.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
+import { connect, show, type AgentFlags, type Program } from "../root.ts";
+import { registerForget } from "./forget-node.ts";
+import { awaitStores } from "./drained-stores.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { flag, flags as several } from "../terminal/flags.ts";
+import { labelWords } from "./nodes.ts";
+import { movedWords, Mover, parseWithin, withinHelp } from "../images/volume-move.ts";
+import { usageFailure } from "../terminal/failure.ts";
+
+const drainTimeoutMs = 5 * 60_000;
+
+const nodeCommand = (program: Program) => program.command("node").helpCommand(false);
+export type NodeCommand = ReturnType<typeof nodeCommand>;
+
+export function registerNode(program: Program, context: CliContext): void {
+  const node = nodeCommand(program);
+  node
+    .command("drain")
+    .description(
+      "let its replicas serve elsewhere, and take no new ones, before it is repaired or switched off",
+    )
+    .argument("<node>", "its name, or the start of its id")
+    .option("--no-wait", "do not wait until they do")
+    .option("--move-data", "move the volumes too, one after the other, each to a machine that fits")
+    .option("--within <span>", `with --move-data: ${withinHelp}`, flag(parseWithin))
+    .option(...discardOption)
+    .option("--timeout <span>", "how long to wait", flag(parseSpan), drainTimeoutMs)
+    .action(async (wanted, options, command) => {
+      const flags = command.optsWithGlobals();
+      const client = connect(flags, context);
+      if (options.moveData === true && !options.wait)
+        throw usageFailure("--move-data begins each move when the one before is over", "leave --no-wait out");
+      if (options.moveData !== true && options.within !== undefined)
+        throw usageFailure("--within is about data that moves", "add --move-data");
+      if (options.discardUnnamed !== true) await refuseUnnamedData(client, wanted, options.moveData === true);
+      const mover = new Mover(client, context, options);
+      const drained = await client.setAvailability(wanted, "draining");
+      if (options.moveData === true) await mover.telling(mover.moveAllOf(drained));
+      const moves = options.moveData === true ? { moves: mover.moved } : {};
+      const held = options.wait
+        ? await watchedWait(context, options.timeout, (wait) => waitUntilDrained(client, drained, wait))
+        : undefined;
+      if (options.wait) await awaitStores(client, context, drained.name);
+      await show(
+        context,
+        flags,
+        { ...drained, ...held, ...moves },
+        () => `${mover.moved.map(movedWords).join("")}${drainedWords(drained, held)}`,
+      );
+    });
+  node
+    .command("cordon")
+    .description("let it take no new replicas; what it has goes on")
+    .argument("<node>", "its name, or the start of its id")
+    .action(async (wanted, _options, command) => {
+      const flags = command.optsWithGlobals();
+      const answer = await connect(flags, context).setAvailability(wanted, "cordoned");
+      await show(context, flags, answer, ({ name }) => `${name} takes no new replicas\n`);
+    });
+  node
+    .command("uncordon")
+    .description("let it take replicas again, after a drain or a cordon")
+    .argument("<node>", "its name, or the start of its id")
+    .action(async (wanted, _options, command) => {
+      const flags = command.optsWithGlobals();
+      const answer = await connect(flags, context).setAvailability(wanted, "open");
+      await show(context, flags, answer, ({ name }) => `${name} takes replicas\n`);
+    });
+  node
+    .command("label")
+    .description("say what it has, for deployments to go by: disk=ssd; disk- takes the label away")
+    .argument("<node>", "its name, or the start of its id")
+    .argument("<labels...>", "KEY=VALUE, or KEY-", several(parseLabelChange), [])
+    .action(async (wanted, labels, _options, command) => {
+      await changeMarks(wanted, { ...noChange, labels: joined(labels) }, command.optsWithGlobals(), context);
+    });
+  node
+    .command("taint")
+    .description("keep away replicas that do not tolerate a word such as gpu; gpu- takes it away")
+    .argument("<node>", "its name, or the start of its id")
+    .argument("<taints...>", "WORD, or WORD-", several(parseTaintChange), [])
+    .action(async (wanted, taints, _options, command) => {
+      await changeMarks(wanted, { ...noChange, taints: joined(taints) }, command.optsWithGlobals(), context);
+    });
+  registerForget(node, context);
+}
+
+function joined<T>(changes: readonly Readonly<Record<string, T>>[]): Readonly<Record<string, T>> {
+  return Object.fromEntries(changes.flatMap((change) => Object.entries(change)));
+}
+
+async function changeMarks(
+  wanted: string,
+  change: MarksChange,
+  given: AgentFlags & { readonly json?: true },
+  context: CliContext,
+): Promise<void> {
+  const marked = await connect(given, context).changeMarks(wanted, change);
+  await show(context, given, marked, ({ name, labels, taints }) => {
+    const kept = taints.length === 0 ? "" : `, and keeps away what does not tolerate ${taints.join(", ")}`;
+    return `${name} has ${labelWords(labels) || "no labels"}${kept}\n`;
+  });
+}
+
+/** Resolves with what stays. */
+async function waitUntilDrained(
+  client: MusterClient,
+  { node, name }: NodeAvailability,
+  options: WaitOptions,
+): Promise<HeldThere> {
+  const aim = {
+    name,
+    lacks: "has replicas still",
+    next: `add a machine or make room, and run the command again; muster node uncordon ${name} lets them stay`,
+  };
+  const watch = new DrainWatch(performance.now());
+  return poll(aim, options, async () => {
+    const [deployments, nodes] = await Promise.all([client.deployments(undefined), client.nodes()]);
+    const promises = deployments.every(isKnown) ? [] : (await client.promises("fleet")).promises;
+    const held = heldOn(node, deployments, promises);
+    const problem = watch.look(
+      nodes.find(({ id }) => id === node),
+      held.going.length,
+      performance.now(),
+    );
+    if (problem !== undefined) throw new CommandFailure(problem);
+    const reasons = new Set(held.going.flatMap(({ reason }) => reason ?? []));
+    const count = held.going.length === 1 ? "1 replica is" : `${held.going.length} replicas are`;
+    const state = [`${count} to serve elsewhere`, ...reasons].join("; ");
+    return { done: held.going.length === 0 ? held : undefined, state };
+  });
+}
+
+function drainedWords({ name }: NodeAvailability, held: HeldThere | undefined): string {
+  if (held === undefined) return `${name} gives its replicas away\n`;
+  const staying = held.staying.map(({ replica, reason }) => `  ${replica}: ${reason}\n`);
+  const rest = staying.length === 0 ? "" : `until the machine goes there run\n${staying.join("")}`;
+  const hasData = held.staying.some(({ reason }) => reason === dataReason);
+  const advice = hasData ? `muster node drain ${name} --move-data moves their data too\n` : "";
+  return `${name} has given its replicas away, and takes no new ones until muster node uncordon ${name}\n${rest}${advice}`;
+}

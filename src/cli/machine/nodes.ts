@@ -1,0 +1,51 @@
+import { shortId } from "../../model/ids.ts";
+import { isOutdated, outdatedWords } from "../../model/protocol.ts";
+import type { NodeView } from "../../model/views.ts";
+import { withoutUnseen } from "../../model/unseen.ts";
+import { formatBytes, formatCpu } from "../../manifest/quantity.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { connect, show, type Program } from "../root.ts";
+import { formatTable } from "../terminal/table.ts";
+
+export function registerNodes(program: Program, context: CliContext): void {
+  program.command("nodes").action(async (_options, command) => {
+    const flags = command.optsWithGlobals();
+    const nodes = await connect(flags, context).nodes();
+    await show(context, flags, nodes, formatNodes);
+    for (const { name } of nodes.filter(needsUpgrade))
+      await context.console.complain(withoutUnseen(`note: ${outdatedWords(name)}\n`));
+  });
+}
+
+export function labelWords(labels: NodeView["labels"]): string {
+  return Object.entries(labels)
+    .map(([key, value]) => `${key}=${value}`)
+    .join(",");
+}
+
+function needsUpgrade({ status, protocol }: NodeView): boolean {
+  return status !== "left" && protocol !== undefined && isOutdated(protocol);
+}
+
+function formatNodes(nodes: readonly NodeView[]): string {
+  const areTainted = nodes.some(({ taints }) => taints !== undefined);
+  return formatTable(
+    [
+      ...["NAME", "ID", "STATUS", "ADDRESS", "CPU FREE", "MEMORY FREE", "ZONE", "LABELS"],
+      ...(areTainted ? ["TAINTS"] : []),
+      "VERSION",
+    ],
+    nodes.map((node) => [
+      node.self ? `${node.name} *` : node.name,
+      shortId(node.id),
+      needsUpgrade(node) ? "outdated" : (node.condition ?? node.status),
+      node.addresses[0] ?? "",
+      `${formatCpu(node.free.cpuMillis)} of ${formatCpu(node.capacity.cpuMillis)}`,
+      `${formatBytes(node.free.memoryBytes)} of ${formatBytes(node.capacity.memoryBytes)}`,
+      node.zone ?? "",
+      labelWords(node.labels),
+      ...(areTainted ? [(node.taints ?? []).join(",")] : []),
+      node.version,
+    ]),
+  );
+}

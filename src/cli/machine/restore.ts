@@ -1,0 +1,26 @@
+import { resolve } from "node:path";
+import { ProblemError } from "../../model/problem.ts";
+import { hasIdentity } from "../../node/data-directory.ts";
+import { RestoredFleet } from "../../backup/restored-fleet.ts";
+import { readPassphrase } from "./passphrase.ts";
+import { selfCommand } from "./self-command.ts";
+
+/** The fleet of a backup. Rejects with ProblemError when it cannot be restored, or not here; nothing is touched by that. */
+export async function restorable(
+  file: string,
+  passphraseFile: string | undefined,
+  dataDirectory: string,
+  interrupted: AbortSignal,
+): Promise<RestoredFleet> {
+  if (hasIdentity(dataDirectory))
+    throw new ProblemError({
+      code: "conflict",
+      message: `nothing was restored: this machine is a member of a fleet already (${dataDirectory})`,
+      next: "muster up starts it, and goes on with a restore that was cut short; docs/guides/backup.md says how to restore in its place",
+    });
+  const secret =
+    passphraseFile === undefined ? {} : { passphrase: await readPassphrase(passphraseFile, interrupted) };
+  const fleet = new RestoredFleet(selfCommand(), { file: resolve(file), ...secret });
+  await fleet.check();
+  return fleet;
+}

@@ -1,0 +1,35 @@
+import type { StatusView } from "../../model/views.ts";
+import { formatBytes } from "../../manifest/quantity.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { connect, show, type Program } from "../root.ts";
+import { formatFacts } from "../terminal/table.ts";
+import { formatAge } from "../../client/age.ts";
+
+export function registerStatus(program: Program, context: CliContext): void {
+  program.command("status").action(async (_options, command) => {
+    const flags = command.optsWithGlobals();
+    await show(context, flags, await connect(flags, context).status(), (status) =>
+      formatFacts([
+        ["node", `${status.name} (${status.id})`],
+        ["fleet", status.fleet],
+        ["version", `${status.version} (${status.commit})`],
+        ["up for", `${formatAge(status.uptimeMs)} (pid ${status.pid})`],
+        [
+          "members",
+          `${status.members.alive} alive, ${status.members.suspect} suspect, ${status.members.dead} dead`,
+        ],
+        ...(status.refusal === undefined ? [] : [["not let in", status.refusal] as const]),
+        ["promises", `${status.promises}`],
+        ["cohorts", `${status.groups}`],
+        ["memory", formatBytes(status.rssBytes)],
+      ]),
+    );
+  });
+}
+
+/** A line for a node that has just joined, else nothing: an invite does not show where it leads. */
+export function joinedLine({ fleet, admittedBy }: StatusView): string {
+  if (admittedBy === undefined) return "";
+  const { name = "the member", address } = admittedBy;
+  return `it joined the fleet ${fleet}, let in by ${name} at ${address}\n`;
+}

@@ -1,0 +1,309 @@
+/** Settings of `muster up` as a file and the environment give them: the same as its flags, which come before both. */
+import { isAbsolute, resolve } from "node:path";
+import * as v from "valibot";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import type { Problem } from "../../model/problem.ts";
+import { noPeopleDirectory, peopleDirectoryDefault } from "../../server/people/socket-names.ts";
+import { closedObject } from "../../manifest/check.ts";
+import { checkDocument } from "../../manifest/faults.ts";
+import { listOf, parsedText } from "../../manifest/schemas/text-schemas.ts";
+import { nearest } from "../../manifest/nearest.ts";
+import { parseName, parsePortNumber } from "../../manifest/fields.ts";
+import { parseCpu, parseMemory } from "../../manifest/quantity.ts";
+import type { Fault } from "../../manifest/source.ts";
+import {
+  defaultPort,
+  encryptionUses,
+  logFormats,
+  logLevels,
+  parseAccessWord,
+  parseAddress,
+  parseBind,
+  parseEncryption,
+  parseFailureTimeoutFactor,
+  parseImagePattern,
+  parseLabel,
+  parseListen,
+  parseLogFormat,
+  parseLogLevel,
+  parseMirror,
+  parseNodeName,
+  parseRecoverAfter,
+  parsePercent,
+  parseRegistry,
+} from "../terminal/flags.ts";
+import { parseReplicaRange, parseServiceRange } from "./address-ranges.ts";
+
+/** The flag of `muster up` that sets it. */
+interface FlagWords {
+  /** As commander takes it: `--cpu <amount>`. */
+  readonly flag: string;
+  readonly help: string;
+  readonly choices?: readonly string[];
+  /** The option that it cannot stand beside, as commander names it. */
+  readonly conflicts?: string;
+}
+
+interface SettingWords extends Partial<FlagWords> {
+  readonly isList: boolean;
+  /** Undefined when the text can be an item, or the value; else what is wrong with it. */
+  readonly faultOf: (text: string) => string | undefined;
+}
+
+function wordsOf(
+  parse: (text: string) => Outcome<unknown, string>,
+  isList: boolean,
+  flag?: FlagWords,
+): SettingWords {
+  const faultOf = (text: string): string | undefined => {
+    const outcome = parse(text);
+    return outcome.ok ? undefined : outcome.error;
+  };
+  return { ...flag, isList, faultOf };
+}
+
+function one<T>(what: string, parse: (text: string) => Outcome<T, string>, flag?: FlagWords) {
+  return v.exactOptional(v.pipe(parsedText(what, parse), v.metadata({ words: wordsOf(parse, false, flag) })));
+}
+
+function several<T>(what: string, parse: (text: string) => Outcome<T, string>, flag?: FlagWords) {
+  return v.exactOptional(
+    v.pipe(
+      listOf(`a list of ${what}`, parsedText(what, parse)),
+      v.metadata({ words: wordsOf(parse, true, flag) }),
+    ),
+  );
+}
+
+/** Text in which `parse` finds no fault, as it is. */
+function checkedBy(parse: (text: string) => Outcome<unknown, string>) {
+  return (text: string): Outcome<string, string> => {
+    const parsed = parse(text);
+    return parsed.ok ? ok(text) : parsed;
+  };
+}
+
+function parsePeopleDirectory(text: string): Outcome<string, string> {
+  if (text === noPeopleDirectory) return ok(text);
+  return isAbsolute(text) ? ok(resolve(text)) : refused("is neither an absolute path nor off");
+}
+
+/**
+ * Each setting once: the file, the environment, the flags and what --show-config prints follow from here.
+ * Every one may be left out.
+ */
+const entries = {
+  name: one("a name", parseNodeName, {
+    flag: "--name <name>",
+    help: "name of this node (default: the host's)",
+  }),
+  zone: one("a zone", parseNodeName, { flag: "--zone <zone>", help: "where this machine stands" }),
+  listen: one("an address such as 10.0.0.1:7440", parseBind, {
+    flag: "--listen <address>",
+    help: `address to bind (default: [::]:${defaultPort})`,
+  }),
+  advertise: one("an address such as 10.0.0.1:7440", parseAddress, {
+    flag: "--advertise <address>",
+    help: "address the others use, when it is not the one bound",
+  }),
+  join: several("addresses", parseAddress, {
+    flag: "--join <addresses>",
+    help: "members of the fleet to join, with commas; may be repeated",
+  }),
+  invite: one("a token", ok, {
+    flag: "--invite <token>",
+    help: "what lets this machine join (better: --invite-file or $MUSTER_INVITE, which ps does not show)",
+    conflicts: "inviteFile",
+  }),
+  inviteFile: one("a path", ok, { flag: "--invite-file <path>", help: "file that holds the invite" }),
+  labels: several("key=value", checkedBy(parseLabel), {
+    flag: "--label <key=value>",
+    help: "label of this node; may be repeated",
+  }),
+  refuseImages: several("an image or a pattern such as docker.io/*", parseImagePattern, {
+    flag: "--refuse-image <pattern>",
+    help: "image that this machine never runs, as in docker.io/* or *:latest; may be repeated",
+  }),
+  refuseNamespaces: several("a namespace", parseName, {
+    flag: "--refuse-namespace <name>",
+    help: "namespace of which this machine takes nothing; may be repeated",
+  }),
+  refuseAccess: several("privileged, paths or api", parseAccessWord, {
+    flag: "--refuse-access <word>",
+    help: "what no replica gets on this machine: privileged (more rights than a container has), paths (files of the machine), api (a socket to the agent); may be repeated",
+  }),
+  cpu: one("an amount of CPU such as 2", parseCpu, {
+    flag: "--cpu <amount>",
+    help: "CPU to offer instead of what the machine has",
+  }),
+  memory: one("an amount of memory such as 4Gi", parseMemory, {
+    flag: "--memory <amount>",
+    help: "memory to offer instead of what the machine has",
+  }),
+  plainHttpRegistries: several("HOST:PORT", parseRegistry, {
+    flag: "--plain-http-registry <host:port>",
+    help: "registry that is spoken to without TLS; may be repeated",
+  }),
+  registryMirrors: several("REGISTRY=HOST:PORT", checkedBy(parseMirror), {
+    flag: "--registry-mirror <registry=host:port>",
+    help: "who is asked first for a registry's images, as in docker.io=10.0.0.1:5000; may be repeated",
+  }),
+  imageDiskHigh: one("a percentage", parsePercent),
+  imageDiskLow: one("a percentage", parsePercent),
+  cgroupParent: one("a control group such as /muster", ok, {
+    flag: "--cgroup-parent <path>",
+    help: "control group above those of all containers (default: a scope of systemd, or /muster/NODE)",
+  }),
+  cniNetwork: one("a path", ok, {
+    flag: "--cni-network <file>",
+    help: "list of CNI plugins that give each replica one more interface",
+  }),
+  encryption: one("auto, on or off", parseEncryption, {
+    flag: "--encryption <use>",
+    help: "encrypt what replicas send to other machines: where the kernel can, or also by wireguard-go (default: auto)",
+    choices: encryptionUses,
+  }),
+  replicaRange: one("a range such as 172.20.0.0/14", parseReplicaRange, {
+    flag: "--replica-range <range>",
+    help: "IPv4 addresses of which each machine takes 512 for its replicas (default: 10.208.0.0/12)",
+  }),
+  serviceRange: one("a range such as 172.24.0.0/16", parseServiceRange, {
+    flag: "--service-range <range>",
+    help: "IPv4 addresses that names of deployments lead to (default: 10.223.0.0/16, or another that is free)",
+  }),
+  recoverAfter: one("a span of time, or never", checkedBy(parseRecoverAfter), {
+    flag: "--recover-after <time>",
+    help: "how long most machines that lead a deployment have to be dead until the others found it anew, or never (default: 5s)",
+  }),
+  failureTimeoutFactor: one("a whole number from 1 to 10", parseFailureTimeoutFactor, {
+    flag: "--failure-timeout-factor <number>",
+    help: "multiply the failure detector's timeouts by 1 to 10, for overloaded machines; failover takes as much longer (default: 1)",
+  }),
+  apiPort: one("a port number", parsePortNumber, {
+    flag: "--api-port <port>",
+    help: "also serve the API on 127.0.0.1, to who shows the token in api-token of the data directory",
+  }),
+  metricsListen: one("an address such as 127.0.0.1:9440", parseListen, {
+    flag: "--metrics-listen <address>",
+    help: "also serve /metrics and /targets on this address, to whoever can connect",
+  }),
+  peopleDir: one("a path, or off", parsePeopleDirectory, {
+    flag: "--people-dir <dir>",
+    help: `where people with access get their sockets, or off (default: ${peopleDirectoryDefault})`,
+  }),
+  logLevel: one("a level", parseLogLevel, {
+    flag: "--log-level <level>",
+    help: "least severe lines that are logged (default: info)",
+    choices: logLevels,
+  }),
+  logFormat: one("a format", parseLogFormat, {
+    flag: "--log-format <format>",
+    help: "json for programs, text for people (default: json)",
+    choices: logFormats,
+  }),
+};
+
+export const configSchema = v.pipe(
+  closedObject(entries),
+  v.forward(
+    v.check(
+      ({ imageDiskHigh = 100, imageDiskLow = 0 }) => imageDiskLow <= imageDiskHigh,
+      ({ input }) =>
+        `${input.imageDiskLow} % is above imageDiskHigh (${input.imageDiskHigh} %); unused images make room from there down to here`,
+    ),
+    ["imageDiskLow"],
+  ),
+);
+
+export type UpConfig = Readonly<v.InferOutput<ReturnType<typeof v.object<typeof entries>>>>;
+export type SettingName = keyof typeof entries;
+
+export const settingNames: readonly SettingName[] = Object.keys(entries).filter(isSettingName);
+
+export function wordsOfSetting(name: SettingName): SettingWords {
+  return v.getMetadata(entries[name].wrapped).words;
+}
+
+function isSettingName(name: string): name is SettingName {
+  return Object.hasOwn(entries, name);
+}
+
+/** Settings as the words of a command line: a list has its items, with commas or one by one. */
+export type FlagTexts = Readonly<Record<string, string | readonly string[]>>;
+
+/** Each word was looked at when it was read; what is left is told by the setting's name. */
+export function flagsConfig(given: FlagTexts): Outcome<UpConfig, Problem> {
+  const config = checkDocument(configSchema, {
+    value: given,
+    place: ([name]) => ({ path: typeof name === "string" ? name : "the flags" }),
+  });
+  return config.ok
+    ? config
+    : refused({
+        code: "invalid-request",
+        message: "the flags cannot be used; nothing was started",
+        places: config.error,
+      });
+}
+
+/** Variables of the environment that are Muster's and no settings of an agent. */
+const otherVariables: ReadonlySet<string> = new Set([
+  "MUSTER_CONFIG",
+  "MUSTER_DATA_DIR",
+  "MUSTER_SOCKET",
+  "MUSTER_HOST",
+  "MUSTER_CONTEXT",
+  "MUSTER_NAMESPACE",
+  "MUSTER_LAB",
+]);
+
+/** `plainHttpRegistries` is `MUSTER_PLAIN_HTTP_REGISTRIES`. */
+export function variableOf(name: SettingName): string {
+  return `MUSTER_${name.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`;
+}
+
+/**
+ * What the environment sets.
+ * Lists have commas between their items; an empty variable sets nothing.
+ * A variable that begins with `MUSTER_` and is none of ours is refused:
+ * it is a setting that its author believes to be in force.
+ */
+export function environmentConfig(
+  env: Readonly<Record<string, string | undefined>>,
+): Outcome<UpConfig, Problem> {
+  const faults: Fault[] = [];
+  const variables = new Map(settingNames.map((name) => [variableOf(name), name]));
+  const given: Record<string, unknown> = {};
+  for (const [variable, text] of Object.entries(env)) {
+    if (!variable.startsWith("MUSTER_") || text === undefined || text === "") continue;
+    const name = variables.get(variable);
+    if (name !== undefined)
+      given[name] = wordsOfSetting(name).isList ? text.split(",").map((item) => item.trim()) : text;
+    else if (!otherVariables.has(variable))
+      faults.push({ path: variable, message: unknownVariable(variable, [...variables.keys()]) });
+  }
+  const config = checkDocument(configSchema, {
+    value: given,
+    place: ([name]) => ({
+      path: typeof name === "string" && isSettingName(name) ? variableOf(name) : "the environment",
+    }),
+  });
+  if (!config.ok) faults.push(...config.error);
+  if (given["invite"] !== undefined && given["inviteFile"] !== undefined)
+    faults.push({ path: "MUSTER_INVITE_FILE", message: "an invite is given beside its file" });
+  if (faults.length === 0 && config.ok) return config;
+  const count = faults.length === 1 ? "1 error" : `${faults.length} errors`;
+  return refused({
+    code: "invalid-request",
+    message: `${count} in the environment; nothing was started`,
+    places: faults,
+    next: "correct or unset the variables named above; docs/reference/settings.md lists the settings",
+  });
+}
+
+/** Measured without the prefix, which would make all of them neighbours. */
+function unknownVariable(variable: string, known: readonly string[]): string {
+  const bare = (name: string): string => name.slice("MUSTER_".length);
+  const meant = nearest(bare(variable), [...known, ...otherVariables].map(bare));
+  return meant === undefined ? "is no setting" : `is no setting; did you mean MUSTER_${meant}?`;
+}

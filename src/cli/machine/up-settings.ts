@@ -1,0 +1,199 @@
+/** The settings of an agent, out of their layers: each value from the last layer that gives one, and known by where it is from. */
+import { hostname } from "node:os";
+import { formatIpv4Range } from "../../model/network/ipv4-range.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { usualRange } from "../../node/network/blocks.ts";
+import type { NodeOptions } from "../../node/options.ts";
+import { peopleDirectoryDefault } from "../../server/people/socket-names.ts";
+import { formatBytes, formatCpu } from "../../manifest/quantity.ts";
+import { defaultPort, parseRecoverAfter } from "../terminal/flags.ts";
+import { readSetting } from "../terminal/input.ts";
+import { clashOfRanges } from "./address-ranges.ts";
+import { childCommand } from "./self-command.ts";
+import { formatTable } from "../terminal/table.ts";
+import { settingNames, type SettingName, type UpConfig } from "./up-config.ts";
+import { commit, version } from "../version.ts";
+
+export interface Layer {
+  /** For people: `flag`, `environment`, the file's path, `default`. */
+  readonly name: string;
+  readonly config: UpConfig;
+}
+
+export interface Settings {
+  readonly config: UpConfig;
+  readonly origins: ReadonlyMap<SettingName, string>;
+}
+
+/** What a node cannot do without. */
+const defaults = () =>
+  ({
+    name: hostname(),
+    listen: `[::]:${defaultPort}`,
+    join: [],
+    labels: [],
+    refuseImages: [],
+    refuseNamespaces: [],
+    refuseAccess: [],
+    plainHttpRegistries: [],
+    registryMirrors: [],
+    imageDiskHigh: 95,
+    imageDiskLow: 85,
+    encryption: "auto",
+    recoverAfter: "5s",
+    failureTimeoutFactor: 1,
+    peopleDir: peopleDirectoryDefault,
+    logLevel: "info",
+    logFormat: "json",
+  }) satisfies UpConfig;
+
+export const defaultLayer = (): Layer => ({ name: "default", config: defaults() });
+
+/** Later layers win. Labels add up, key by key; of an invite and its file, the later layer's counts and not both. */
+export function mergeLayers(layers: readonly Layer[]): Settings {
+  let config: UpConfig = {};
+  const origins = new Map<SettingName, string>();
+  for (const layer of layers) {
+    const given = settingNames.filter((name) => layer.config[name] !== undefined);
+    if (given.includes("invite") || given.includes("inviteFile")) {
+      const { invite: _invite, inviteFile: _file, ...rest } = config;
+      config = rest;
+      origins.delete("invite");
+      origins.delete("inviteFile");
+    }
+    const labels = [...(config.labels ?? []), ...(layer.config.labels ?? [])];
+    config = { ...config, ...layer.config, labels };
+    for (const name of given) {
+      const before = origins.get(name);
+      const adds = name === "labels" && before !== undefined && before !== "default";
+      origins.set(name, adds && layer.config.labels?.length !== 0 ? `${before}, ${layer.name}` : layer.name);
+    }
+  }
+  const clash = clashOfRanges(config.replicaRange ?? formatIpv4Range(usualRange), config.serviceRange ?? "");
+  if (clash !== undefined)
+    throw new ProblemError({ code: "invalid-request", message: clash, next: "choose ranges that lie apart" });
+  return { config: withOrderedMarks(config, origins), origins };
+}
+
+/** Each layer alone may be right. What nobody set gives way. */
+function withOrderedMarks(config: UpConfig, origins: ReadonlyMap<SettingName, string>): UpConfig {
+  const { imageDiskHigh = 100, imageDiskLow = 0 } = config;
+  const from = origins.get("imageDiskLow");
+  if (imageDiskLow <= imageDiskHigh) return config;
+  if (from === "default") return { ...config, imageDiskLow: imageDiskHigh };
+  throw new ProblemError({
+    code: "invalid-request",
+    message: `imageDiskLow (${imageDiskLow} %, ${from}) is above imageDiskHigh (${imageDiskHigh} %, ${origins.get("imageDiskHigh")})`,
+    next: "unused images make room from the high mark down to the low one: lower the low one",
+  });
+}
+
+/** What a node is started with. The file of an invite is for `withInvite` to read. */
+export function nodeOptions(config: UpConfig, dataDirectory: string): NodeOptions {
+  const {
+    invite,
+    inviteFile: _inviteFile,
+    labels: _labels,
+    registryMirrors: _mirrors,
+    cpu,
+    memory,
+    imageDiskHigh,
+    imageDiskLow,
+    apiPort: _apiPort,
+    peopleDir: _peopleDir,
+    recoverAfter,
+    ...same
+  } = { ...defaults(), ...config };
+  return {
+    ...same,
+    dataDirectory,
+    ...(invite === undefined ? {} : { invite }),
+    labels: labelsOf(config),
+    ...(cpu === undefined ? {} : { cpuMillis: cpu }),
+    ...(memory === undefined ? {} : { memoryBytes: memory }),
+    ...recoveryOf(recoverAfter),
+    selfCommand: childCommand(),
+    registryMirrors: mirrorsOf(config),
+    imageDiskHighPercent: imageDiskHigh,
+    imageDiskLowPercent: imageDiskLow,
+    version,
+    commit,
+  };
+}
+
+function recoveryOf(text: string): Pick<NodeOptions, "recoverAfterMs"> {
+  const recoverAfterMs = parseRecoverAfter(text);
+  return recoverAfterMs.ok && recoverAfterMs.value !== undefined
+    ? { recoverAfterMs: recoverAfterMs.value }
+    : {};
+}
+
+function labelsOf(config: UpConfig): Readonly<Record<string, string>> {
+  return Object.fromEntries(
+    (config.labels ?? []).map((text) => {
+      const at = text.indexOf("=");
+      return [text.slice(0, at), text.slice(at + 1)];
+    }),
+  );
+}
+
+/** Mirrors of one registry in the order in which they are listed. */
+function mirrorsOf({ registryMirrors = [] }: UpConfig): Readonly<Record<string, readonly string[]>> {
+  const pairs = registryMirrors.map((text) => {
+    const at = text.indexOf("=");
+    return { registry: text.slice(0, at), mirror: text.slice(at + 1) };
+  });
+  const byRegistry = Map.groupBy(pairs, ({ registry }) => registry);
+  return Object.fromEntries(
+    [...byRegistry].map(([registry, own]) => [registry, own.map(({ mirror }) => mirror)]),
+  );
+}
+
+/** With the invite that `inviteFile` holds: its first line that is neither empty nor a comment. */
+export async function withInvite(config: UpConfig, interrupted: AbortSignal): Promise<UpConfig> {
+  const { invite, inviteFile: path } = config;
+  if (invite !== undefined || path === undefined) return config;
+  const words = {
+    code: "invalid-request",
+    next: "write what `muster invite --token` prints into that file",
+  } as const;
+  const text = (await readSetting(path, { ...words, what: "the invite" }, interrupted)).toString();
+  const line = text.split("\n").find((one) => one.trim() !== "" && !one.startsWith("#"));
+  if (line === undefined) throw new ProblemError({ ...words, message: `${path} holds no invite` });
+  return { ...config, invite: line.trim() };
+}
+
+export interface ShownSetting {
+  readonly setting: SettingName;
+  readonly value: string;
+  readonly from: string;
+}
+
+/** Every setting with where it is from; what is secret is not shown. */
+export function shownSettings({ config, origins }: Settings): readonly ShownSetting[] {
+  return settingNames.map((setting) => ({
+    setting,
+    value: valueWords(setting, config),
+    from: origins.get(setting) ?? "default",
+  }));
+}
+
+function valueWords(setting: SettingName, config: UpConfig): string {
+  const value = config[setting];
+  if (setting === "invite") return value === undefined ? "" : "(hidden)";
+  if (setting === "labels")
+    return Object.entries(labelsOf(config))
+      .map(([key, one]) => `${key}=${one}`)
+      .join(",");
+  if (setting === "cpu" && config.cpu !== undefined) return formatCpu(config.cpu);
+  if (setting === "memory" && config.memory !== undefined) return formatBytes(config.memory);
+  if (value === undefined) return "";
+  return Array.isArray(value) ? value.join(",") : String(value);
+}
+
+export function formatSettings(settings: readonly ShownSetting[]): string {
+  return formatTable(
+    ["SETTING", "VALUE", "FROM"],
+    settings.map(({ setting, value, from }) => [setting, value, from]),
+  );
+}

@@ -1,0 +1,282 @@
+import { InvalidArgumentError, Option } from "commander";
+import { existsSync } from "node:fs";
+import { readFile } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
+import type { RunningNode } from "../../node/compose.ts";
+import { claimDataDirectory, hasIdentity } from "../../node/data-directory.ts";
+import { accessToken } from "../../server/access-token.ts";
+import { noPeopleDirectory } from "../../server/people/socket-names.ts";
+import type { Api } from "../../server/server.ts";
+import { checkSocketPath, isAnswering } from "../../server/socket-file.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import type { RestoredFleet } from "../../backup/restored-fleet.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { shortId } from "../../model/ids.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { readSetting } from "../terminal/input.ts";
+import { listenAddressOf } from "../terminal/flags.ts";
+import { dataDirectoryOf, show, socketOf, type AgentFlags, type Program } from "../root.ts";
+import { startDetached } from "./detach.ts";
+import { askForHalt } from "./halt-unit.ts";
+import { selfCommand } from "./self-command.ts";
+import { restorable } from "./restore.ts";
+import { joinedLine } from "./status.ts";
+import {
+  environmentConfig,
+  flagsConfig,
+  settingNames,
+  wordsOfSetting,
+  type FlagTexts,
+  type SettingName,
+  type UpConfig,
+} from "./up-config.ts";
+import { parseUpConfig } from "./up-file.ts";
+import {
+  defaultLayer,
+  formatSettings,
+  mergeLayers,
+  nodeOptions,
+  shownSettings,
+  withInvite,
+  type Settings,
+} from "./up-settings.ts";
+
+/** Milliseconds that requests under way get when the agent ends. */
+const apiGraceMs = 1000;
+/** Of all that the agent and its children make, whoever starts it: users of containers go through directories that OCI runtimes make. */
+const fileMask = 0o022;
+/** Read when it exists and no other one is named. */
+export const defaultConfigPath = "/etc/muster/muster.yaml";
+
+interface UpFlags extends AgentFlags {
+  readonly json?: true;
+  readonly config?: string;
+  readonly restore?: string;
+  readonly passphraseFile?: string;
+}
+
+export function registerUp(program: Program, context: CliContext): void {
+  const command = program
+    .command("up")
+    .option(
+      "--config <file>",
+      `settings from a YAML file (default: $MUSTER_CONFIG, or ${defaultConfigPath} where there is one)`,
+    )
+    .option("--restore <file>", "found the fleet of a backup again, with all its deployments")
+    .option("--passphrase-file <path>", "file whose first line opens an encrypted backup")
+    .option("--show-config", "print every setting and where it is from, and start nothing")
+    .option("--detach", "go on in the background and return when the agent is ready");
+  const texts = new Map<string, string | readonly string[]>();
+  for (const name of settingNames) {
+    const option = optionOf(name, texts);
+    if (option !== undefined) command.addOption(option);
+  }
+  command.action(async (options, command) => {
+    const given = command.optsWithGlobals();
+    const settings = await settingsOf(given, Object.fromEntries(texts), context);
+    if (options.showConfig === true) {
+      await show(context, given, shownSettings(settings), formatSettings);
+      return;
+    }
+    await start(given, settings, options.detach === true, context);
+  });
+}
+
+/** What it is given goes to `texts`, as a file or the environment would have it. */
+function optionOf(name: SettingName, texts: Map<string, string | readonly string[]>): Option | undefined {
+  const { flag, help, choices, conflicts, isList, faultOf } = wordsOfSetting(name);
+  if (flag === undefined) return undefined;
+  const option = new Option(flag, help);
+  if (choices !== undefined) option.choices(choices);
+  if (conflicts !== undefined) option.conflicts(conflicts);
+  return option.argParser((text: string) => {
+    const items = isList ? text.split(",").map((item) => item.trim()) : [text];
+    for (const item of items) {
+      const fault = faultOf(item);
+      if (fault !== undefined) throw new InvalidArgumentError(`It ${fault}.`);
+    }
+    texts.set(name, isList ? [...(texts.get(name) ?? []), ...items] : text);
+    return text;
+  });
+}
+
+async function start(
+  given: UpFlags,
+  settings: Settings,
+  isDetached: boolean,
+  context: CliContext,
+): Promise<void> {
+  const socketPath = socketOf(given, context);
+  checkSocketPath(socketPath);
+  if (await isAnswering(socketPath)) throw await alreadyAnswering(socketPath);
+  if (process.getuid?.() !== 0)
+    throw new ProblemError({
+      code: "unsupported",
+      message: "the agent needs root: it makes namespaces, mounts and control groups",
+      next: "start it as root, such as with sudo",
+    });
+  const dataDirectory = dataDirectoryOf(given, context);
+  const restored = await restoredFleet(given, settings, dataDirectory, context);
+  claimDataDirectory(dataDirectory);
+  const isMember = hasIdentity(dataDirectory);
+  const { config, origins } = settings;
+  const idle = [
+    origins.get("invite") === "flag" ? "--invite" : "",
+    origins.get("inviteFile") === "flag" ? "--invite-file" : "",
+  ].filter((name) => name !== "");
+  if (isMember && idle.length > 0)
+    await context.console.complain(
+      `note: this machine is a member of a fleet already (${dataDirectory}); ${idle.join(" and ")} ${idle.length === 1 ? "is" : "are"} ignored, unless the fleet's keys have changed while it was away\n`,
+    );
+  if (isDetached) {
+    const invite = origins.get("invite") === "flag" ? config.invite : undefined;
+    await startDetached(context, { ...given, ...(invite === undefined ? {} : { invite }) }, socketPath);
+  } else await serve(context, given, socketPath, { config, isMember, restored });
+}
+
+/** The backup that is to be restored: found good before anything of this machine is touched. */
+async function restoredFleet(
+  { restore, passphraseFile }: UpFlags,
+  { origins }: Settings,
+  dataDirectory: string,
+  context: CliContext,
+): Promise<RestoredFleet | undefined> {
+  if (restore === undefined) {
+    if (passphraseFile === undefined) return undefined;
+    throw usageFailure("--passphrase-file opens a backup, and none is given", "name it with --restore");
+  }
+  if ((["join", "invite", "inviteFile"] as const).some((name) => origins.get(name) === "flag"))
+    throw usageFailure(
+      "a machine restores a fleet or joins one, not both",
+      "restore it on the first machine, and let the others join that",
+    );
+  return restorable(restore, passphraseFile, dataDirectory, context.console.interrupted);
+}
+
+/** Who has the socket, as far as it says so itself. */
+async function alreadyAnswering(socketPath: string): Promise<ProblemError> {
+  const holder = await new MusterClient(socketPath).status().then(
+    ({ name, pid, uptimeMs }) =>
+      ` (${name}, pid ${pid}, since ${new Date(Date.now() - uptimeMs).toISOString().replace(/\.\d+Z$/, "Z")})`,
+    () => undefined,
+  );
+  if (holder === undefined) {
+    // A socket that is not where an agent puts it has no such file beside it.
+    const pid = await readFile(join(dirname(socketPath), "muster.pid"), "utf8").then(
+      (text) => ` (pid ${text.trim()})`,
+      () => "",
+    );
+    return new ProblemError({
+      code: "conflict",
+      message: `an agent${pid} has ${socketPath} and does not answer`,
+      next: "end that process; its containers go on, and the next agent adopts them",
+    });
+  }
+  return new ProblemError({
+    code: "conflict",
+    message: `an agent already answers on ${socketPath}${holder}`,
+    next: "muster status shows it; another one needs a --data-dir of its own",
+  });
+}
+
+/** Defaults, then the file, then the environment, then the flags. */
+export async function settingsOf(
+  given: { readonly config?: string },
+  flags: FlagTexts,
+  context: CliContext,
+): Promise<Settings> {
+  const environment = environmentConfig(context.env);
+  if (!environment.ok) throw new ProblemError(environment.error);
+  const flagged = flagsConfig(flags);
+  if (!flagged.ok) throw new ProblemError(flagged.error);
+  const file = given.config ?? (context.env["MUSTER_CONFIG"] || undefined);
+  return mergeLayers([
+    defaultLayer(),
+    ...(file === undefined && !existsSync(defaultConfigPath)
+      ? []
+      : [{ name: file ?? defaultConfigPath, config: await readConfig(file ?? defaultConfigPath, context) }]),
+    { name: "environment", config: environment.value },
+    { name: "flag", config: flagged.value },
+  ]);
+}
+
+async function readConfig(path: string, { console }: CliContext): Promise<UpConfig> {
+  const words = { what: "the configuration file", next: "name another with --config" };
+  const bytes = await readSetting(path, words, console.interrupted);
+  if (bytes.length === 0) return {};
+  const config = parseUpConfig(bytes, path);
+  if (!config.ok) throw new ProblemError(config.error);
+  return config.value;
+}
+
+interface Start {
+  readonly config: UpConfig;
+  readonly isMember: boolean;
+  /** The fleet of a backup, which this machine is to found again. */
+  readonly restored: RestoredFleet | undefined;
+}
+
+/** Runs the agent until it is told to end; its containers go on after it. */
+async function serve(
+  context: CliContext,
+  given: UpFlags,
+  socketPath: string,
+  { config, isMember, restored }: Start,
+): Promise<void> {
+  process.umask(fileMask);
+  // What an agent is made of: no other command needs it, and a program that runs from its sources, as npm installs it,
+  // takes 0.2 s of a processor to read it.
+  const { startNode } = await import("../../node/compose.ts");
+  const { createApi } = await import("../../server/server.ts");
+  const { apiPort, metricsListen, peopleDir = noPeopleDirectory } = config;
+  const openApi = async ({ api, logger }: RunningNode): Promise<Api> => {
+    const token = apiPort === undefined ? "" : accessToken(join(dataDirectory, "api-token"));
+    return createApi(api, {
+      socketPath,
+      programs: { directory: join(dataDirectory, "sockets"), logger },
+      ...(apiPort === undefined ? {} : { loopback: { hostname: "127.0.0.1", port: apiPort, token } }),
+      ...(metricsListen === undefined ? {} : { metrics: listenAddressOf(metricsListen) }),
+      ...(peopleDir === noPeopleDirectory ? {} : { people: { directory: peopleDir, logger } }),
+    });
+  };
+  const dataDirectory = dataDirectoryOf(given, context);
+  const started = await withInvite(startConfig(config, isMember, restored), context.console.interrupted);
+  const node = await startNode(nodeOptions(started, dataDirectory), restored);
+  const api = await openApi(node).catch(async (error: unknown) => {
+    await node.undo();
+    throw error;
+  });
+  try {
+    await show(
+      context,
+      given,
+      node.api.fleet.status(),
+      (status) =>
+        `${status.name} (${shortId(status.id)}) is ready; the API is on ${socketPath}\n${joinedLine(status)}`,
+    );
+    await askForHalt({ command: selfCommand(), socketPath: resolve(socketPath) }).catch((error: unknown) =>
+      context.console.complain(
+        `note: at a shutdown systemd will end the containers itself: ${String(error)}\n`,
+      ),
+    );
+    await Promise.race([node.closed, aborted(context.console.interrupted)]);
+  } finally {
+    await api.close(apiGraceMs).finally(() => node.close());
+  }
+}
+
+/** The settings without what this start does not need. */
+function startConfig(config: UpConfig, isMember: boolean, restored: RestoredFleet | undefined): UpConfig {
+  // A member needs its invite no more, and who cleaned up has removed the file.
+  const { inviteFile: _used, ...membersConfig } = config;
+  if (restored === undefined) return isMember ? membersConfig : config;
+  // The first member of a restored fleet has nobody to join, whatever its machine was set up for.
+  const { invite: _invite, join: _join, ...restoredConfig } = membersConfig;
+  return restoredConfig;
+}
+
+function aborted(signal: AbortSignal): Promise<void> {
+  if (signal.aborted) return Promise.resolve();
+  return new Promise((done) => signal.addEventListener("abort", () => done(), { once: true }));
+}

@@ -1,0 +1,116 @@
+import { placeWords } from "../../model/network/port-place.ts";
+import type { NetworkView, NodeNetworkView } from "../../model/network/network-views.ts";
+import { formatAge } from "../../client/age.ts";
+import { brokenWays } from "../../client/broken-ways.ts";
+import { symptomWords } from "../../client/trouble-words.ts";
+import { parsePacketPort, showTrace } from "./trace.ts";
+import { connect, show, type Program } from "../root.ts";
+import { formatMissing } from "../replicas/stats.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { formatTable } from "../terminal/table.ts";
+
+export function registerNet(program: Program, context: CliContext): void {
+  const net = program.command("net").helpCommand(false);
+  net
+    .command("trace")
+    .description("follow a packet from replica to replica, and say where it stops")
+    .argument("<from>", "a replica such as web/1 or shop/web/1, or a node")
+    .argument("<to>", "a replica, a deployment for all that run, or a node")
+    .option(
+      "--port <port>",
+      "whether a program takes connections there; 53/udp for one of UDP",
+      parsePacketPort,
+    )
+    .action(async (from, to, { port }, command) =>
+      showTrace(context, command.optsWithGlobals(), { from, to, ...(port === undefined ? {} : { port }) }),
+    );
+  net.option("--node", "only how the node that answers stands").action(async (options, command) => {
+    const flags = command.optsWithGlobals();
+    const view = await connect(flags, context).network(options.node === true ? "node" : "fleet");
+    await show(context, flags, view, formatNetwork);
+  });
+}
+
+function formatNetwork({ nodes, unreachable, openNamespaces = [], absentPorts = [] }: NetworkView): string {
+  const table = formatTable(
+    ["NODE", "ADDRESS", "REPLICAS", "ROUND TRIP", "PACKETS", "ENCRYPTION", "REPAIRED"],
+    nodes.map((node) => [
+      node.nodeName,
+      node.address ?? "",
+      node.block ?? "",
+      node.roundTripMs === undefined ? "" : formatRoundTrip(node.roundTripMs),
+      node.mtuBytes === 0 ? "" : `${node.mtuBytes}`,
+      node.block === undefined ? "" : node.encryption,
+      repairWords(node),
+    ]),
+  );
+  const problems = nodes.flatMap(({ nodeName, problems: found }) =>
+    found.map((one) => `${nodeName}: ${one}\n`),
+  );
+  const ports = nodes.flatMap(({ nodeName, heldPorts }) =>
+    heldPorts.map(
+      ({ namespace, name, holder, ...place }) =>
+        `${nodeName}: port ${placeWords(place)} does not lead to ${namespace}/${name}: ${holder} has it\n`,
+    ),
+  );
+  return [
+    table,
+    ...brokenWays(nodes).map((line) => `${line}\n`),
+    ...problems,
+    ...nodes.flatMap(firewallWords),
+    ...plainWords(nodes),
+    ...ports,
+    ...absentPorts.map(
+      ({ namespace, name, ...place }) =>
+        `${namespace}/${name}: ${symptomWords({ kind: "port-nowhere", ...place })}\n`,
+    ),
+    openWords(openNamespaces),
+    formatMissing(unreachable),
+  ].join("");
+}
+
+function firewallWords({ nodeName, firewall = [] }: NodeNetworkView): readonly string[] {
+  if (firewall.length === 0) return [];
+  const what = symptomWords({
+    kind: "firewall",
+    nodeName,
+    chains: firewall.map(({ chain }) => chain),
+    stopsIn: firewall.some(({ stopsIn }) => stopsIn),
+    stopsOut: firewall.some(({ stopsOut }) => stopsOut),
+  });
+  return [`${what}; muster doctor there names the commands that allow it\n`];
+}
+
+/** One alone is open to nobody. */
+function openWords(namespaces: readonly string[]): string {
+  return namespaces.length < 2
+    ? ""
+    : `open to each other: the namespaces ${namespaces.join(", ")}; muster namespace close NAME closes one\n`;
+}
+
+/** Why packets are not encrypted: of a machine that cannot, once and not by each of the others. */
+function plainWords(nodes: readonly NodeNetworkView[]): readonly string[] {
+  const reasons = nodes.flatMap(({ nodeName, block, plain = [] }) =>
+    block === undefined ? [] : plain.map((one) => ({ nodeName, ...one })),
+  );
+  const own = reasons.filter(({ peer }) => peer === undefined);
+  const explained = new Set(own.map(({ nodeName }) => nodeName));
+  const together = [...Map.groupBy(own, ({ reason }) => reason)].map(
+    ([reason, those]) => `${those.map(({ nodeName }) => nodeName).join(", ")}: not encrypted: ${reason}\n`,
+  );
+  const pairs = reasons
+    .filter(({ peer }) => peer !== undefined && !explained.has(peer))
+    .map(({ nodeName, peer, reason }) => `${nodeName}: not encrypted to ${peer}: ${reason}\n`);
+  return [...together, ...pairs];
+}
+
+export function formatRoundTrip(milliseconds: number): string {
+  return `${milliseconds.toFixed(milliseconds < 10 ? 2 : 0)} ms`;
+}
+
+function repairWords({ repairs }: NodeNetworkView): string {
+  const last = repairs.at(-1);
+  return last === undefined
+    ? ""
+    : `${repairs.length}, last ${formatAge(Date.now() - last.atMs)} ago: ${last.what}`;
+}

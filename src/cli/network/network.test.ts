@@ -1,0 +1,225 @@
+import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+
+let node: MemoryNode;
+
+beforeAll(async () => {
+  node = await createMemoryNode({ nodes: 3, images: ["nginx"] });
+  await node.muster("run nginx --name web -n shop --replicas 2 -p 8080:80 --wait");
+});
+afterAll(() => node.close());
+
+test("net shows where each machine's replicas are, and who does not answer", async () => {
+  const { out, code } = await node.muster("net");
+  expect(code).toBe(0);
+  const rows = out.split("\n").map((line) => line.split(/ {2,}/));
+  expect(rows[0]).toEqual(["NODE", "ADDRESS", "REPLICAS", "ROUND TRIP", "PACKETS", "ENCRYPTION", "REPAIRED"]);
+  expect(rows[1]).toEqual([
+    "n1",
+    "10.0.0.1:7440",
+    expect.stringMatching(/^10\.2\d\d\.\d+\.0\/23$/),
+    "-",
+    "1430",
+    "none",
+    "-",
+  ]);
+  expect(rows[2]?.[3]).toBe("0.25 ms");
+  expect(rows).toHaveLength(5);
+  const own = JSON.parse((await node.muster("net --node --json")).out);
+  expect(own).toMatchObject({ nodes: [{ nodeName: "n1", block: rows[1]?.[2] }], unreachable: [] });
+});
+
+test("net says what is wrong, in a line each", async () => {
+  const view = await node.agent.network.view("node");
+  const port = { port: 8_080, protocol: "tcp", namespace: "shop", name: "web" } as const;
+  const looking = spyOn(node.agent.network, "view").mockResolvedValue({
+    nodes: view.nodes.map((one) => ({
+      ...one,
+      silent: [{ node: "3", nodeName: "n3", address: "10.0.0.3", port: 7_441, isHeard: true }],
+      problems: ["the fleet has no block of addresses left"],
+      repairs: [{ atMs: Date.now() - 5_000, what: "a route" }],
+      heldPorts: [{ ...port, holder: "a program of this machine" }],
+    })),
+    unreachable: ["n2"],
+  });
+  const { out } = await node.muster("net");
+  looking.mockRestore();
+  expect(out).toMatch(/1, last 5s ago: a route\n/);
+  expect(out.split("\n").slice(2)).toEqual([
+    expect.stringMatching(/^no way to n3 from n1: packets to its UDP port 7441 do not arrive/),
+    "n1: the fleet has no block of addresses left",
+    "n1: port 8080/tcp does not lead to shop/web: a program of this machine has it",
+    "not answering: n2",
+    "",
+  ]);
+});
+
+test("a machine without a part in the network is not said to send packets that are not encrypted", async () => {
+  const view = await node.agent.network.view("node");
+  const starting = view.nodes.map((one) => {
+    const { block: _, ...rest } = one;
+    return { ...rest, plain: [{ reason: "" }], problems: ["it is being set up"] };
+  });
+  const looking = spyOn(node.agent.network, "view").mockResolvedValue({ ...view, nodes: starting });
+  const { out } = await node.muster("net");
+  looking.mockRestore();
+  expect(out.split("\n").slice(2)).toEqual(["n1: it is being set up", ""]);
+});
+
+test("resolve says what a replica hears, of whom, and who says so", async () => {
+  const { out } = await node.muster("resolve web -n shop");
+  expect(out).toMatch(/^answer: +10\.223\.\d+\.\d+, fd00:1:[0-9a-f:]+:ffff:ffff\n/);
+  expect(out).toMatch(
+    /^stands for: shop\/web\nasked from: the namespace shop\nknown from: cohort \w+\.1\.\w+ at index \d+\n/m,
+  );
+  const view = JSON.parse((await node.muster("resolve web.shop --json")).out);
+  expect(view).toMatchObject({
+    query: "web.shop",
+    from: "default",
+    namespace: "shop",
+    name: "web",
+    isFresh: true,
+  });
+});
+
+test("a packet is followed to one replica, to all of a deployment, and to a machine", async () => {
+  const one = await node.muster("net trace n1 shop/web/1 --port 80");
+  expect(one).toMatchObject({ code: 0, errors: "" });
+  expect(one.out).toMatch(/^n1 to shop\/web\/1 on n\d: gets through\nNODE +AT +FOUND\n/);
+  expect((await node.muster("net trace web/1 web -n shop")).out).toMatch(
+    /^shop\/web\/1 to shop\/web\/0 on n\d: gets through\n[^]*\nshop\/web\/1 to shop\/web\/1 on n\d: gets through\n$/,
+  );
+  const view = JSON.parse((await node.muster("net trace n1 n2 --json")).out);
+  expect(view).toMatchObject({ from: "n1", to: "n2", others: 0, paths: [{ to: "n2", passes: true }] });
+});
+
+test("where a packet stops is said with what to do, and by the exit code", async () => {
+  const at = { nodeName: "n2", at: "program", passes: false } as const;
+  const steps = [{ ...at, detail: "nothing listens on port 81/tcp", advice: "its programs listen on 80" }];
+  const tracing = spyOn(node.agent.network, "trace").mockResolvedValue({
+    ok: true,
+    value: {
+      from: "n1",
+      to: "shop/web",
+      paths: [{ to: "shop/web/1", nodeName: "n2", passes: false, steps }],
+      others: 3,
+    },
+  });
+  const { out, code } = await node.muster("net trace n1 shop/web --port 81");
+  tracing.mockRestore();
+  expect(code).toBe(1);
+  expect(out.split("\n")).toEqual([
+    "n1 to shop/web/1 on n2: does not get through",
+    "NODE  AT       FOUND",
+    "n2    program  STOPS: nothing listens on port 81/tcp",
+    "What to do: its programs listen on 80",
+    "3 more replicas were not looked at",
+    "",
+  ]);
+});
+
+test("what names nobody is refused", async () => {
+  for (const [words, refusal] of [
+    ["net trace n1 nobody", "there is no deployment default/nobody, and no node nobody"],
+    ["net trace n1 shop/web/7", "shop/web has no running replica 7"],
+    ["net trace a/b/c/d n1", '"a/b/c/d" names no replica, deployment or node'],
+    ["net trace n1 n2 --port 80", "n2 is a machine, and only ports of replicas are looked at"],
+  ] as const) {
+    const { code, errors } = await node.muster(words);
+    expect([words, code, errors]).toEqual([words, 1, expect.stringContaining(refusal)]);
+  }
+  expect(await node.muster("net trace n1 n2 --port 0")).toMatchObject({ code: 2 });
+});
+
+test("resolve shows where a port is, and whose an address is", async () => {
+  const { out } = await node.muster("resolve _80._tcp.web -n shop");
+  expect(out).toMatch(/^answer: +0 0 80 web\.shop\.muster\.internal, 10\.223\.\d+\.\d+, fd00:1:[0-9a-f:]+\n/);
+  const { records } = JSON.parse((await node.muster("resolve web.shop --json")).out);
+  for (const { value } of records)
+    expect((await node.muster(`resolve ${value}`)).out).toMatch(
+      /^answer: +web\.shop\.muster\.internal, web\.shop\.svc\.cluster\.local\nstands for: shop\/web\n/,
+    );
+  const unknown = await node.muster("resolve _81._tcp.web.shop");
+  expect(unknown.code).toBe(1);
+  expect(unknown.errors).toContain("shop/web declares no port 81/tcp, so _81._tcp.web.shop leads nowhere\n");
+  expect(unknown.errors).toContain("it declares 80/tcp\n");
+  expect((await node.muster("resolve 10.1.2.3")).errors).toContain("has the address 10.1.2.3\n");
+});
+
+test("resolve names all that have another name in common", async () => {
+  await node.muster("run nginx --name one -n shop --alias My_App --wait");
+  await node.muster("run nginx --name two -n shop --alias my_app --wait");
+  expect((await node.muster("resolve my_app -n shop")).out).toMatch(
+    /^stands for: +shop\/(one, shop\/two|two, shop\/one)$/m,
+  );
+  expect((await node.muster("inspect one -n shop")).out).toMatch(/^aliases: +my_app$/m);
+  for (const name of ["one", "two"]) await node.muster(`delete shop/${name} --wait`);
+});
+
+test("who is let in depends on the namespace that asks", async () => {
+  const letIn = async (): Promise<string | undefined> =>
+    /^lets in: +(.*)$/m.exec((await node.muster("resolve web.shop")).out)?.[1];
+  expect(await letIn()).toBe("nobody of that namespace; `allow: [default/*]` at shop/web would");
+  await node.muster("run nginx --name db");
+  expect((await node.muster("namespace ls")).out).toMatch(/^default +closed +1\nshop +closed +1\n/m);
+  expect((await node.muster("namespace open shop")).out).toMatch(/^shop: open, .* within 10s\n$/);
+  expect((await node.muster("namespace open shop")).out).toBe("shop: open already\n");
+  expect((await node.muster("net")).out).not.toContain("open to each other");
+  await node.muster("namespace open default");
+  expect((await node.muster("net")).out).toContain("open to each other: the namespaces default, shop;");
+  expect(await letIn()).toBeUndefined();
+  await node.muster("namespace close shop");
+  expect(await letIn()).toStartWith("nobody");
+  const { code, errors } = await node.muster("namespace close shp");
+  expect([code, errors]).toEqual([1, expect.stringContaining("there are: default, shop")]);
+});
+
+test("a name that the fleet does not have is refused", async () => {
+  const { code, errors } = await node.muster("resolve web");
+  expect(code).toBe(1);
+  expect(errors).toContain("the fleet has no name web for replicas of the namespace default\n");
+});
+
+test("a published port alone makes no change wait for all machines; a firewall that one tells of does", async () => {
+  const manifest = "name: blog\nnamespace: other\nimage: nginx\nports: [8090:80]\n";
+  const { nodes } = await node.agent.network.view("node");
+  const firewall = [{ chain: "ip filter FORWARD", stopsIn: true, stopsOut: true }];
+  using looking = spyOn(node.agent.network, "view").mockResolvedValue({
+    nodes: nodes.map((one) => ({ ...one, firewall })),
+    unreachable: [],
+  });
+  expect((await node.muster("apply -f -", manifest)).code).toBe(0);
+  expect(looking).not.toHaveBeenCalled();
+  const walled = node.agent.fleet.nodes().map((one) => ({ ...one, hasFirewall: true as const }));
+  using _told = spyOn(node.agent.fleet, "nodes").mockReturnValue(walled);
+  const { out, errors } = await node.muster("apply -f -", manifest);
+  expect(out + errors).toContain("on n1 a firewall cuts published ports (ip filter FORWARD)");
+  await node.muster("delete blog -n other --wait");
+});
+
+test("plan names who has a port, and ps where it leads elsewhere", async () => {
+  const manifest = "name: api\nnamespace: shop\nimage: nginx\nports: [8080:80]\n";
+  const { out, code } = await node.muster("plan -f -", manifest);
+  expect(code).toBe(1);
+  expect(out).toContain("  port 8080/tcp is shop/web's on every machine\n");
+  expect((await node.muster("plan -f -", manifest.replace("8080", "8081"))).out).not.toContain(
+    "on every machine",
+  );
+  expect((await node.muster("ps -n shop")).out).toMatch(/ ok\n$/);
+  const { nodes } = await node.agent.network.view("node");
+  const held = {
+    port: 8_080,
+    protocol: "tcp",
+    namespace: "shop",
+    name: "web",
+    holder: "nginx of the machine",
+  } as const;
+  const looking = spyOn(node.agent.network, "view").mockResolvedValue({
+    nodes: nodes.map((one) => ({ ...one, heldPorts: [held] })),
+    unreachable: [],
+  });
+  expect((await node.muster("ps -n shop")).out).toMatch(
+    /  on n1 port 8080\/tcp leads to nginx of the machine\n$/,
+  );
+  looking.mockRestore();
+});

@@ -1,0 +1,170 @@
+/** `muster namespace quota`: how much a namespace may declare, and how much of that it uses. */
+import type { Command } from "@commander-js/extra-typings";
+import { parseHost } from "../../model/entrance/site-values.ts";
+import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { amountWords, resourceWords } from "../../model/quota/quota-words.ts";
+import {
+  limitedResources,
+  quotaResources,
+  quotaWildcardsMax,
+  type DeploymentUse,
+  type Quota,
+  type QuotaResource,
+} from "../../model/quota/quota.ts";
+import { formatSpan, parseCpu, parseMemory } from "../../manifest/quantity.ts";
+import { connect, show, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { flag } from "../terminal/flags.ts";
+import { formatTable } from "../terminal/table.ts";
+import { parseAskedName } from "../terminal/target.ts";
+
+type Bounded = Pick<NamespaceView, "name" | "quota" | "use">;
+type Parent = Command<[], {}, ReturnType<Program["opts"]>>;
+type Limit = number | "none";
+
+export function registerQuota(namespace: Parent, context: CliContext): void {
+  namespace
+    .command("quota")
+    .description("show or set how much its deployments may declare together; limits that are not named stay")
+    .argument("<name>", "the namespace, also one without a deployment yet", flag(parseAskedName))
+    .option("--cpu <amount>", "cores, such as 4 or 500m; none takes the limit away", flag(orNone(parseCpu)))
+    .option("--memory <amount>", "memory, such as 8Gi; or none", flag(orNone(parseMemory)))
+    .option("--replicas <count>", "replicas of all its deployments; or none", flag(orNone(parseCount)))
+    .option(
+      "--wildcards <hosts>",
+      "wildcard hosts that its editors may use, with commas, such as '*.shop.example.org'; or none",
+      flag(parseWildcards),
+    )
+    .option("--none", "take the whole quota away")
+    .action(async (name, { cpu, memory, replicas, wildcards, none }, command) => {
+      const flags = command.optsWithGlobals();
+      const given = { cpuMillis: cpu, memoryBytes: memory, replicas };
+      const isGiven = [...Object.values(given), wildcards].some((limit) => limit !== undefined);
+      if (none === true && isGiven)
+        throw usageFailure(
+          "--none takes all limits away, and a limit is given too",
+          "write --cpu none to take one away",
+        );
+      const client = connect(flags, context);
+      const current = async (): Promise<Bounded> =>
+        (await client.namespaces()).find((view) => view.name === name) ?? { name };
+      if (none !== true && !isGiven) {
+        const view = await current();
+        await show(context, flags, view, () => `${name}: ${quotaWords(view)}\n${useTable(view)}`);
+        return tellNotes(context, flags, useNotes(view));
+      }
+      const change = await client.setQuota(
+        name,
+        none === true ? {} : merged((await current()).quota, given, wildcards),
+      );
+      await show(
+        context,
+        flags,
+        change,
+        () => `${name}: ${quotaWords(change)}${change.changed ? "" : ", as before"}\n`,
+      );
+      await tellNotes(context, flags, [...useNotes(change), ...untoldNotes(change)]);
+    });
+}
+
+function orNone(parse: (text: string) => Outcome<number, string>): (text: string) => Outcome<Limit, string> {
+  return (text) => (text === "none" ? ok("none") : parse(text));
+}
+
+function parseCount(text: string): Outcome<number, string> {
+  return /^\d{1,9}$/.test(text)
+    ? ok(Number(text))
+    : refused("is not a number of replicas such as 20, or none");
+}
+
+function parseWildcards(text: string): Outcome<readonly string[], string> {
+  const hosts = new Set<string>();
+  for (const typed of text === "none" ? [] : text.split(",")) {
+    const host = parseHost(typed.trim());
+    if (!host.ok || !host.value.startsWith("*"))
+      return refused("is not a list of wildcards such as *.a.example.org,*.b.example.org, or none");
+    hosts.add(host.value);
+  }
+  return hosts.size > quotaWildcardsMax
+    ? refused(`has more than ${quotaWildcardsMax} wildcards`)
+    : ok([...hosts].toSorted());
+}
+
+function merged(
+  before: Quota = {},
+  given: Readonly<Record<QuotaResource, Limit | undefined>>,
+  wildcards: readonly string[] = before.wildcards ?? [],
+): Quota {
+  const quota: { [Resource in QuotaResource]?: number } = {};
+  for (const resource of quotaResources) {
+    const limit = given[resource] ?? before[resource] ?? "none";
+    if (limit !== "none") quota[resource] = limit;
+  }
+  return wildcards.length === 0 ? quota : { ...quota, wildcards };
+}
+
+/** Such as `1500m of 4`; with a `+` where the use is greater than is known. Undefined where the quota does not bound it. */
+export function shareWords({ quota, use }: Bounded, resource: QuotaResource): string | undefined {
+  const limit = quota?.[resource];
+  if (limit === undefined || use === undefined) return undefined;
+  const isMore = use.unreachable !== undefined || use.deployments.some((one) => isUnlimited(one, resource));
+  return `${amountWords(resource, use[resource])}${isMore ? "+" : ""} of ${amountWords(resource, limit)}`;
+}
+
+function isUnlimited({ unlimited = [] }: DeploymentUse, resource: QuotaResource): boolean {
+  return unlimited.some((one) => one === resource);
+}
+
+function quotaWords(view: Bounded): string {
+  const shares = quotaResources.flatMap((resource) => {
+    const share = shareWords(view, resource);
+    return share === undefined ? [] : [`${resourceWords[resource]} ${share}`];
+  });
+  const wildcards = view.quota?.wildcards?.map((host) => `wildcard host ${host}`) ?? [];
+  return [...shares, ...wildcards].join(", ") || "no quota";
+}
+
+function useTable({ use }: Bounded): string {
+  if (use === undefined || use.deployments.length === 0) return "";
+  const cell = (one: DeploymentUse, resource: QuotaResource): string =>
+    isUnlimited(one, resource) && one[resource] === 0
+      ? "no limit"
+      : `${amountWords(resource, one[resource])}${isUnlimited(one, resource) ? "+" : ""}`;
+  return formatTable(
+    ["DEPLOYMENT", "CPU", "MEMORY", "REPLICAS"],
+    use.deployments.map((one) => [one.name, ...quotaResources.map((resource) => cell(one, resource))]),
+  );
+}
+
+function useNotes({ name, quota = {}, use }: Bounded): readonly string[] {
+  if (use === undefined) return [];
+  const above = quotaResources.filter((resource) => use[resource] > (quota[resource] ?? Infinity));
+  const unlimited = use.deployments.filter((one) =>
+    limitedResources.some((resource) => quota[resource] !== undefined && isUnlimited(one, resource)),
+  );
+  return [
+    above.length > 0 &&
+      `${name} is above its quota of ${above.map((one) => resourceWords[one]).join(" and ")}: all goes on running, and only growth is refused`,
+    unlimited.length > 0 &&
+      `containers without a limit may use more than is counted, and get no more replicas: ${unlimited.map((one) => one.name).join(", ")}`,
+    use.unreachable !== undefined &&
+      `the use may be greater, and growth is refused, while ${use.unreachable.join(", ")} cannot be reached`,
+  ].filter((note) => note !== false);
+}
+
+function untoldNotes({ unreachable = [], withinMs }: NamespaceChange): readonly string[] {
+  if (unreachable.length === 0) return [];
+  return [
+    `not reached: ${unreachable.join(", ")}; a machine goes by the change within ${formatSpan(withinMs)} of its return`,
+  ];
+}
+
+async function tellNotes(
+  { console }: CliContext,
+  flags: { readonly json?: true },
+  notes: readonly string[],
+): Promise<void> {
+  if (flags.json !== true) for (const note of notes) await console.complain(`note: ${note}\n`);
+}

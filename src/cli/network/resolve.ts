@@ -1,0 +1,41 @@
+import type { NameView } from "../../model/network/network-views.ts";
+import type { Caller } from "../../model/network/reach.ts";
+import { connect, show, type Program } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { formatFacts, formatTable } from "../terminal/table.ts";
+
+export function registerResolve(program: Program, context: CliContext): void {
+  program
+    .command("resolve")
+    .argument("<name>", "as a replica asks for it: web, web.shop, 2.web, _5432._tcp.db; or an address")
+    .action(async (name, _options, command) => {
+      const flags = command.optsWithGlobals();
+      const view = await connect(flags, context).resolve(name, flags.namespace);
+      await show(context, flags, view, formatName);
+    });
+}
+
+function formatName(view: NameView): string {
+  const facts = formatFacts([
+    ["answer", view.records.map(({ value }) => value).join(", ") || "nothing"],
+    ["stands for", [`${view.namespace}/${view.name}`, ...(view.others ?? [])].join(", ")],
+    ["asked from", `the namespace ${view.from}`],
+    ...(view.callers === undefined ? [] : [["lets in", callerWords(view, view.callers)] as const]),
+    ["known from", sourceOf(view)],
+  ]);
+  const table = formatTable(
+    ["REPLICA", "NODE", "IPV4", "IPV6"],
+    view.replicas.map(({ replica, nodeName, ipv4, ipv6 }) => [`${replica}`, nodeName, ipv4, ipv6]),
+  );
+  return `${facts}\n${table}`;
+}
+
+function callerWords({ from, namespace, name }: NameView, callers: readonly Caller[]): string {
+  if (callers.length > 0) return `of that namespace only ${callers.join(", ")}`;
+  return `nobody of that namespace; \`allow: [${from}/*]\` at ${namespace}/${name} would`;
+}
+
+function sourceOf({ group, index, isFresh }: NameView): string {
+  const cohort = `cohort ${group} at index ${index}`;
+  return isFresh ? cohort : `${cohort}, which does not answer just now`;
+}

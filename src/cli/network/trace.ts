@@ -1,0 +1,50 @@
+/** `muster net trace`: where a packet stops on its way from one replica to another. */
+import { InvalidArgumentError } from "commander";
+import type { TraceView } from "../../model/network/network-views.ts";
+import type { PacketPort } from "../../ports/overlay.ts";
+import type { TraceRequest } from "../../node/network/traces.ts";
+import { connect, show, type AgentFlags } from "../root.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { exitCodes } from "../terminal/failure.ts";
+import { formatTable } from "../terminal/table.ts";
+
+type Path = TraceView["paths"][number];
+
+export async function showTrace(
+  context: CliContext,
+  flags: AgentFlags & { readonly namespace: string; readonly json?: true },
+  ends: Pick<TraceRequest, "from" | "to" | "port">,
+): Promise<void> {
+  const view = await connect(flags, context).trace({ ...ends, namespace: flags.namespace });
+  await show(context, flags, view, formatTrace);
+  if (!view.paths.every(({ passes }) => passes)) context.exitCode = exitCodes.refused;
+}
+
+export function parsePacketPort(text: string): PacketPort {
+  const [, digits = "", protocol] = /^(\d{1,5})(?:\/(tcp|udp))?$/.exec(text) ?? [];
+  const number = Number(digits);
+  if (number < 1 || number > 65_535) throw new InvalidArgumentError("It is no port such as 5432 or 53/udp.");
+  return { number, protocol: protocol === "udp" ? "udp" : "tcp" };
+}
+
+/** All steps of the first way and of those that end early; of the others it is enough that they lead there. */
+function formatTrace({ from, paths, others }: TraceView): string {
+  const [first] = paths;
+  const isShort = (path: Path): boolean => path.passes && path !== first;
+  const whole = paths.filter((path) => !isShort(path)).map((path) => formatPath(from, path));
+  const short = paths
+    .filter(isShort)
+    .map(({ to, nodeName }) => `${from} to ${to} on ${nodeName}: gets through\n`);
+  const rest = others === 0 ? "" : `${others} more replicas were not looked at\n`;
+  return [whole.join("\n"), ...short, rest].join("");
+}
+
+function formatPath(from: string, { to, nodeName, passes, steps }: Path): string {
+  const rows = steps.map((step) => [step.nodeName, step.at, `${step.passes ? "" : "STOPS: "}${step.detail}`]);
+  const advice = steps.flatMap((step) => (step.passes || step.advice === undefined ? [] : [step.advice]));
+  return [
+    `${from} to ${to === nodeName ? to : `${to} on ${nodeName}`}: ${passes ? "gets through" : "does not get through"}\n`,
+    formatTable(["NODE", "AT", "FOUND"], rows),
+    ...advice.map((words) => `What to do: ${words}\n`),
+  ].join("");
+}

@@ -1,0 +1,23 @@
+/** What `--host` and a context name: machines by ssh, or one name by HTTPS. */
+import type { Outcome } from "../../model/outcome.ts";
+import { httpsHostForm, isOfWeb, parseHttpsHost, type HttpsHost } from "../../client/https/https-host.ts";
+import { hostForm, parseHost, type Host } from "../../client/ssh/host.ts";
+
+export type AnyHost = Host | HttpsHost;
+
+export const anyHostForm = `${hostForm} or ${httpsHostForm}`;
+
+export function parseAnyHost(url: string): Outcome<AnyHost, string> {
+  return isOfWeb(url) ? parseHttpsHost(url) : parseHost(url);
+}
+
+export function isHttps(host: AnyHost): host is HttpsHost {
+  return "scheme" in host;
+}
+
+/** Why these cannot be one context. */
+export function mixtureFault(hosts: readonly AnyHost[]): string | undefined {
+  return hosts.length > 1 && hosts.some(isHttps)
+    ? "a host with https:// is alone in its context: all addresses of its name are tried"
+    : undefined;
+}

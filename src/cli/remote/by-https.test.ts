@@ -1,0 +1,360 @@
+/** The command line against a node in memory, through TLS servers on loopback that pass a bearer's token on as the entrance does. */
+import { afterAll, afterEach, expect, spyOn, test } from "bun:test";
+import { once } from "node:events";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { request, type IncomingMessage, type ServerResponse } from "node:http";
+import { createServer } from "node:https";
+import { connect, createServer as createPlainServer, type Server, type Socket } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createMemoryNode } from "../../../test/memory-node.ts";
+import { defined } from "../../model/assert.ts";
+import { tokenHeader } from "../../model/rights/token.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { HttpsWays } from "../../client/https/https-ways.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import { watchFleet } from "../../client/watch-fleet.ts";
+import { runAgainst } from "../cli-bench.ts";
+
+const directory = mkdtempSync(join(tmpdir(), "muster-https-"));
+const at = (name: string): string => join(directory, name);
+const quiet = (): void => {};
+const logger: Logger = { debug: quiet, info: quiet, warn: quiet, error: quiet, child: () => logger };
+const node = await createMemoryNode({ listen: { programs: { directory: at("api"), logger } } });
+await node.muster("run web --name gate --api fleet --wait");
+await node.muster("run web --name web -n shop --wait");
+const socketPath = join(
+  at("api"),
+  readdirSync(at("api")).find((one) => one.startsWith("gate")) ?? "",
+  "muster.sock",
+);
+const tokenFor = async (words: string) => (await node.muster(`access add ${words} --token`)).out.trim();
+const token = await tokenFor("ci --role editor -n shop");
+mkdirSync(at("run"));
+
+/** Each is its own authority. */
+function certificate(name: string, names: string): { key: string; cert: string } {
+  const key = [
+    "-newkey",
+    "ec",
+    "-pkeyopt",
+    "ec_paramgen_curve:prime256v1",
+    "-noenc",
+    "-keyout",
+    at(`${name}.key`),
+  ];
+  const rest = ["-subj", `/CN=${name}`, "-addext", `subjectAltName=${names}`, "-out", at(`${name}.crt`)];
+  Bun.spawnSync(["openssl", "req", "-x509", "-days", "2", ...key, ...rest]);
+  return { key: readFileSync(at(`${name}.key`), "utf8"), cert: readFileSync(at(`${name}.crt`), "utf8") };
+}
+const good = certificate("good", "DNS:fleet.test,IP:127.0.0.1");
+const other = certificate("other", "DNS:other.test");
+const env = {
+  MUSTER_TOKEN: token,
+  SSL_CERT_FILE: at("good.crt"),
+  HOME: at("home"),
+  XDG_RUNTIME_DIR: at("run"),
+};
+
+const ends: (() => unknown)[] = [];
+afterEach(async () => {
+  for (const end of ends.splice(0).toReversed()) await end();
+  expect(readdirSync(at("run"))).toEqual([]);
+});
+afterAll(async () => {
+  await node.close();
+  rmSync(directory, { recursive: true });
+});
+
+async function listening(server: Server, address: string, wanted: number) {
+  const sockets: Socket[] = [];
+  server.on("connection", (socket) => sockets.push(socket.on("error", quiet)));
+  await once(server.listen(wanted, address), "listening");
+  const kill = (): void => {
+    server.close();
+    for (const socket of sockets) socket.destroy();
+  };
+  ends.push(kill);
+  const bound = server.address();
+  return { port: typeof bound === "object" ? (bound?.port ?? 0) : 0, kill, sockets };
+}
+
+/** True: it has answered in the agent's place. */
+type Page = (asked: IncomingMessage, answer: ServerResponse) => boolean;
+
+function inward({ headers: { authorization = "", ...rest } }: IncomingMessage) {
+  return { ...rest, [tokenHeader]: authorization.replace("Bearer ", "") };
+}
+
+async function entrance({ tls = good, address = "127.0.0.1", port = 0, page = (() => false) as Page } = {}) {
+  const seen: IncomingMessage[] = [];
+  const server = createServer(tls, (asked, answer) => {
+    seen.push(asked);
+    if (page(asked, answer)) return;
+    const passed = request({
+      socketPath,
+      path: asked.url,
+      method: asked.method,
+      headers: inward(asked),
+      agent: false,
+    });
+    passed.on("response", (came) => came.pipe(answer.writeHead(came.statusCode ?? 502, came.headers)));
+    answer.on("close", () => passed.destroy());
+    asked.pipe(passed.on("error", quiet));
+  });
+  server.on("upgrade", (asked, outer) => {
+    seen.push(asked);
+    const inner = connect(socketPath).on("error", () => outer.destroy());
+    const lines = Object.entries(inward(asked)).map(([name, value]) => `${name}: ${String(value)}\r\n`);
+    inner.write(`GET ${asked.url} HTTP/1.1\r\n${lines.join("")}\r\n`);
+    outer
+      .on("error", quiet)
+      .on("close", () => inner.destroy())
+      .pipe(inner)
+      .pipe(outer);
+  });
+  const bound = await listening(server, address, port);
+  return { ...bound, seen, url: `https://127.0.0.1:${bound.port}` };
+}
+
+type Options = NonNullable<Parameters<typeof runAgainst>[3]> & { readonly input?: string };
+const muster = (url: string, words: string, { input, ...options }: Options = {}) =>
+  runAgainst("", ["--host", url, "-n", "shop", ...words.split(" ")], input, {
+    ...options,
+    env: { ...env, ...options.env },
+  });
+
+test("commands work as the token's holder, with its host and the token in each request", async () => {
+  const { url, seen, port } = await entrance();
+  const must = async (words: string, input = ""): Promise<string> => {
+    const { code, out, errors } = await muster(url, words, { input });
+    expect(code, errors).toBe(0);
+    return out;
+  };
+  expect(await must("whoami")).toStartWith("ci is editor of shop");
+  await must("apply -f - --wait", "name: blog\nimage: web\nreplicas: 2");
+  expect(await must("events blog")).toMatch(/ ci /);
+  const much = "0123456789".repeat(100_000);
+  expect((await must("exec -i blog -- cat", much)) === much).toBe(true);
+  expect((await muster(url, "run --rm --from blog --entrypoint /job -- 4")).code).toBe(4);
+  expect((await muster(url, "exec blog -- exit 3")).code).toBe(3);
+  expect((await muster(url, "access ls")).errors).toContain("takes an operator");
+  expect(new Set(seen.map(({ headers }) => `${headers.host} ${headers.authorization}`))).toEqual(
+    new Set([`127.0.0.1:${port} Bearer ${token}`]),
+  );
+});
+
+test("cp sends and fetches archives", async () => {
+  const { url } = await entrance();
+  const bytes = Buffer.alloc(1_000_000, "some bytes");
+  writeFileSync(at("sent"), bytes);
+  expect(await muster(url, `cp ${at("sent")} web:/srv`)).toMatchObject({ code: 0 });
+  for (const { archives } of node.world.node(1).machine.all())
+    archives.set("/srv/sent", archives.get("/srv") ?? new Uint8Array());
+  expect(await muster(url, `cp web:/srv/sent ${at("back")}`)).toMatchObject({ code: 0 });
+  expect(readFileSync(at("back")).equals(bytes)).toBe(true);
+});
+
+test("port-forward leads a connection there and back", async () => {
+  const { url } = await entrance();
+  const { containers } = node.agent;
+  // Containers in memory have no ports.
+  const spy = spyOn(containers, "forward").mockImplementation((key) =>
+    containers.exec(key, {}, { args: ["cat"], env: [] }),
+  );
+  ends.push(() => spy.mockRestore());
+  const over = new AbortController();
+  const { promise: said, resolve } = Promise.withResolvers<string>();
+  const running = muster(url, "port-forward web :80", { interrupted: over.signal, wrote: resolve });
+  const socket = connect(Number(/127\.0\.0\.1:(\d+)/.exec(await said)?.[1]), "127.0.0.1");
+  socket.write("ping\n");
+  expect(String(await once(socket, "data"))).toBe("ping\n");
+  socket.destroy();
+  over.abort();
+  await running;
+});
+
+test.each(["logs -f web", "attach web"])("%s ends when its token is taken back", async (words) => {
+  const { url } = await entrance();
+  const { promise: hasBegun, resolve } = Promise.withResolvers<unknown>();
+  const attach = node.agent.containers.attach.bind(node.agent.containers);
+  const spy = spyOn(node.agent.containers, "attach").mockImplementation(async (...asked) => {
+    const begun = await attach(...asked);
+    // The client's last frame. Written to a closed socket, it would cost this entrance the agent's last words.
+    if (begun.ok) spyOn(begun.value, "closeInput").mockImplementation(async () => resolve(0));
+    return begun;
+  });
+  ends.push(() => spy.mockRestore());
+  const running = muster(url, words, {
+    env: { MUSTER_TOKEN: await tokenFor("brief --role editor") },
+    wrote: resolve,
+  });
+  await hasBegun;
+  await node.muster("access rm brief");
+  const { code, errors } = await running;
+  expect([code === 0, errors]).toEqual([false, expect.stringContaining("the token is not accepted")]);
+});
+
+test("a context and $MUSTER_HOST name it too, and the file of contexts has no token", async () => {
+  const { url } = await entrance();
+  const run = (words: string, more = {}) =>
+    runAgainst("", words.split(" "), "", { env: { ...env, ...more } });
+  expect((await run(`context add prod ${url} ssh://n1`)).errors).toContain("alone in its context");
+  await run(`context add prod ${url}/`);
+  expect(readFileSync(at("home/.config/muster/contexts.yaml"), "utf8")).toBe(
+    `contexts:\n  prod:\n    - ${url}\n`,
+  );
+  expect((await run("--context prod whoami")).out).toStartWith("ci is");
+  expect((await run("whoami", { MUSTER_HOST: url.toUpperCase() })).out).toStartWith("ci is");
+});
+
+test("what is wrong on this side is said before anything is sent", async () => {
+  const { url, sockets } = await entrance();
+  const cases: readonly (readonly [string, string, Options["env"], string])[] = [
+    [url.replace("https", "http"), "ps", {}, `nothing was sent: say ${url}`],
+    [url.replace("//", `//${token}@`), "ps", {}, "no user, path or token"],
+    [`${url}/#${token}`, "ps", {}, "no user, path or token"],
+    [url, "ps", { MUSTER_TOKEN: undefined }, "$MUSTER_TOKEN is not set"],
+    [url, "ps", { MUSTER_TOKEN: "" }, "is empty"],
+    [url, "ps", { MUSTER_TOKEN: token.slice(0, -2) }, "has 69 characters in place of 71"],
+    [url, "ps", { MUSTER_TOKEN: `"${token}"` }, "more than the token"],
+    [url, "ps", { MUSTER_TOKEN: `${token}\nci is editor` }, "more than the token"],
+    [url, "ps", { SSL_CERT_FILE: at("none") }, "cannot be read"],
+    [url, "ps", { NODE_EXTRA_CA_CERTS: at("good.key") }, "has no certificate"],
+    ...["down", "image prune", "doctor", "backup -"].map(
+      (words) => [url, words, {}, "needs one certain machine"] as const,
+    ),
+  ];
+  for (const [host, words, more, said] of cases) {
+    const { code, errors } = await muster(host, words, { env: more ?? {} });
+    expect([code, errors]).toEqual([2, expect.stringContaining(said)]);
+    expect(errors).not.toContain(token.slice(10, 30));
+  }
+  expect(sockets).toEqual([]);
+});
+
+test("a token with a line break works with a note, and a wrong one says what helps", async () => {
+  const { url } = await entrance();
+  expect(await muster(url, "ps", { env: { MUSTER_TOKEN: `\ufeff${token}\r\n` } })).toMatchObject({
+    code: 0,
+    errors: expect.stringContaining("has a line break"),
+  });
+  for (const words of ["ps", "exec web -- cat", "logs -f web"])
+    expect((await muster(url, words, { env: { MUSTER_TOKEN: `muster_${"0".repeat(64)}` } })).errors).toMatch(
+      /does not accept \$MUSTER_TOKEN.*\nnext: .*muster access add NAME/,
+    );
+});
+
+test("a server without a trusted certificate for the name is sent no request", async () => {
+  const [right, wrong] = [await entrance(), await entrance({ tls: other })];
+  const plain = await listening(
+    createPlainServer((socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n")),
+    "127.0.0.1",
+    0,
+  );
+  for (const [url, file, said] of [
+    [right.url, "", "of no authority that this computer trusts"],
+    [wrong.url, at("other.crt"), "is not for 127.0.0.1"],
+    [`https://127.0.0.1:${plain.port}`, "", "and no TLS"],
+  ] as const)
+    expect(await muster(url, "ps", { env: { SSL_CERT_FILE: file } })).toMatchObject({
+      code: 3,
+      errors: expect.stringContaining(said),
+    });
+  const named = await entrance({ tls: other });
+  const client = clientOf(named.port, ["127.0.0.1"], { SSL_CERT_FILE: at("other.crt") });
+  await expect(client.self()).rejects.toThrow("is not for fleet.test");
+  expect([...right.seen, ...wrong.seen, ...named.seen]).toEqual([]);
+  expect(
+    (await muster(right.url, "ps", { env: { SSL_CERT_FILE: "", NODE_EXTRA_CA_CERTS: at("good.crt") } })).code,
+  ).toBe(0);
+});
+
+test.each([
+  [502, "the API behind it does not answer"],
+  [503, "the API behind it does not answer"],
+  [404, "muster add ui host=127.0.0.1"],
+  [401, "a proxy at"],
+  [307, "a redirect"],
+])("a proxy's page with %d is named, at the first request and at a later one", async (status, said) => {
+  const elsewhere = await entrance();
+  for (const spared of ["", "/v1/self"]) {
+    const page: Page = ({ url }, answer) =>
+      url !== spared && Boolean(answer.writeHead(status, { location: elsewhere.url }).end("<html>No</html>"));
+    const { url } = await entrance({ page });
+    for (const words of ["ps", "logs -f web", "restart web/0"])
+      expect((await muster(url, words)).errors).toContain(said);
+  }
+  expect(elsewhere.sockets).toEqual([]);
+});
+
+function clientOf(port: number, addresses: readonly string[], more = {}): MusterClient {
+  const over = new AbortController();
+  const ways = new HttpsWays(
+    { scheme: "https", url: `https://fleet.test:${port}`, name: "fleet.test", port },
+    { env: { ...env, ...more }, signal: over.signal, note: quiet, addressesOf: async () => addresses },
+  );
+  ends.push(() => {
+    over.abort();
+    return ways.close();
+  });
+  return new MusterClient(ways);
+}
+
+const web = { namespace: "shop", name: "web" };
+
+test("addresses that are dead, silent, or have a wrong certificate or no API are passed over", async () => {
+  let openToSilent: number | undefined;
+  const { port } = await entrance({
+    page: () => {
+      openToSilent ??= silentSockets.filter(
+        ({ readableEnded, destroyed }) => !readableEnded && !destroyed,
+      ).length;
+      return false;
+    },
+  });
+  (await entrance({ address: "127.0.0.2", port })).kill();
+  const silent = createPlainServer((socket) => socket.resume());
+  const { sockets: silentSockets } = await listening(silent, "127.0.0.3", port);
+  await entrance({ address: "127.0.0.4", port, tls: other });
+  await entrance({
+    address: "127.0.0.5",
+    port,
+    page: (_asked, answer) => Boolean(answer.writeHead(503).end()),
+  });
+  const hosts = (...last: number[]) => last.map((one) => `127.0.0.${one}`);
+  expect(await clientOf(port, hosts(2, 3, 4, 5, 1)).self()).toMatchObject({ caller: "ci" });
+  // The client went on to the last address while its attempt at the silent one had not timed out.
+  expect(openToSilent).toBe(1);
+  await expect(clientOf(port, hosts(2, 4, 5)).self()).rejects.toMatchObject({
+    problem: {
+      places: ["was refused", "no authority", "503"].map((words) => ({
+        message: expect.stringContaining(words),
+      })),
+    },
+  });
+});
+
+test("a write goes to the next address only with its request id, and a watch goes on there", async () => {
+  const page: Page = ({ method, url, socket }) =>
+    method !== "GET" && url !== "/v1/watch" && Boolean(socket.destroy());
+  const first = await entrance({ page });
+  const second = await entrance({ address: "127.0.0.2", port: first.port });
+  const client = () => clientOf(first.port, ["127.0.0.1", "127.0.0.2"]);
+  const writesAt = ({ seen }: typeof first) =>
+    seen.filter(({ method }) => method !== "GET").map(({ headers }) => headers["idempotency-key"]);
+  await client().scale(web, 1);
+  const id = defined(writesAt(first)[0], "a request id");
+  expect(writesAt(second)).toEqual([id]);
+  await expect(client().restartReplica(web, 0)).rejects.toMatchObject({
+    problem: { next: expect.stringContaining("may have been done") },
+  });
+  await expect(client().removeVolume(web, "data")).rejects.toThrow("broke off");
+  expect([...writesAt(first), ...writesAt(second)].filter((one) => one !== id)).toHaveLength(2);
+
+  const over = new AbortController();
+  let synced = 0;
+  for await (const line of watchFleet(client(), { kinds: ["deployment"] }, { signal: over.signal }))
+    if ("synced" in line) (++synced === 1 ? first.kill : () => over.abort())();
+  expect(second.seen.at(-1)?.url).toBe("/v1/watch");
+});

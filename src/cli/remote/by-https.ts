@@ -1,0 +1,55 @@
+/** One command's way to the API at a fleet's entrance. No machine can be named there, and none has a shell. */
+import { defined } from "../../model/assert.ts";
+import type { HttpsHost } from "../../client/https/https-host.ts";
+import type { HttpsWays } from "../../client/https/https-ways.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import type { Ways } from "../../client/ways.ts";
+import type { CliContext, Remote } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+
+export function notByHttps(command: string, { url }: HttpsHost): Error {
+  return usageFailure(
+    `${command} needs one certain machine, and ${url} leads to any of them; nothing was changed`,
+    "run it on the machine, or name that: --host ssh://MACHINE",
+  );
+}
+
+export function remoteByHttps(
+  host: HttpsHost,
+  { isQuiet, isOfOne }: { readonly isQuiet: boolean; readonly isOfOne: boolean },
+  { env, console }: CliContext,
+): Remote {
+  const ended = new AbortController();
+  const signal = AbortSignal.any([console.interrupted, ended.signal]);
+  let told = Promise.resolve();
+  let mayTell = !isQuiet;
+  const note = (line: string): void => {
+    if (mayTell) told = told.then(() => console.complain(`${line}\n`)).catch(() => {});
+  };
+  let made: HttpsWays | undefined;
+  const ways: Ways = {
+    get count() {
+      return made?.count ?? 1;
+    },
+    async open() {
+      // Other commands start faster without TLS.
+      const loaded = await import("../../client/https/https-ways.ts");
+      if (made === undefined && isOfOne)
+        note(`note: this is about whichever machine ${host.url} leads to; --host ssh://MACHINE names one`);
+      made ??= new loaded.HttpsWays(host, { env, signal, note });
+      return made.open();
+    },
+    passOver: (way) => made?.passOver(way),
+    unreachable: (way, cause) => defined(made, "the ways of an open way").unreachable(way, cause),
+  };
+  return {
+    client: new MusterClient(ways, console.interrupted),
+    ask: ({ words }) => Promise.reject(notByHttps(words[0] ?? "this", host)),
+    isOpen: () => made?.isOpen === true,
+    keepOffTerminal: () => void (mayTell = false),
+    async close() {
+      ended.abort();
+      await Promise.all([made?.close(), told]);
+    },
+  };
+}

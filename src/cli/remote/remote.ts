@@ -1,0 +1,143 @@
+/** One command's way to other machines: what it may do there, its forwardings, and what it tells about them. */
+import { AgentUnreachable } from "../../client/failures.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import { loginWords, type Host } from "../../client/ssh/host.ts";
+import { SshWays } from "../../client/ssh/ssh-ways.ts";
+import { openForwarding } from "../../client/ssh/forwarding.ts";
+import { askFarMuster } from "../../client/ssh/far-muster.ts";
+import { logIn } from "../../client/ssh/login.ts";
+import { withoutUnseen } from "../../model/unseen.ts";
+import type { CliContext, Remote } from "../terminal/console.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { isHttps, type AnyHost } from "./any-host.ts";
+import { notByHttps, remoteByHttps } from "./by-https.ts";
+import { ContextFleet } from "./context-fleet.ts";
+import { localContext } from "./contexts-file.ts";
+import { destinationOf, type AgentFlags, type Destination } from "./destination.ts";
+import { FailedHosts } from "./failed-hosts.ts";
+import { reachOf } from "../../client/reach.ts";
+
+/**
+ * Before the command begins; undefined when it is for the agent of this machine. Throws CommandFailure when the command cannot
+ * go where it is sent. Nothing connects before the first request.
+ */
+export function remoteFor(
+  words: readonly string[],
+  flags: AgentFlags & { readonly json?: true },
+  context: CliContext,
+): { readonly remote?: Remote; readonly typed?: string | undefined } {
+  const { reach, command } = reachOf(words);
+  if (reach === "nobody") {
+    const isOfLab = command === "lab" || command === "chaos";
+    if (isOfLab && (flags.host !== undefined || (flags.context ?? localContext) !== localContext))
+      throw usageFailure(
+        `muster ${command} works on the computer that runs it`,
+        "leave out --host and --context",
+      );
+    return {};
+  }
+  const destination = destinationOf(flags, context.env);
+  const { hosts, typed } = destination;
+  const [first] = hosts;
+  if (first === undefined) return { typed };
+  if (reach === "here") throw notFromHere(command, first, destination);
+  if (isHttps(first) && (reach === "named-machine" || words[0] === "backup" || words[0] === "doctor"))
+    throw notByHttps(command || "backup", first);
+  if (reach === "named-machine" && hosts.length > 1)
+    throw usageFailure(
+      `${command} is for one machine, and the context ${destination.context} has ${hosts.length}; nothing was changed`,
+      `name the machine${typed === undefined ? "" : " in place of --context"}: ${hosts.map(({ url }) => `--host ${url}`).join(", or ")}`,
+    );
+  // A script that stops and starts its own machine must not take another one out of its fleet.
+  if (command === "down" && destination.isCurrent === true)
+    throw usageFailure(
+      `muster down ends an agent, and only ${destination.source} names another machine; nothing was changed`,
+      `name the machine: --host ${first.url}; or this one, with --context ${localContext}`,
+    );
+  // Completion runs at a key, in the middle of a line.
+  const mayPrompt = words[0] !== "completion";
+  const isQuiet = flags.json === true || !mayPrompt;
+  const manner = { mayPrompt, isQuiet, isOfOne: reach !== "fleet" };
+  if (isHttps(first)) return { typed, remote: remoteByHttps(first, manner, context) };
+  const machines = hosts.flatMap((host) => (isHttps(host) ? [] : [host]));
+  return { typed, remote: remoteTo(machines, destination.context, manner, context) };
+}
+
+function notFromHere(command: string, host: AnyHost, { source, hosts }: Destination): Error {
+  const ssh = hosts.length === 1 && !isHttps(host) ? loginWords(host) : "ssh MACHINE";
+  return usageFailure(
+    `muster ${command} works on the computer that runs it, and ${source} names another one; nothing was changed`,
+    `run it there: ${ssh} sudo muster ${command}; or here, with --context ${localContext}`,
+  );
+}
+
+interface Manner {
+  readonly mayPrompt: boolean;
+  /** Programs read standard error. */
+  readonly isQuiet: boolean;
+  /** The command is about the machine that answers. */
+  readonly isOfOne: boolean;
+}
+
+function remoteTo(
+  hosts: readonly Host[],
+  name: string | undefined,
+  { mayPrompt, isQuiet, isOfOne }: Manner,
+  { env, console }: CliContext,
+): Remote {
+  const ended = new AbortController();
+  const signal = AbortSignal.any([console.interrupted, ended.signal]);
+  let told = Promise.resolve();
+  let hasTerminal = true;
+  const tell = (line: string): void => {
+    if (!hasTerminal) return;
+    told = told.then(() => console.complain(withoutUnseen(`${line}\n`))).catch(() => {});
+  };
+  const note = isQuiet ? () => {} : tell;
+  const hasOthers = hosts.length > 1;
+  const failedHosts = hasOthers ? new FailedHosts(env) : undefined;
+  const fleet = hasOthers && name !== undefined ? new ContextFleet(env, name) : undefined;
+  const options = { env, signal, mayPrompt, hasOthers, tell: note };
+  const ways = new SshWays(failedHosts?.inOrder(hosts) ?? hosts, {
+    staysWithFirst: isOfOne,
+    async openForwarding(host) {
+      const forwarding = await openForwarding(host, options);
+      const problem = fleet?.refusalOf(forwarding);
+      if (problem === undefined) return forwarding;
+      await forwarding.close();
+      throw new AgentUnreachable(problem);
+    },
+    onFailure(url) {
+      // Ctrl-C ends ssh, too.
+      if (!signal.aborted) failedHosts?.failed(url);
+    },
+    onOpen(url, passed) {
+      failedHosts?.answered(url);
+      for (const { message } of passed) note(`note: ${message}; going on with ${url}`);
+      if (isOfOne && hasOthers)
+        tell(`note: this is about ${url}, one of the machines of ${name}; --host names another`);
+    },
+  });
+  return {
+    client: new MusterClient(ways, console.interrupted),
+    async ask(command) {
+      const [only] = hosts;
+      if (only === undefined || hasOthers || ways.isOpen) {
+        const forwarding = await ways.open();
+        return askFarMuster(forwarding, forwarding.far, command);
+      }
+      // No machine has to be chosen, so no agent has to run.
+      const login = await logIn(only, options);
+      return askFarMuster(login, only, command).finally(() => login.close());
+    },
+    isOpen: () => ways.isOpen,
+    keepOffTerminal() {
+      hasTerminal = false;
+      options.mayPrompt = false;
+    },
+    async close() {
+      ended.abort();
+      await Promise.all([ways.close(), told]);
+    },
+  };
+}

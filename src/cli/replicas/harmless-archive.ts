@@ -1,0 +1,83 @@
+/**
+ * What a container may not choose for the machine of whoever copies out of it: live devices and pipes, and programs that
+ * run with the rights of their owner. The former are left out, the latter lose the bits for it.
+ */
+import { ArchiveError, displayName, TarReader, type TarEntry, type TarSink } from "../../linux/tar-reader.ts";
+import { tarEnd, tarHeader, tarPadding } from "../../linux/tar-writer.ts";
+import { CommandFailure } from "../../client/failures.ts";
+
+/** Names as a person should see them. */
+export interface Disarmed {
+  readonly leftOut: string[];
+  readonly withoutRights: string[];
+}
+
+/** set-user-id and set-group-id; on a directory the latter only says whose its files are. */
+const rightsBits = 0o6000;
+
+/** The same archive without them. `disarmed` is filled while it is read. */
+export async function* disarm(
+  archive: AsyncIterable<Uint8Array>,
+  disarmed: Disarmed,
+): AsyncGenerator<Uint8Array> {
+  const filter = new Filter(disarmed);
+  const reader = new TarReader(filter);
+  for await (const chunk of archive) {
+    orRefuse(() => reader.push(chunk));
+    yield filter.take();
+  }
+  orRefuse(() => reader.end());
+  yield tarEnd;
+}
+
+function orRefuse(read: () => void): void {
+  try {
+    read();
+  } catch (error) {
+    if (!(error instanceof ArchiveError)) throw error;
+    const where = error.entry === "" ? "" : ` at ${displayName(error.entry)}`;
+    throw new CommandFailure({
+      code: "invalid-request",
+      message: `what came is no archive to unpack${where}: ${error.message}`,
+    });
+  }
+}
+
+class Filter implements TarSink {
+  readonly #disarmed: Disarmed;
+  /** As the archive has them: later names of the same file point to the first. */
+  readonly #leftOut = new Set<string>();
+  readonly #chunks: Uint8Array[] = [];
+  #sizeBytes = 0;
+
+  constructor(disarmed: Disarmed) {
+    this.#disarmed = disarmed;
+  }
+
+  /** What was let through since the last time: one piece, as headers are small. */
+  take(): Uint8Array {
+    return Buffer.concat(this.#chunks.splice(0));
+  }
+
+  entry(entry: TarEntry): void {
+    this.#sizeBytes = entry.sizeBytes;
+    const isSpecial = ["character-device", "block-device", "fifo"].includes(entry.kind);
+    if (isSpecial || (entry.kind === "hard-link" && this.#leftOut.has(entry.linkPath))) {
+      this.#leftOut.add(entry.path);
+      this.#disarmed.leftOut.push(displayName(entry.path));
+      return;
+    }
+    const hasRights = entry.kind === "file" && (entry.mode & rightsBits) !== 0;
+    if (hasRights) this.#disarmed.withoutRights.push(displayName(entry.path));
+    const mode = hasRights ? entry.mode & ~rightsBits : entry.mode;
+    this.#chunks.push(tarHeader({ ...entry, mode, mtimeMs: Number(entry.mtimeNs / 1_000_000n) }));
+  }
+
+  data(chunk: Uint8Array): void {
+    this.#chunks.push(chunk);
+  }
+
+  entryEnd(): void {
+    this.#chunks.push(tarPadding(this.#sizeBytes));
+  }
+}

@@ -1,0 +1,160 @@
+/** The caller's end of a copy: the machine's own tar, and what it unpacked moved to its place. */
+import {
+  existsSync,
+  lstatSync,
+  mkdtempSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  statSync,
+  unlinkSync,
+} from "node:fs";
+import { basename, dirname, join, resolve } from "node:path";
+import { runProgram } from "../../linux/run-program.ts";
+import { CommandFailure } from "../../client/failures.ts";
+import { disarm, type Disarmed } from "./harmless-archive.ts";
+import { inDirectory, withoutLinksAbove } from "./typed-path.ts";
+
+/** A local file or directory as an archive with one first name; `DIR/.` is what is in it. */
+export function packLocal(path: string): ReadableStream<Uint8Array> {
+  const isContents = path === "." || path.endsWith("/.");
+  if (!existsSync(path)) throw failure(`there is no ${path}`);
+  const whole = resolve(withoutLinksAbove(path));
+  const [directory, name] = isContents ? [whole, "."] : [dirname(whole), basename(whole)];
+  const child = Bun.spawn(
+    ["tar", "--create", "--file=-", "--numeric-owner", `--directory=${directory}`, "--", name],
+    { stdio: ["ignore", "pipe", "pipe"] },
+  );
+  const complaint = new Response(child.stderr).text();
+  const reader = child.stdout.getReader();
+  return new ReadableStream<Uint8Array>({
+    async pull(controller) {
+      const { done, value } = await reader.read();
+      if (!done) controller.enqueue(value);
+      else if ((await child.exited) === 0) controller.close();
+      else controller.error(failure(`tar could not read all of ${path}: ${(await complaint).trim()}`));
+    },
+    cancel() {
+      child.kill("SIGKILL");
+    },
+  });
+}
+
+export interface Unpacked extends Disarmed {
+  /** Of the archive that came. */
+  readonly bytes: number;
+}
+
+/**
+ * Unpacks an archive with one first name: into `path` when that is a directory, else under the name `path`.
+ * With `isContents` it is what is in the archive's directory that goes into the one at `path`.
+ * It is unpacked aside and moved when it is whole.
+ * A container may have chosen all that is in the archive, and in what an earlier copy left at `path`: so no link is
+ * written through.
+ */
+export async function unpackLocal(
+  archive: AsyncIterable<Uint8Array>,
+  path: string,
+  { isContents }: { readonly isContents: boolean },
+): Promise<Unpacked> {
+  const place = withoutLinksAbove(path);
+  const isDirectory = isDirectoryAt(place);
+  if (!isDirectory && path.endsWith("/")) throw failure(`there is no directory ${path}`);
+  // With a slash at the end it is the directory that is looked at.
+  if (isDirectory && lstatSync(place).isSymbolicLink())
+    throw new CommandFailure({
+      code: "conflict",
+      message: `${path} is a link, and may be one that an earlier copy brought`,
+      next: `write ${path}/ to copy into the directory that it leads to, or remove the link`,
+    });
+  const parent = isDirectory ? place : dirname(place);
+  if (!isDirectoryAt(parent)) throw failure(`there is no directory ${parent}`);
+  const disarmed: Disarmed = { leftOut: [], withoutRights: [] };
+  const counted = { bytes: 0 };
+  await inDirectory(
+    parent,
+    async (directory) => {
+      const aside = mkdtempSync(join(directory, ".muster-cp-"));
+      try {
+        await unpackInto(disarm(count(archive, counted), disarmed), aside);
+        const [name, ...others] = readdirSync(aside, { encoding: "buffer" });
+        if (others.length > 0) throw failure("the archive is not of one file or directory");
+        if (name === undefined && disarmed.leftOut.length === 0) throw failure("the archive is empty");
+        if (name === undefined) return;
+        const from = below(aside, name);
+        if (isDirectory && isContents) await merge(from, directory, path);
+        else await settle(from, directory, isDirectory ? name : Buffer.from(basename(place)));
+      } finally {
+        rmSync(aside, { recursive: true, force: true });
+      }
+    },
+    isDirectory,
+  );
+  return { ...disarmed, ...counted };
+}
+
+async function* count(
+  archive: AsyncIterable<Uint8Array>,
+  counted: { bytes: number },
+): AsyncGenerator<Uint8Array> {
+  for await (const chunk of archive) {
+    counted.bytes += chunk.length;
+    yield chunk;
+  }
+}
+
+async function unpackInto(archive: AsyncIterable<Uint8Array>, directory: string): Promise<void> {
+  const child = Bun.spawn(["tar", "--extract", "--file=-", "--numeric-owner", `--directory=${directory}`], {
+    stdio: ["pipe", "ignore", "pipe"],
+  });
+  const complaint = new Response(child.stderr).text();
+  for await (const chunk of archive) {
+    child.stdin.write(chunk);
+    await child.stdin.flush();
+  }
+  await child.stdin.end();
+  if ((await child.exited) !== 0) throw failure(`tar could not unpack: ${(await complaint).trim()}`);
+}
+
+/**
+ * Puts one thing under a name in a directory. A directory that is there keeps its owner and mode and takes what is in the
+ * new one; anything else, links above all, is replaced. Names are bytes, which need not be UTF-8.
+ */
+async function settle(from: Buffer, directory: string, name: Buffer): Promise<void> {
+  const to = below(directory, name);
+  const there = lstatSync(to, { throwIfNoEntry: false });
+  if (there?.isDirectory() === true) return inDirectory(to, (inner) => merge(from, inner, name.toString()));
+  if (there !== undefined && lstatSync(from).isDirectory()) unlinkSync(to);
+  try {
+    renameSync(from, to);
+  } catch (error) {
+    // Another file system is mounted there.
+    if (!(error instanceof Error && "code" in error && error.code === "EXDEV")) throw error;
+    rmSync(to, { force: true });
+    await copyWhole(from.toString(), to.toString());
+  }
+}
+
+/** `shown` is what the directory is called. */
+async function merge(from: Buffer, directory: string, shown: string): Promise<void> {
+  if (!lstatSync(from).isDirectory()) throw failure(`${shown} is a directory, and what is copied is not`);
+  for (const name of readdirSync(from, { encoding: "buffer" }))
+    await settle(below(from, name), directory, name);
+}
+
+async function copyWhole(from: string, to: string): Promise<void> {
+  const { exitCode, stderr } = await runProgram(["cp", "--archive", "--no-target-directory", "--", from, to]);
+  if (exitCode !== 0) throw failure(stderr.trim());
+}
+
+function below(directory: Buffer | string, name: Buffer): Buffer {
+  return Buffer.concat([Buffer.from(directory), Buffer.from("/"), name]);
+}
+
+function isDirectoryAt(path: string): boolean {
+  return statSync(path, { throwIfNoEntry: false })?.isDirectory() ?? false;
+}
+
+function failure(message: string): CommandFailure {
+  return new CommandFailure({ code: "invalid-request", message });
+}

@@ -1,0 +1,137 @@
+import { withoutUnseen } from "../../model/unseen.ts";
+import { ProblemError, withNext } from "../../model/problem.ts";
+import type { Outcome } from "../../model/outcome.ts";
+import type { DeploymentKey, LogQuery, ReplicaLogLine } from "../../node/node-api.ts";
+import { followLogsOfAll, tellLogsOf, type SharedLogQuery } from "../../client/streams/logs-of-all.ts";
+import { parseVersion } from "../../manifest/fields.ts";
+import { allOf, allOption, nameUnlessAll } from "../deployments/all-of-namespace.ts";
+import type { CliContext } from "../terminal/console.ts";
+import { SeveralFailures, usageFailure } from "../terminal/failure.ts";
+import { flag, parseCount } from "../terminal/flags.ts";
+import { connect, type AgentFlags, type Program } from "../root.ts";
+import { parseSince } from "./since.ts";
+import { GatheredOutput } from "../terminal/gathered-output.ts";
+import { replicaTarget } from "../terminal/target.ts";
+
+interface LogFlags extends AgentFlags {
+  readonly namespace: string;
+  readonly json?: true;
+  readonly timestamps?: true;
+  readonly follow?: true;
+  readonly container?: string;
+  readonly previous?: true;
+  readonly ofVersion?: number;
+  readonly run?: number;
+}
+
+export function registerLogs(program: Program, context: CliContext): void {
+  program
+    .command("logs")
+    .argument("[name]", "NAME or NAME/REPLICA, a namespace may stand before it")
+    .option(...allOption)
+    .option("-c, --container <name>", "of this container of each replica (default: the first)")
+    .option("-f, --follow", "go on with what is written next")
+    .option("-p, --previous", "the last lines of the run that failed last, also of a replica that is gone")
+    .option(
+      "--of-version <number>",
+      "with --previous: of this version, as the history numbers them",
+      flag(parseVersion),
+    )
+    .option("--run <number>", "of a job: of this run (default: the newest)", flag(parseCount))
+    .option("--since <time>", "only what was written since: 10m ago, or 2026-01-31T12:00:00Z", flag(since))
+    .option("--tail <lines>", "only the last so many lines", flag(parseCount))
+    .option("-t, --timestamps", "put the time before each line")
+    .action(async (given, options, command) => {
+      const flags = command.optsWithGlobals();
+      const name = nameUnlessAll(given, flags);
+      if (options.ofVersion !== undefined && options.previous !== true)
+        throw usageFailure("--of-version chooses among previous runs", "add --previous");
+      if (options.previous === true && (options.follow === true || name === undefined))
+        throw usageFailure("--previous shows one run that has ended", "leave out --follow and --all");
+      if (options.run !== undefined && (options.previous === true || name === undefined))
+        throw usageFailure("--run names one run of one job", "leave out --previous and --all");
+      const query = {
+        signal: context.console.interrupted,
+        ...(options.tail === undefined ? {} : { tail: options.tail }),
+        ...(options.since === undefined ? {} : { sinceMs: options.since }),
+      };
+      if (name === undefined) await showAll(context, query, flags);
+      else await showOne(context, name, { query, flags });
+    });
+}
+
+async function showOne(
+  context: CliContext,
+  name: string,
+  { query, flags }: { readonly query: SharedLogQuery; readonly flags: LogFlags },
+): Promise<void> {
+  const { key, replica } = replicaTarget(name, flags.namespace);
+  const which: LogQuery = {
+    ...query,
+    follow: flags.follow === true,
+    ...(replica === undefined ? {} : { replica }),
+    ...(flags.container === undefined ? {} : { container: flags.container }),
+    ...(flags.previous === undefined ? {} : { previous: true }),
+    ...(flags.ofVersion === undefined ? {} : { version: flags.ofVersion }),
+    ...(flags.run === undefined ? {} : { run: flags.run }),
+  };
+  const output = new GatheredOutput(context.console);
+  try {
+    for await (const line of connect(flags, context).logs(key, which))
+      if (line.isNote === true && flags.json !== true) {
+        await output.end();
+        await context.console.complain(`note: ${withoutUnseen(line.text)}\n`);
+      } else
+        await output.add(
+          flags.json === true
+            ? `${JSON.stringify(line)}\n`
+            : textOf(line, flags, replica === undefined ? key : undefined),
+        );
+  } catch (error) {
+    throw withDockersMeaning(error, flags.namespace);
+  }
+  await output.end();
+}
+
+async function showAll(context: CliContext, query: SharedLogQuery, flags: LogFlags): Promise<void> {
+  if (flags.container !== undefined)
+    throw usageFailure("--container needs a deployment", "name one in place of --all");
+  const client = connect(flags, context);
+  const output = new GatheredOutput(context.console);
+  const tell = ({ namespace, name }: DeploymentKey, line: ReplicaLogLine): Promise<void> =>
+    output.add(
+      flags.json === true
+        ? `${JSON.stringify({ namespace, name, ...line })}\n`
+        : textOf(line, flags, { namespace, name }),
+    );
+  if (flags.follow === true) {
+    await followLogsOfAll(client, flags.namespace, { query, tell });
+    await output.end();
+    return;
+  }
+  const failures = await tellLogsOf(client, await allOf(client, flags.namespace), { query, tell });
+  await output.end();
+  if (failures.length > 0) throw new SeveralFailures(failures);
+}
+
+/** `whose`: of which deployment, where that is not said by the command. */
+function textOf(
+  { atMs, replica, text }: ReplicaLogLine,
+  { timestamps }: LogFlags,
+  whose: DeploymentKey | undefined,
+): string {
+  const time = timestamps === true ? `${new Date(atMs).toISOString()} ` : "";
+  return `${time}${whose === undefined ? "" : `${whose.name}/${replica} | `}${text}\n`;
+}
+
+/** Docker's `-n 20` asks for lines; here it names a namespace that nobody has. */
+function withDockersMeaning(error: unknown, namespace: string): unknown {
+  if (!(error instanceof ProblemError) || error.problem.code !== "not-found" || !/^\d+$/.test(namespace))
+    return error;
+  const next = `-n is the namespace here; --tail ${namespace} shows the last lines`;
+  return new ProblemError(withNext(error.problem, next), { cause: error });
+}
+
+function since(text: string): Outcome<number, string> {
+  return parseSince(text, Date.now());
+}

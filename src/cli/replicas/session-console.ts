@@ -1,0 +1,111 @@
+/** Joins a session with a program to the caller's console, until the program ends or the caller lets go. */
+import { ProblemError } from "../../model/problem.ts";
+import type { ExecSession } from "../../ports/container-runtime.ts";
+import type { CliContext, ConsoleTerminal } from "../terminal/console.ts";
+import { RunFailure, usageFailure } from "../terminal/failure.ts";
+
+export interface Attendance {
+  /** Undefined: the program has none, or the caller has none. */
+  readonly terminal: ConsoleTerminal | undefined;
+  readonly passesInput: boolean;
+  /** Typed after each other, they end the session and leave the program alone. */
+  readonly detachKeys: readonly number[];
+  /** Called when all of the input has been sent. */
+  readonly onInputEnd?: () => void;
+}
+
+export type Departure =
+  | { readonly kind: "ended"; readonly exitCode: number }
+  | { readonly kind: "detached" }
+  | { readonly kind: "interrupted" };
+
+export async function attend(
+  session: ExecSession,
+  { console }: CliContext,
+  { terminal, passesInput, detachKeys, onInputEnd }: Attendance,
+): Promise<Departure> {
+  const undo: (() => void)[] = [];
+  const left: { isDetached: boolean; inputFailure?: Error } = { isDetached: false };
+  const interrupt = (): void => session.kill();
+  console.interrupted.addEventListener("abort", interrupt, { once: true });
+  if (console.interrupted.aborted) interrupt();
+  undo.push(() => console.interrupted.removeEventListener("abort", interrupt));
+  if (terminal !== undefined) {
+    if (passesInput) undo.push(terminal.raw());
+    undo.push(
+      terminal.onResize(() => {
+        const { columns, rows } = terminal.size();
+        session.resize(columns, rows);
+      }),
+    );
+  }
+  const detach = (): void => {
+    left.isDetached = true;
+    session.kill();
+  };
+  const abortInput = (error: unknown): void => {
+    const reason = error instanceof Error ? error.message : String(error);
+    left.inputFailure = usageFailure(`standard input cannot be read: ${reason}`);
+    session.kill();
+  };
+  try {
+    // Not awaited: input may never end, and the program's end is what counts.
+    if (passesInput)
+      passInput(session, beforeKeys(console.input(), detachKeys, detach)).then(onInputEnd, abortInput);
+    else await session.closeInput();
+    for await (const { stream, data } of session.output)
+      await (stream === "stdout" ? console.write(data) : console.complain(data));
+    return { kind: "ended", exitCode: await session.exitCode };
+  } catch (error) {
+    if (left.isDetached) return { kind: "detached" };
+    if (console.interrupted.aborted) return { kind: "interrupted" };
+    throw left.inputFailure ?? error;
+  } finally {
+    for (const step of undo.toReversed()) step();
+  }
+}
+
+/** Turns the failure of a session that had begun into exit code 125. */
+export function failAsBroken(error: unknown): never {
+  if (!(error instanceof ProblemError)) throw error;
+  const message = `the connection broke, so output may be missing: ${error.problem.message}`;
+  throw new RunFailure(new ProblemError({ ...error.problem, message }, { cause: error }));
+}
+
+async function passInput(session: ExecSession, input: AsyncIterable<Uint8Array>): Promise<void> {
+  for await (const data of input) await session.write(data);
+  await session.closeInput();
+}
+
+/** The input until `keys` come after each other in it, also across its pieces; then `found` is called. */
+export async function* beforeKeys(
+  input: AsyncIterable<Uint8Array>,
+  keys: readonly number[],
+  found: () => void,
+): AsyncGenerator<Uint8Array> {
+  const [first] = keys;
+  let matched = 0;
+  for await (const piece of input) {
+    // Nearly all of it, a file that is piped in above all.
+    if (first === undefined || (matched === 0 && !piece.includes(first))) {
+      yield piece;
+      continue;
+    }
+    const passed: number[] = [];
+    for (const byte of piece) {
+      if (byte === keys[matched]) {
+        matched += 1;
+        if (matched < keys.length) continue;
+        yield Uint8Array.from(passed);
+        found();
+        return;
+      }
+      // What looked like the keys was meant for the program.
+      passed.push(...keys.slice(0, matched));
+      matched = byte === first ? 1 : 0;
+      if (matched === 0) passed.push(byte);
+    }
+    if (passed.length > 0) yield Uint8Array.from(passed);
+  }
+  if (matched > 0) yield Uint8Array.from(keys.slice(0, matched));
+}

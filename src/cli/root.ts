@@ -1,0 +1,136 @@
+/** The program without its commands: the options that all of them share. */
+import { Command } from "@commander-js/extra-typings";
+import type { Option } from "commander";
+import { join, resolve } from "node:path";
+import { namespaceDefault } from "../model/declaration.ts";
+import { ok, refused, type Outcome } from "../model/outcome.ts";
+import { MusterClient } from "../client/muster-client.ts";
+import { socketForUser } from "../client/own-socket.ts";
+import { withEscapes } from "../manifest/plain-text.ts";
+import { withoutUnseen } from "../model/unseen.ts";
+import type { AgentFlags } from "./remote/destination.ts";
+import type { CliContext } from "./terminal/console.ts";
+import { formatSpan } from "../manifest/quantity.ts";
+import { usageFailure } from "./terminal/failure.ts";
+import { flag } from "./terminal/flags.ts";
+import { parseAskedName } from "./terminal/target.ts";
+import { commit, version } from "./version.ts";
+
+export type Program = ReturnType<typeof createRoot>;
+
+export type { AgentFlags };
+
+/** The environment gives the defaults that a shell or a service sets once. */
+export function createRoot(env: CliContext["env"]) {
+  return new Command("muster")
+    .description("Runs containers on a fleet of machines that has no control plane.")
+    .version(`${version} (${commit})`, "-V, --version", "print the version")
+    .option("--json", "print JSON instead of text")
+    .option(
+      "--socket <path>",
+      "the agent's socket (default: $MUSTER_SOCKET, or muster.sock in the data directory)",
+    )
+    .option(
+      "--data-dir <dir>",
+      `the agent's data directory ($MUSTER_DATA_DIR) (default: ${inheritedDirectory(env)})`,
+      flag(parseDirectory),
+    )
+    .option(
+      "--host <url>",
+      "the agent of another machine, as ssh://[USER@]MACHINE[:PORT], or https://NAME with $MUSTER_TOKEN ($MUSTER_HOST)",
+    )
+    .option("--context <name>", "the first machine of this context that answers ($MUSTER_CONTEXT)")
+    .option(
+      "-n, --namespace <name>",
+      "the namespace of the deployment ($MUSTER_NAMESPACE)",
+      flag(parseAskedName),
+      namespaceOf(env),
+    )
+    .configureHelp({ showGlobalOptions: true, optionDescription: optionWords, minWidthToWrap: 24 });
+}
+
+/** Whole, because an agent's monitors have working directories of their own. */
+function parseDirectory(text: string): Outcome<string, string> {
+  return text === "" ? refused("is empty") : ok(resolve(text));
+}
+
+function namespaceOf(env: CliContext["env"]): string {
+  const given = env["MUSTER_NAMESPACE"] || namespaceDefault;
+  const name = parseAskedName(given);
+  if (name.ok) return name.value;
+  throw usageFailure(`$MUSTER_NAMESPACE: ${JSON.stringify(given)} ${name.error}`);
+}
+
+/** Returns the namespace of `-n`, the environment or the caller's grant; undefined when none of them names one. */
+export function givenNamespace(
+  command: { getOptionValueSourceWithGlobals(option: "namespace"): string | undefined },
+  { namespace }: { readonly namespace: string },
+  { env }: CliContext,
+): string | undefined {
+  const source = command.getOptionValueSourceWithGlobals("namespace");
+  return source === "cli" || source === "config" || (env["MUSTER_NAMESPACE"] ?? "") !== ""
+    ? namespace
+    : undefined;
+}
+
+/** An option in the help: its default as it would be typed. */
+function optionWords(option: Option): string {
+  const { description, flags, defaultValue, defaultValueDescription, argChoices } = option;
+  const typed = (): string =>
+    defaultValueDescription ??
+    (flags.endsWith("<span>") ? formatSpan(Number(defaultValue)) : String(defaultValue));
+  const notes = [
+    ...(argChoices === undefined ? [] : [`one of ${argChoices.join(", ")}`]),
+    ...(defaultValue === undefined || typeof defaultValue === "boolean" || isNothing(defaultValue)
+      ? []
+      : [`default: ${typed()}`]),
+  ];
+  return notes.length === 0 ? description : `${description} (${notes.join("; ")})`;
+}
+
+function isNothing(value: unknown): boolean {
+  return value === 0 || (Array.isArray(value) && value.length === 0);
+}
+
+export function dataDirectoryOf({ dataDir }: AgentFlags, { env }: CliContext): string {
+  return dataDir ?? inheritedDirectory(env);
+}
+
+function inheritedDirectory(env: CliContext["env"]): string {
+  return resolve(env["MUSTER_DATA_DIR"] || "/var/lib/muster");
+}
+
+/** What is typed beats what the environment holds, which may name another agent. */
+export function socketOf(flags: AgentFlags, context: CliContext): string {
+  const inherited = flags.dataDir === undefined ? context.env["MUSTER_SOCKET"] || undefined : undefined;
+  return flags.socket ?? inherited ?? join(dataDirectoryOf(flags, context), "muster.sock");
+}
+
+/** The same, but where nothing names an agent, a person who is not root has a socket of their own. */
+export function callersSocket(flags: AgentFlags, context: CliContext): string {
+  const { env } = context;
+  const isNamed = Boolean(flags.socket ?? flags.dataDir ?? (env["MUSTER_SOCKET"] || env["MUSTER_DATA_DIR"]));
+  const usual = socketOf(flags, context);
+  return isNamed ? usual : socketForUser(usual, env);
+}
+
+export function connect(flags: AgentFlags, context: CliContext): MusterClient {
+  return (
+    context.remote?.client ?? new MusterClient(callersSocket(flags, context), context.console.interrupted)
+  );
+}
+
+/** Prints the value as JSON, or as the text that `format` makes of it. */
+export async function show<T>(
+  context: CliContext,
+  flags: { readonly json?: true },
+  value: T,
+  format: (value: T) => string,
+): Promise<void> {
+  const aimed = context.aim?.output ?? String;
+  await context.console.write(
+    flags.json === true
+      ? `${withEscapes(JSON.stringify(value, undefined, 2))}\n`
+      : withoutUnseen(aimed(format(value))),
+  );
+}

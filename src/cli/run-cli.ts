@@ -1,0 +1,136 @@
+/** One command line from start to end; what it returns is the code the process ends with. */
+import { CommanderError } from "commander";
+import { withoutTokens } from "../model/rights/token.ts";
+import type { CliContext } from "./terminal/console.ts";
+import { withOwnSocket } from "../client/own-socket.ts";
+import { withEscapes } from "../manifest/plain-text.ts";
+import type { ReportedProblem } from "../client/failures.ts";
+import { exitCodeOf, exitCodes, formatProblem, reportsOf, usageFailure } from "./terminal/failure.ts";
+import {
+  noCommands,
+  otherArguments,
+  otherCommands,
+  otherOptions,
+  wholeCommands,
+} from "./words/other-words.ts";
+import { withElsewhere } from "./words/elsewhere.ts";
+import { separated } from "./words/own-words.ts";
+import { commands, createProgram } from "./program.ts";
+import { withOtherBuild } from "./machine/other-build.ts";
+import { prepareRemote, withAimedNotes } from "./remote/preparation.ts";
+import { callersSocket, connect, type Program } from "./root.ts";
+
+export async function runCli(argv: readonly string[], given: CliContext): Promise<number> {
+  const context = withAimedNotes(given);
+  try {
+    return await runCommand(argv, context);
+  } catch (error) {
+    // What was to be told has nobody to read it.
+    if (error instanceof Error && "code" in error && error.code === "EPIPE") return exitCodes.brokenPipe;
+    throw error;
+  } finally {
+    await context.remote?.close();
+  }
+}
+
+async function runCommand(argv: readonly string[], context: CliContext): Promise<number> {
+  let out = "";
+  let complaint = "";
+  let program: Program | undefined;
+  try {
+    program = createProgram(context, {
+      out: (text) => (out += text),
+      error: (text) => (complaint += text),
+    });
+    prepareRemote(program, context);
+    await program.parseAsync(separated(argv, program), { from: "user" }).catch(async (error: unknown) => {
+      // Asked for its help or version, commander ends so.
+      if (!(error instanceof CommanderError) || error.exitCode !== 0) throw error;
+      await context.console.write(out);
+    });
+    return context.exitCode;
+  } catch (error) {
+    if (error instanceof Error && "code" in error && error.code === "EPIPE") throw error;
+    const cause = error instanceof CommanderError ? usageOf(error, complaint, program?.args ?? []) : error;
+    const reports = reportsOf(cause);
+    const end = argv.indexOf("--");
+    const json = (end < 0 ? argv : argv.slice(0, end)).includes("--json");
+    for (const { problem: found } of reports) {
+      const problem = aimedProblem(await explained(found, program, context), context);
+      await context.console.complain(
+        withoutTokens(json ? `${withEscapes(JSON.stringify({ problem }))}\n` : formatProblem(problem)),
+      );
+    }
+    return exitCodeOf(reports);
+  }
+}
+
+/** A command that an agent does not understand met one of another build: who replaced the program has to hear of it. */
+async function explained(
+  problem: ReportedProblem,
+  program: Program | undefined,
+  context: CliContext,
+): Promise<ReportedProblem> {
+  // No login is made for a hint.
+  if (program === undefined || context.remote?.isOpen() === false) return problem;
+  const client = connect(program.opts(), context);
+  if (problem.code === "invalid-request" || problem.isUnknownRoute === true)
+    return withOtherBuild(problem, client);
+  if (context.remote !== undefined) return withElsewhere(problem, client);
+  return withElsewhere(withOwnSocket(problem, callersSocket(program.opts(), context), context.env), client);
+}
+
+function aimedProblem(problem: ReportedProblem, { aim }: CliContext): ReportedProblem {
+  return aim === undefined || problem.next === undefined
+    ? problem
+    : { ...problem, next: aim.advice(problem.next) };
+}
+
+/** `words` begin with the command. Commander prints its help in place of an error when one is missing. */
+function usageOf(error: CommanderError, complaint: string, words: readonly string[]): Error {
+  const [first = "", topic] = words;
+  if (error.code === "commander.help" && first === "help" && topic !== undefined)
+    return usageFailure(`there is no command '${topic}'`, "muster --help lists the commands");
+  if (error.code === "commander.help") return usageFailure(`no command given\n\n${complaint.trimEnd()}`);
+  const [written = error.message] = complaint.trim().split("\n\n");
+  const message = written
+    .replace(/^error: /, "")
+    // The value of a variable may be a password.
+    .replace(/( '-e, --env [^']*' argument '[^=]*=).*(' is invalid)/s, "$1...$2")
+    .replaceAll("\n", " ");
+  const ours = ourWordsFor(error, first, topic);
+  return ours === undefined
+    ? usageFailure(message, helpFor(error, first))
+    : // What is spelled alike is not what was meant.
+      usageFailure(message.replace(/ \(Did you mean .*\)$/, ""), ours);
+}
+
+function helpFor({ code }: CommanderError, command: string): string {
+  if (code !== "commander.unknownCommand") return "add --help to see what it takes";
+  return `muster ${isCommand(command) ? `${command} ` : ""}--help lists the commands`;
+}
+
+function isCommand(word: string): boolean {
+  return commands.some(({ name }) => name === word);
+}
+
+/** Of what other tools call so. */
+function ourWordsFor(
+  { code, message }: CommanderError,
+  command: string,
+  topic: string | undefined,
+): string | undefined {
+  if (code === "commander.unknownCommand") {
+    // Options may stand between the two words.
+    const [, unknown = topic] = /unknown command '([^']*)'/.exec(message) ?? [];
+    const whole = `${command} ${isCommand(command) ? unknown : topic}`;
+    const theirs = isCommand(command) || otherCommands.has(whole) ? whole : command;
+    const ours = otherCommands.get(theirs);
+    return ours === undefined ? noCommands.get(theirs) : `here it is ${ours}`;
+  }
+  if (code === "commander.missingArgument") return wholeCommands.get(command);
+  if (code === "commander.excessArguments") return otherArguments.get(command);
+  const [, option, value] = /'(--?[\w-]+)[^']*'(?: argument '([^']*)')?/.exec(message) ?? [];
+  const typed = `${option}${value === undefined ? "" : ` ${value}`}`;
+  return otherOptions.get(`${command} ${topic} ${typed}`) ?? otherOptions.get(`${command} ${typed}`);
+}

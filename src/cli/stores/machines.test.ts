@@ -1,0 +1,91 @@
+/** Nobody loses a store by what is done to a machine without being told. */
+import { afterEach, expect, spyOn, test } from "bun:test";
+import { join } from "node:path";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
+import { defined } from "../../model/assert.ts";
+import { WriteRate } from "../../core/cohort/store/write-rate.ts";
+import { foundFleet } from "../../node/identity/found.ts";
+import { savedStores } from "../../backup/saved-stores.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import { runCli } from "../run-cli.ts";
+
+let node: MemoryNode;
+afterEach(() => node.close());
+
+async function withStore(nodes: number): Promise<MusterClient> {
+  node = await createMemoryNode({ nodes });
+  expect((await node.muster("store set web pass --secret --file -", "hunter2")).code).toBe(0);
+  return new MusterClient(node.socketPath);
+}
+
+test("the last machine names its stores when it is drained, and when it leaves", async () => {
+  await withStore(1);
+  expect((await node.muster("node drain n1")).errors).toContain("no majority for the store default/web");
+  const data = join(node.directory, "data");
+  const { id } = await foundFleet(data, { name: "muster", nowMs: Date.now() });
+  spyOn(node.agent.fleet, "status").mockReturnValue({ ...node.agent.fleet.status(), id });
+  expect(await node.muster(`--socket ${node.socketPath} --data-dir ${data} down --forget`)).toMatchObject({
+    code: 1,
+    errors: expect.stringContaining("no other machine is up to take the store default/web over"),
+  });
+  expect((await node.muster("down")).errors).toContain("no other machine took the store default/web over");
+});
+
+test("a drain of two machines ends when the vote has moved; the voter's death is told by all that it touches", async () => {
+  const client = await withStore(2);
+  await node.muster("node drain n2");
+  await node.muster("node uncordon n2");
+  expect(await node.muster("node drain n1")).toMatchObject({ code: 0, errors: "" });
+  expect((await client.stores.list())[0]?.voters).toEqual(["n2"]);
+  await node.muster("node uncordon n1");
+  await waitFor("all machines are well", async () =>
+    (await client.nodes()).every(({ condition }) => condition === undefined),
+  );
+  await waitFor("the store has a learner", () => node.agent.cohorts()[0]?.status().learners.length === 1);
+  expect((await node.muster("store set web k v")).code).toBe(0);
+  node.world.powerOff(defined(node.world.nodes[1], "n2"));
+  await waitFor("a machine is dead", async () =>
+    (await client.nodes()).some(({ status }) => status === "dead"),
+  );
+
+  for (const words of ["store set web k w", "store recover web"])
+    expect((await node.muster(words)).errors).toContain("give up the writes that the voter took while");
+  expect((await node.muster("node forget n2")).errors).toContain("no majority for the store default/web");
+  await expect(savedStores(client.stores, false)).rejects.toThrow("no backup was written");
+  expect(await savedStores(client.stores, true)).toMatchObject({
+    stores: [{ values: [{ key: "k" }, { key: "pass" }] }],
+    stale: ["the store default/web"],
+  });
+  for await (const line of client.watch({ kinds: ["value"] }, new AbortController().signal)) {
+    if (!("synced" in line)) continue;
+    expect(line.unsureStores).toEqual(["default/web"]);
+    break;
+  }
+  expect((await node.muster("node forget n2 --yes --force")).errors).toContain("muster store recover");
+  expect((await node.muster("store recover web --lost-are-off")).out).toContain("with 2 values");
+  expect((await node.muster("store get web pass")).out).toBe("hunter2");
+});
+
+test("a terminal gets a secret only with --reveal, and too many writes are a 429", async () => {
+  await withStore(1);
+  const onTerminal = async (words: string): Promise<string> => {
+    let out = "";
+    const write = async (data: string | Uint8Array): Promise<void> => void (out += String(data));
+    const console = {
+      ...{ write, complain: write, input: async function* () {}, isOutputTerminal: true },
+      ...{ interrupted: new AbortController().signal, terminal: undefined },
+    };
+    await runCli(words.split(" "), { env: { MUSTER_SOCKET: node.socketPath }, exitCode: 0, console });
+    return out;
+  };
+  for (const flag of ["", " --json"])
+    expect(await onTerminal(`store get web pass${flag}`)).toContain("is secret, and this is a terminal");
+  expect(await onTerminal("store get web pass --reveal")).toBe("hunter2\n");
+
+  const admits = spyOn(WriteRate.prototype, "admits").mockReturnValueOnce(false);
+  const put = { unix: node.socketPath, method: "PUT", body: "x" };
+  const answer = await fetch("http://muster/v1/stores/default/web/values/k", put);
+  admits.mockRestore();
+  expect([answer.status, await answer.text()]).toEqual([429, expect.stringContaining("20 writes a second")]);
+});

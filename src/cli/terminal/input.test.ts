@@ -1,0 +1,38 @@
+import { expect, test } from "bun:test";
+import { checked, spool } from "../../server/spooled-archive.ts";
+import { runCli } from "../run-cli.ts";
+import type { Console } from "./console.ts";
+
+async function* endless(piece: Uint8Array): AsyncGenerator<Uint8Array> {
+  for (;;) yield piece;
+}
+
+function consoleOf(input: Console["input"], interrupted = new AbortController().signal): Console {
+  return { write: async () => {}, complain: async () => {}, input, interrupted, terminal: undefined };
+}
+
+test.each(["apply -f -", "plan -f -", "image load -"])(
+  "%s ends at the first signal while nothing comes",
+  async (line) => {
+    const interruption = new AbortController();
+    const next = (): Promise<never> => {
+      queueMicrotask(() => interruption.abort());
+      return new Promise(() => {});
+    };
+    const console = consoleOf(() => ({ [Symbol.asyncIterator]: () => ({ next }) }), interruption.signal);
+    expect(
+      await runCli(line.split(" "), { console, env: { MUSTER_SOCKET: "/nonexistent" }, exitCode: 0 }),
+    ).toBe(130);
+  },
+);
+
+test.each(["\0", "y\n", "7"])("endless %j is no archive, and is not kept", async (text) => {
+  await expect(spool(endless(Buffer.from(text.repeat(100))), "standard input")).rejects.toThrow(
+    "no image archive",
+  );
+});
+
+test("what begins as an archive has a limit", async () => {
+  const gzip = Buffer.concat([Bun.gzipSync("a"), Buffer.alloc(1_000)]);
+  await expect(Array.fromAsync(checked(endless(gzip), 51_200, "it"))).rejects.toThrow("longer than the 50Ki");
+});

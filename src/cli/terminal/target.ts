@@ -1,0 +1,41 @@
+/** Which deployment, or which replica of it, a command is about. */
+import type { Outcome } from "../../model/outcome.ts";
+import { labelOf } from "../../model/label.ts";
+import { namePattern, parseName } from "../../manifest/fields.ts";
+import type { DeploymentKey } from "../../node/node-api.ts";
+import { usageFailure } from "./failure.ts";
+
+export interface Target {
+  readonly key: DeploymentKey;
+  readonly replica: number | undefined;
+}
+
+/** What a service or a project of a Compose file is called here, as `my-db` for `my_db`; any other text stays. */
+export function asDeclared(text: string): string {
+  const name = /^[a-z0-9][\w.-]*$/i.test(text) && /[A-Z_.]/.test(text) ? labelOf(text) : text;
+  return namePattern.test(name) ? name : text;
+}
+
+/** A name that is asked for, also as a Compose file writes it. */
+export function parseAskedName(text: string): Outcome<string, string> {
+  return parseName(asDeclared(text));
+}
+
+/** `NAME`, or `NAMESPACE/NAME`, which comes before `--namespace`. */
+export function deploymentTarget(text: string, namespace: string): DeploymentKey {
+  const parts = text.split("/").map(asDeclared);
+  const [first = "", second] = parts;
+  const key = second === undefined ? { namespace, name: first } : { namespace: first, name: second };
+  if (parts.length > 2 || !namePattern.test(key.name) || !namePattern.test(key.namespace))
+    throw usageFailure(`${JSON.stringify(text)} names no deployment`, "use NAME, or NAMESPACE/NAME");
+  return key;
+}
+
+/** As above, with `/REPLICA` behind it: a last part that is a number is a replica. */
+export function replicaTarget(text: string, namespace: string): Target {
+  const parts = text.split("/");
+  const last = parts.at(-1) ?? "";
+  if (parts.length < 2 || !/^\d{1,9}$/.test(last))
+    return { key: deploymentTarget(text, namespace), replica: undefined };
+  return { key: deploymentTarget(parts.slice(0, -1).join("/"), namespace), replica: Number(last) };
+}

@@ -1,0 +1,73 @@
+import { Option } from "@commander-js/extra-typings";
+import { ok, refused, type Outcome } from "../model/outcome.ts";
+import type { Asking } from "../addons/ui/asking.ts";
+import { showLines } from "../addons/ui/terminal/lines.ts";
+import { showScreen } from "../addons/ui/terminal/show-screen.ts";
+import type { Subject } from "../addons/ui/terminal/watching.ts";
+import { withOwnSocket } from "../client/own-socket.ts";
+import { callersSocket, connect, givenNamespace, type Program } from "./root.ts";
+import type { CliContext } from "./terminal/console.ts";
+import { usageFailure } from "./terminal/failure.ts";
+import { flag } from "./terminal/flags.ts";
+import { unblockedWriter } from "./terminal/unblocked-writer.ts";
+
+export function registerUi(program: Program, context: CliContext): void {
+  program
+    .command("ui")
+    .option("--lines", "print each change as a line, for screen readers (default without a terminal)")
+    .addOption(new Option("--web", "serve a page on 127.0.0.1, and print a link to it").conflicts("lines"))
+    .option("--port <port>", "with --web: the port of the page, in place of any free one", flag(parsePort))
+    .option("--read-only", "with --web: the page only looks, whatever your role")
+    .action(async (_options, command) => {
+      const flags = command.optsWithGlobals();
+      if (flags.web !== true && (flags.port !== undefined || flags.readOnly === true))
+        throw usageFailure("--port and --read-only are for the page", "add --web");
+      if (flags.web !== true && flags.json === true)
+        throw usageFailure(
+          "muster ui is for people",
+          "muster events --follow --json tells programs what happens",
+        );
+      const { console, remote, env } = context;
+      const socket = remote === undefined ? callersSocket(flags, context) : undefined;
+      const asking: Asking = {
+        client: connect(flags, context),
+        namespace: givenNamespace(command, flags, context),
+        aimed: context.aim?.advice ?? String,
+        explained: (problem) =>
+          socket === undefined ? problem : { ...withOwnSocket(problem, socket, env), code: problem.code },
+      };
+      // An unreachable agent fails the command here, before the terminal is touched or an empty page is served.
+      const self = await asking.client.self();
+      if (flags.web !== true) return showInTerminal({ ...asking, self }, flags.lines === true, context);
+      const { showPage } = await import("../addons/ui/server/show-page.ts");
+      await showPage({
+        ...asking,
+        isReadOnly: flags.readOnly === true,
+        port: flags.port ?? 0,
+        signal: console.interrupted,
+        input: console.input(),
+        write: (text) => console.write(text),
+        note: (text) => console.complain(text),
+      });
+    });
+}
+
+async function showInTerminal(
+  subject: Subject,
+  wantsLines: boolean,
+  { console, env, remote }: CliContext,
+): Promise<void> {
+  const { terminal, interrupted: signal } = console;
+  const write = (data: string | Uint8Array) => console.write(data);
+  // A dumb terminal cannot move its cursor.
+  if (wantsLines || terminal === undefined || env["TERM"] === "dumb")
+    return showLines({ ...subject, signal, write });
+  remote?.keepOffTerminal();
+  const device = { ...terminal, write: unblockedWriter() ?? write, input: () => console.input() };
+  await showScreen({ ...subject, signal, device, hasColour: (env["NO_COLOR"] ?? "") === "" });
+}
+
+function parsePort(text: string): Outcome<number, string> {
+  const isPort = /^[1-9]\d{0,4}$/.test(text) && Number(text) <= 65_535;
+  return isPort ? ok(Number(text)) : refused("is no port from 1 to 65535");
+}

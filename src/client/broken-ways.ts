@@ -1,0 +1,68 @@
+/** Between which machines replicas' packets do not pass, in which direction, and what to do about it: in words. */
+import type { NodeNetworkView, SilentPeerView } from "../model/network/network-views.ts";
+
+const namedMax = 5;
+
+interface Pair {
+  readonly names: readonly [string, string];
+  readonly ports: readonly number[];
+}
+
+/** A line each. What one machine alone can tell leaves open which way is closed; two of them tell it. */
+export function brokenWays(
+  nodes: readonly Pick<NodeNetworkView, "node" | "nodeName" | "silent" | "problems">[],
+): readonly string[] {
+  const byNode = new Map(nodes.map((one) => [one.node, one]));
+  const closed = new Map<string, { readonly peer: SilentPeerView; readonly senders: string[] }>();
+  const unclear = new Map<string, Pair>();
+  for (const { node, nodeName, silent = [] } of nodes)
+    for (const peer of silent) {
+      const other = byNode.get(peer.node);
+      const back = other?.silent?.find((one) => one.node === node);
+      // It has no part in the network, and says why itself.
+      if (back === undefined && (other?.problems.length ?? 0) > 0) continue;
+      if (peer.isHeard) {
+        const key = `${peer.node} ${peer.port}`;
+        const known = closed.get(key) ?? { peer, senders: [] };
+        known.senders.push(nodeName);
+        closed.set(key, known);
+      } else if (back?.isHeard !== true) {
+        const key = [node, peer.node].toSorted().join(" ");
+        const ports = [...new Set([peer.port, back?.port ?? peer.port])];
+        if (!unclear.has(key)) unclear.set(key, { names: [nodeName, peer.nodeName], ports });
+      }
+    }
+  return [
+    ...[...closed.values()].map(({ peer: { nodeName, address, port }, senders }) =>
+      [
+        `no way to ${nodeName} from ${listed(senders)}: packets to its UDP port ${port} do not arrive, its own do.`,
+        `Let that port in on ${nodeName} (${address}); muster doctor there looks for the rule`,
+      ].join(" "),
+    ),
+    ...gathered([...unclear.values()]).map(
+      ({ name, others, ports }) =>
+        `no way to ${name} from ${listed(others)}: nothing comes back. Let UDP port ${ports.join(" and ")} in on both sides, and in any firewall between them`,
+    ),
+  ];
+}
+
+/** Around the machines that are in most of them: one that is cut off is named once. */
+function gathered(pairs: readonly Pair[]): readonly {
+  readonly name: string;
+  readonly others: readonly string[];
+  readonly ports: readonly number[];
+}[] {
+  const counts = new Map<string, number>();
+  for (const name of pairs.flatMap(({ names }) => names)) counts.set(name, (counts.get(name) ?? 0) + 1);
+  const [center] = [...counts].toSorted(([a, x], [b, y]) => y - x || (a < b ? 1 : -1))[0] ?? [];
+  if (center === undefined) return [];
+  const around = pairs.filter(({ names }) => names.includes(center));
+  const others = around.map(({ names: [a, b] }) => (a === center ? b : a)).toSorted();
+  const ports = [...new Set(around.flatMap((pair) => pair.ports))].toSorted((a, b) => a - b);
+  return [{ name: center, others, ports }, ...gathered(pairs.filter(({ names }) => !names.includes(center)))];
+}
+
+export function listed(names: readonly string[]): string {
+  const more = names.length - namedMax;
+  return names.slice(0, namedMax).join(", ") + (more > 0 ? ` and ${more} more` : "");
+}

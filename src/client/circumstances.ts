@@ -1,0 +1,38 @@
+/** Asks for what the judgement of deployments needs beside their views. */
+import type { NetworkView } from "../model/network/network-views.ts";
+import { ProblemError } from "../model/problem.ts";
+import type { DeploymentSpec } from "../model/spec.ts";
+import { portsOf } from "../model/template.ts";
+import type { Circumstances } from "../model/trouble.ts";
+import type { DeploymentView } from "../model/views.ts";
+import type { MusterClient } from "./muster-client.ts";
+
+export async function circumstancesOf(
+  client: MusterClient,
+  views: readonly DeploymentView[],
+): Promise<Circumstances> {
+  const network = await fleetNetworkView(client, { isNeeded: views.some(({ spec }) => isPublished(spec)) });
+  return { others: views, network, nowMs: Date.now() };
+}
+
+export function isPublished({ template }: Pick<DeploymentSpec, "template">): boolean {
+  return portsOf(template).some(({ published }) => published !== undefined);
+}
+
+/**
+ * How all machines stand, where it `isNeeded` or one of them tells of a firewall. Not otherwise: every machine is asked for it, and one
+ * that has just fallen silent is waited for.
+ */
+export async function fleetNetworkView(
+  client: MusterClient,
+  { isNeeded }: { readonly isNeeded: boolean },
+): Promise<NetworkView | undefined> {
+  try {
+    const matters = isNeeded || (await client.nodes()).some(({ hasFirewall }) => hasFirewall);
+    return matters ? await client.network("fleet") : undefined;
+  } catch (error) {
+    // An agent that does not know the request.
+    if (error instanceof ProblemError) return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,60 @@
+/** The requests about configs and secrets. */
+import type { ConfigKind } from "../model/config.ts";
+import { contentOfBytes } from "../model/container/file-content.ts";
+import type { DiscardOption } from "../model/unnamed-data.ts";
+import type { DeploymentKey } from "../node/node-api.ts";
+import type { Answered, Route, Sent } from "./calls.ts";
+
+type Ask = <const R extends Route>(route: R, sent: Sent<R>) => Promise<Answered<R>>;
+
+export class ConfigsClient {
+  readonly #json: Ask;
+
+  constructor(json: Ask) {
+    this.#json = json;
+  }
+
+  list(kind: ConfigKind, namespace: string) {
+    return this.#json(`GET /v1/${kind}s/:namespace`, { key: { namespace } });
+  }
+
+  history(kind: ConfigKind, { namespace, name }: DeploymentKey) {
+    return this.#json(`GET /v1/${kind}s/:namespace/history`, { key: { namespace }, query: { name } });
+  }
+
+  content({ namespace, name }: DeploymentKey, version: number | undefined) {
+    const query = { name, ...(version === undefined ? {} : { version: `${version}` }) };
+    return this.#json("GET /v1/configs/:namespace/content", { key: { namespace }, query });
+  }
+
+  /** `again`: a new version also where the content is the same. */
+  set(
+    kind: ConfigKind,
+    { namespace, name }: DeploymentKey,
+    content: string | Uint8Array,
+    again = false,
+    { discardUnnamed }: DiscardOption = {},
+  ) {
+    const given = typeof content === "string" ? { content } : contentOfBytes(content);
+    const body = { name, ...given, again, ...(discardUnnamed === true ? { discardUnnamed } : {}) };
+    return this.#json(`PUT /v1/${kind}s/:namespace`, { key: { namespace }, body });
+  }
+
+  undo(
+    kind: ConfigKind,
+    { namespace, name }: DeploymentKey,
+    to: number | undefined,
+    { discardUnnamed }: DiscardOption = {},
+  ) {
+    const body = {
+      name,
+      ...(to === undefined ? {} : { to }),
+      ...(discardUnnamed === true ? { discardUnnamed } : {}),
+    };
+    return this.#json(`POST /v1/${kind}s/:namespace/undo`, { key: { namespace }, body });
+  }
+
+  remove(kind: ConfigKind, { namespace, name }: DeploymentKey) {
+    return this.#json(`DELETE /v1/${kind}s/:namespace`, { key: { namespace }, query: { name } });
+  }
+}

@@ -1,0 +1,77 @@
+/** The table of names, in the same words for the command line and both views. */
+import { joined } from "../../model/counting.ts";
+import type { Counters } from "../../model/entrance/status.ts";
+import { formatAge } from "../age.ts";
+import type { Certificate, NameRow } from "./overview.ts";
+
+export const counterTitles = ["Requests", "4xx", "Errors", "Mean", "Longest"] as const;
+
+export function leadsToWords({ kind, deployment, port, redirectTo, takenBy }: NameRow): string {
+  if (takenBy !== undefined) return `nowhere (${deployment}): ${takenBy} has it`;
+  if (kind === "closed") return `nowhere (${deployment}): invalid`;
+  return redirectTo === undefined ? `${deployment}:${port}` : `${redirectTo} (${deployment})`;
+}
+
+export function readyWords({ replicas, takenBy, machines }: NameRow): string {
+  if (replicas === undefined || takenBy !== undefined) return "";
+  return withDown(
+    `${replicas.ready}/${replicas.desired}`,
+    Math.max(0, ...machines.map(({ down = 0 }) => down)),
+  );
+}
+
+export function withDown(ready: string, down = 0): string {
+  return down === 0 ? ready : `${ready} (${down} down)`;
+}
+
+/** `2027-03-26`, in UTC. */
+export function dayWords(atMs: number): string {
+  return new Date(atMs).toISOString().slice(0, "YYYY-MM-DD".length);
+}
+
+export function certificateWords(
+  { kind, certificate }: { readonly kind: NameRow["kind"]; readonly certificate?: Certificate },
+  nowMs: number,
+): string {
+  if (kind === "tls") return "the replica's";
+  if (certificate === undefined) return "";
+  const { served, missingOn } = certificate;
+  if (served === undefined) return "waiting for certificate";
+  const { notAfterMs, isOwn } = served;
+  const end =
+    notAfterMs <= nowMs
+      ? `ended ${dayWords(notAfterMs)}`
+      : `until ${dayWords(notAfterMs)} (${formatAge(notAfterMs - nowMs)})`;
+  return [end, ...(isOwn ? ["your own"] : []), ...(missingOn ? [`not on ${joined(missingOn)}`] : [])].join(
+    ", ",
+  );
+}
+
+/** One for each of `counterTitles`; empty where nothing is known. */
+export function counterWords(counters: Counters | undefined): readonly string[] {
+  if (counters === undefined) return counterTitles.map(() => "");
+  const { requests, clientErrors, errors, meanMs, longestMs } = counters;
+  const time = (ms: number): string =>
+    requests === 0 ? "" : ms < 1_000 ? `${ms} ms` : `${(ms / 1_000).toFixed(1)} s`;
+  return [`${requests}`, `${clientErrors}`, `${errors}`, time(meanMs), time(longestMs)];
+}
+
+/** Columns without which the table says the same are left out: a viewer gets no row of dashes. */
+export function namesTable(names: readonly NameRow[], nowMs: number) {
+  const hasCertificates = names.some(({ certificate }) => certificate !== undefined);
+  const hasCounters = names.some(({ counters }) => counters !== undefined);
+  return {
+    titles: ["Name", "Leads to", "Ready", ...(hasCertificates ? ["Certificate"] : [])],
+    figureTitles: hasCounters ? counterTitles : [],
+    rows: names.map((row) => ({
+      row,
+      words: [
+        row.name,
+        leadsToWords(row),
+        readyWords(row),
+        ...(hasCertificates ? [certificateWords(row, nowMs)] : []),
+      ],
+      figures: hasCounters ? counterWords(row.counters) : [],
+    })),
+  };
+}

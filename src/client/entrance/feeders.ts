@@ -1,0 +1,173 @@
+/** Asks the feeder of each machine for its status, by the API's `forward`. That needs neither a steward nor the store. */
+import * as v from "valibot";
+import { entranceKey, statusPort, type FeederStatus } from "../../model/entrance/status.ts";
+import type { ReplicaView } from "../../model/views.ts";
+import type { MusterClient } from "../muster-client.ts";
+import type { FeederReading } from "./overview.ts";
+
+const count = v.pipe(v.number(), v.finite(), v.minValue(0));
+/** A `Date` holds no later time. */
+const time = v.pipe(count, v.maxValue(8.64e15));
+const words = { message: v.string(), next: v.exactOptional(v.string()) };
+
+const backendSchema = v.object({
+  replica: count,
+  node: v.string(),
+  address: v.string(),
+  state: v.fallback(v.picklist(["up", "down", "unchecked"]), "unchecked"),
+  reason: v.exactOptional(v.string()),
+});
+
+const statusSchema: v.GenericSchema<unknown, FeederStatus> = v.object({
+  names: v.array(
+    v.object({
+      host: v.string(),
+      path: v.string(),
+      listen: v.exactOptional(count),
+      deployment: v.string(),
+      port: v.exactOptional(count),
+      ready: count,
+      down: v.exactOptional(count),
+      backends: v.exactOptional(v.array(backendSchema)),
+      takenBy: v.exactOptional(v.string()),
+      reserved: v.exactOptional(v.string()),
+      isExclusive: v.exactOptional(v.literal(true)),
+      counters: v.exactOptional(
+        v.object({ requests: count, clientErrors: count, errors: count, meanMs: count, longestMs: count }),
+      ),
+    }),
+  ),
+  invalid: v.array(v.object({ deployment: v.string(), fault: v.string() })),
+  certificates: v.array(
+    v.object({
+      host: v.string(),
+      served: v.exactOptional(v.object({ notBeforeMs: time, notAfterMs: time, isOwn: v.boolean() })),
+      obstacle: v.exactOptional(v.object({ ...words, retryAtMs: v.exactOptional(time) })),
+    }),
+  ),
+  isOrdering: v.boolean(),
+  storeFault: v.exactOptional(v.object({ code: v.string(), ...words })),
+  proxyFault: v.exactOptional(v.object({ kind: v.picklist(["silent", "reload"]), message: v.string() })),
+  countedMs: v.exactOptional(count),
+});
+
+const answerMsDefault = 4_000;
+const answerBytesMax = 16 * 1024 * 1024;
+const askedAtOnce = 32;
+/** The agent logs each `forward` of a person, so a view keeps its connections; a person has only so many. */
+const keptMax = 64;
+
+type Session = Awaited<ReturnType<MusterClient["forward"]>>;
+type Feeder = Pick<ReplicaView, "replica" | "promise" | "nodeName" | "phase">;
+
+interface Connection {
+  readonly session: Session;
+  readonly output: AsyncIterator<{ readonly data: Uint8Array }>;
+}
+
+export function deadMachine(node: string): FeederReading {
+  return { node, silence: "the machine is dead", isExpected: true };
+}
+
+export class Feeders {
+  readonly #client: Pick<MusterClient, "forward">;
+  readonly #answerMs: number;
+  /** By promise. */
+  readonly #kept = new Map<string, Connection>();
+  #isClosed = false;
+
+  constructor(client: Pick<MusterClient, "forward">, answerMs = answerMsDefault) {
+    this.#client = client;
+    this.#answerMs = answerMs;
+  }
+
+  /** One reading for each machine with a replica of the entrance. `dead` has names of machines, which are not asked. */
+  async read(replicas: readonly Feeder[], dead: ReadonlySet<string>): Promise<readonly FeederReading[]> {
+    const feeders = [...Map.groupBy(replicas, ({ nodeName }) => nodeName).values()].flatMap(
+      (all) => all.find(({ phase }) => phase === "running") ?? all.slice(0, 1),
+    );
+    const asked = new Set(feeders.flatMap(({ promise, nodeName }) => (dead.has(nodeName) ? [] : promise)));
+    for (const promise of this.#kept.keys()) if (!asked.has(promise)) this.#take(promise)?.session.kill();
+    const readings: FeederReading[] = [];
+    const waiting = feeders.entries();
+    const work = async (): Promise<void> => {
+      for (const [at, feeder] of waiting) readings[at] = await this.#readOne(feeder, dead);
+    };
+    await Promise.all(Array.from({ length: askedAtOnce }, work));
+    return readings;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const promise of this.#kept.keys()) this.#take(promise)?.session.kill();
+  }
+
+  #take(promise: string): Connection | undefined {
+    const connection = this.#kept.get(promise);
+    this.#kept.delete(promise);
+    return connection;
+  }
+
+  async #readOne(feeder: Feeder, dead: ReadonlySet<string>): Promise<FeederReading> {
+    const { nodeName: node, phase, promise } = feeder;
+    if (dead.has(node) || phase === "broken") return deadMachine(node);
+    if (phase !== "running")
+      return { node, silence: `its replica is not running (${phase})`, isExpected: true };
+    const signal = AbortSignal.timeout(this.#answerMs);
+    const late = Promise.withResolvers<never>();
+    const giveUp = (): void => late.reject(new Error(`no answer within ${this.#answerMs / 1000} s`));
+    signal.addEventListener("abort", giveUp);
+    try {
+      const kept = this.#take(promise);
+      const anew = async (): Promise<FeederStatus> => {
+        signal.throwIfAborted();
+        const session = await this.#client.forward(entranceKey, {
+          replica: feeder.replica,
+          port: statusPort,
+        });
+        return this.#ask(promise, { session, output: session.output[Symbol.asyncIterator]() }, signal);
+      };
+      // A kept connection may have ended with a restart of the feeder or of an agent.
+      const asking = kept === undefined ? anew() : this.#ask(promise, kept, signal).catch(anew);
+      return { node, status: await Promise.race([asking, late.promise]) };
+    } catch (error) {
+      return { node, silence: error instanceof Error ? error.message : String(error) };
+    } finally {
+      signal.removeEventListener("abort", giveUp);
+    }
+  }
+
+  async #ask(promise: string, connection: Connection, signal: AbortSignal): Promise<FeederStatus> {
+    const { session, output } = connection;
+    const end = (): void => session.kill();
+    session.exitCode.catch(() => {});
+    signal.addEventListener("abort", end);
+    try {
+      signal.throwIfAborted();
+      await session.write(Buffer.from("\n"));
+      const read = v.safeParse(v.pipe(v.string(), v.parseJson(), statusSchema), await lineOf(output));
+      if (!read.success) throw new Error("its answer is not understood; it may be of a later release");
+      if (this.#isClosed || this.#kept.size >= keptMax) end();
+      else this.#kept.set(promise, connection);
+      return read.output;
+    } catch (error) {
+      end();
+      throw error;
+    } finally {
+      signal.removeEventListener("abort", end);
+    }
+  }
+}
+
+/** A feeder sends nothing behind the line that it was asked for. */
+async function lineOf(output: Connection["output"]): Promise<string> {
+  const parts: Uint8Array[] = [];
+  for (let bytes = 0; bytes <= answerBytesMax;) {
+    const next = await output.next();
+    if (next.done === true) throw new Error("the connection ended before the answer");
+    parts.push(next.value.data);
+    bytes += next.value.data.length;
+    if (next.value.data.includes(0x0a)) return Buffer.concat(parts).toString();
+  }
+  throw new Error(`its answer is longer than ${answerBytesMax / 2 ** 20} MiB`);
+}

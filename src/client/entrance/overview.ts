@@ -1,0 +1,261 @@
+/**
+ * The entrance as people are shown it: what deployments declare, and what the feeders say of it, summed over the machines.
+ * The command line and the views share it, so it needs no runtime. All texts are harmless.
+ */
+import { joined } from "../../model/counting.ts";
+import type { Blocked } from "../../model/entrance/owners.ts";
+import { readSites, type Site, type Sites } from "../../model/entrance/site.ts";
+import {
+  entranceName,
+  type BackendStatus,
+  type CertificateStatus,
+  type Counters,
+  type FeederStatus,
+  type NameStatus,
+  type StoreFault,
+} from "../../model/entrance/status.ts";
+import type { DeploymentName } from "../../model/ids.ts";
+import type { Json } from "../../model/programs.ts";
+import { withheld } from "../../model/rights/withheld.ts";
+import { deploymentName } from "../../model/spec.ts";
+import { harmless } from "../../model/unseen.ts";
+import type { WatchedDeployment } from "../../model/watch.ts";
+import { formatAge } from "../age.ts";
+
+/** `silence` says why there is no status. `isExpected`: its machine is dead or its replica does not run, so it was not asked. */
+export type FeederReading =
+  | { readonly node: string; readonly status: FeederStatus }
+  | { readonly node: string; readonly silence: string; readonly isExpected?: true };
+
+export type EntranceReading =
+  | { readonly kind: "absent" }
+  /** Only operators reach the feeders. `isSeen`: the caller has the entrance's namespace, and it exists. */
+  | { readonly kind: "withheld"; readonly isSeen: boolean; readonly storeFault?: StoreFault }
+  | { readonly kind: "failed"; readonly message: string }
+  | { readonly kind: "read"; readonly feeders: readonly FeederReading[]; readonly storeFault?: StoreFault };
+
+/** A deployment that names the entrance. */
+export interface Declarer extends Sites {
+  readonly deployment: DeploymentName;
+  readonly running: number;
+  readonly desired: number;
+}
+
+export function declarerOf(
+  is: Pick<WatchedDeployment, "namespace" | "name" | "status" | "programs" | "ports" | "running" | "desired">,
+): Declarer | undefined {
+  const { programs, ports, running, desired, status } = is;
+  const settings = programs?.[entranceName];
+  if (settings === undefined || status !== "active") return undefined;
+  return { deployment: deploymentName(is), running, desired, ...readSites(withHashes(settings), ports) };
+}
+
+/** A viewer gets no hash, which is no fault of the item: any well-formed one stands in. */
+function withHashes(settings: Json): Json {
+  const hash = `$2b$05$${".".repeat(53)}`;
+  return JSON.parse(JSON.stringify(settings).replaceAll(`:${withheld}`, () => `:${hash}`));
+}
+
+export interface NameRow extends Blocked {
+  /** `shop.example.org/api`, `mail.example.org:993`. */
+  readonly name: string;
+  readonly host: string;
+  readonly kind: Site["kind"];
+  /** Absent for a wildcard, and where the entrance passes TLS on. */
+  readonly url?: string;
+  readonly deployment: DeploymentName;
+  readonly port?: number;
+  readonly redirectTo?: string;
+  /** Of a name that leads to replicas. */
+  readonly replicas?: { readonly ready: number; readonly desired: number };
+  /** Absent: the name needs none, or no feeder has told of it. */
+  readonly certificate?: Certificate;
+  /** The sum of `machines`. */
+  readonly counters?: Counters;
+  /** Those that have answered, and know the name. */
+  readonly machines: readonly NameOnMachine[];
+}
+
+/** `served` is the one that ends first. */
+export interface Certificate extends Omit<CertificateStatus, "host"> {
+  /** Machines that serve none while others do. */
+  readonly missingOn?: readonly string[];
+}
+
+export interface NameOnMachine extends Pick<NameStatus, "ready" | "down" | "backends" | "counters">, Blocked {
+  readonly node: string;
+  readonly certificate?: Certificate;
+  readonly countedMs?: number;
+}
+
+export function answersOf(reading: EntranceReading | undefined) {
+  return reading?.kind === "read" ? reading.feeders.filter((one) => "status" in one) : [];
+}
+
+/** By host, then by path. */
+export function nameRows(
+  declarers: readonly Declarer[],
+  reading: EntranceReading | undefined,
+): readonly NameRow[] {
+  const feeders = answersOf(reading).map(({ node, status }) => ({
+    node: harmless(node),
+    status,
+    names: Map.groupBy(status.names, ({ deployment, host }) => `${deployment} ${host}`),
+    certificates: new Map(status.certificates.map((one) => [one.host, one])),
+  }));
+  // The one that orders has the newest reasons.
+  const byNews = feeders.toSorted((a, b) => Number(b.status.isOrdering) - Number(a.status.isOrdering));
+  const rowOf = ({ deployment, running, desired }: Declarer, site: Site): NameRow => {
+    const { host, kind } = site;
+    const hasCertificate = kind !== "tls";
+    const machines = feeders.flatMap(({ node, status: { countedMs }, names, certificates }) => {
+      const told = toldOf(site, names.get(`${deployment} ${host}`) ?? []);
+      if (told === undefined) return [];
+      const { ready, down, counters, isExclusive } = told;
+      const [takenBy, reserved] = [told.takenBy, told.reserved].map((text) => text && harmless(text));
+      const backends = told.backends?.map(harmlessBackend);
+      const one = hasCertificate ? certificates.get(host) : undefined;
+      const certificate = one && certificateOf([{ node, one }]);
+      return [
+        present({
+          node,
+          ready,
+          down,
+          backends,
+          counters,
+          takenBy,
+          reserved,
+          isExclusive,
+          certificate,
+          countedMs,
+        }),
+      ];
+    });
+    const { takenBy, reserved, isExclusive } = machines.find((one) => one.takenBy !== undefined) ?? {};
+    const known = byNews.flatMap(({ node, certificates }) => {
+      const one = certificates.get(host);
+      return one === undefined ? [] : [{ node, one }];
+    });
+    const name =
+      kind === "tls" ? `${host}:${site.listen}` : `${host}${pathOf(site) === "/" ? "" : pathOf(site)}`;
+    const leads = kind === "web" || kind === "tls";
+    return present({
+      name: harmless(name),
+      host,
+      kind,
+      url:
+        kind === "tls" || host.startsWith("*") ? undefined : harmless(`https://${name.replace(/\*$/, "")}`),
+      deployment: harmless(deployment),
+      port: leads ? site.port : undefined,
+      redirectTo: kind === "redirect" ? harmless(site.to) : undefined,
+      replicas: leads ? { ready: running, desired } : undefined,
+      takenBy,
+      reserved,
+      isExclusive,
+      certificate: hasCertificate && takenBy === undefined ? certificateOf(known) : undefined,
+      counters: sumOf(machines.flatMap(({ counters }) => counters ?? [])),
+      machines,
+    });
+  };
+  const order = (a: string, b: string): number => Number(a > b) - Number(a < b);
+  return declarers
+    .flatMap((declarer) => declarer.sites.map((site) => rowOf(declarer, site)))
+    .toSorted(
+      (a, b) =>
+        order(a.host, b.host) ||
+        order(a.name, b.name) ||
+        Number("takenBy" in a) - Number("takenBy" in b) ||
+        order(a.deployment, b.deployment),
+    );
+}
+
+function harmlessBackend({ node, address, reason, ...rest }: BackendStatus): BackendStatus {
+  return present({
+    ...rest,
+    node: harmless(node),
+    address: harmless(address),
+    reason: reason && harmless(reason),
+  });
+}
+
+/** As a manifest writes it: `/api*` also takes `/apiary`. */
+function pathOf({ path, prefix }: Exclude<Site, { readonly kind: "tls" }>): string {
+  return prefix.endsWith("/") ? path : `${path}*`;
+}
+
+function toldOf(site: Site, names: readonly NameStatus[]): NameStatus | undefined {
+  const [path, listen] = site.kind === "tls" ? ["/", site.listen] : [pathOf(site), undefined];
+  const alike = names.filter(
+    (one) => one.path === path && one.port === ("port" in site ? site.port : undefined),
+  );
+  return alike.find((one) => one.listen === listen);
+}
+
+type Present<T> = { [K in keyof T as undefined extends T[K] ? never : K]: T[K] } & {
+  [K in keyof T as undefined extends T[K] ? K : never]?: Exclude<T[K], undefined>;
+};
+
+function present<const T extends object>(fields: T): Present<T> {
+  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined)) as Present<T>;
+}
+
+function certificateOf(
+  told: readonly { readonly node: string; readonly one: CertificateStatus }[],
+): Certificate | undefined {
+  if (told.length === 0) return undefined;
+  const [served] = told
+    .flatMap(({ one }) => one.served ?? [])
+    .toSorted((a, b) => a.notAfterMs - b.notAfterMs);
+  const missingOn = told.flatMap(({ node, one }) => (one.served === undefined ? [node] : []));
+  const obstacle = told.find(({ one }) => one.obstacle !== undefined)?.one.obstacle;
+  return present({
+    served,
+    obstacle:
+      obstacle &&
+      present({
+        message: harmless(obstacle.message),
+        next: obstacle.next && harmless(obstacle.next),
+        retryAtMs: obstacle.retryAtMs,
+      }),
+    missingOn: served !== undefined && missingOn.length > 0 ? missingOn : undefined,
+  });
+}
+
+function sumOf(all: readonly Counters[]): Counters | undefined {
+  if (all.length === 0) return undefined;
+  const sum = (of: (one: Counters) => number): number => all.reduce((total, one) => total + of(one), 0);
+  const requests = sum((one) => one.requests);
+  return {
+    requests,
+    clientErrors: sum((one) => one.clientErrors),
+    errors: sum((one) => one.errors),
+    meanMs: requests === 0 ? 0 : Math.round(sum((one) => one.meanMs * one.requests) / requests),
+    longestMs: Math.max(...all.map((one) => one.longestMs)),
+  };
+}
+
+/** What the table does not show, and over which time it counts. */
+export function notesOf(reading: EntranceReading | undefined): readonly string[] {
+  if (reading === undefined || reading.kind === "absent") return [];
+  if (reading.kind === "failed") return [harmless(`only what is declared is shown: ${reading.message}`)];
+  if (reading.kind === "withheld")
+    return [
+      `only what is declared is shown. ${reading.isSeen ? "Certificates" : "Whether the fleet has an entrance, certificates"}, requests, and claims of other namespaces are shown to operators`,
+    ];
+  const spans = answersOf(reading).flatMap(({ status }) => status.countedMs ?? []);
+  const [least, most] = [formatAge(Math.min(...spans)), formatAge(Math.max(...spans))];
+  const over =
+    least === most
+      ? `figures are of the last ${most}`
+      : `figures are of the last ${least} to ${most}, by machine`;
+  const lacking = reading.feeders.flatMap((one) => {
+    if ("silence" in one) return [{ node: one.node, why: one.silence }];
+    return one.status.countedMs === undefined ? [{ node: one.node, why: "its proxy tells no counters" }] : [];
+  });
+  return [
+    ...(spans.length === 0 ? [] : [`${over}; a reload or restart of a proxy sets its figures to zero`]),
+    ...[...Map.groupBy(lacking, ({ why }) => why)].map(([why, all]) =>
+      harmless(`the figures lack ${joined(all.map(({ node }) => node))}: ${why}`),
+    ),
+  ];
+}

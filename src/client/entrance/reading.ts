@@ -1,0 +1,65 @@
+/** All that a caller's rights let them learn of the entrance beside the declarations. It asks nothing that would be refused. */
+import { entranceKey, type StoreFault } from "../../model/entrance/status.ts";
+import { ProblemError } from "../../model/problem.ts";
+import type { MusterClient } from "../muster-client.ts";
+import { deadMachine, type Feeders } from "./feeders.ts";
+import type { EntranceReading, FeederReading } from "./overview.ts";
+
+/** With `namespace`, the reading has nothing of other namespaces' names. */
+export async function readEntrance(
+  client: MusterClient,
+  feeders: Feeders,
+  namespace: string | undefined,
+): Promise<EntranceReading> {
+  try {
+    const { role, namespaces } = await client.self();
+    if (namespaces?.includes(entranceKey.namespace) === false) return { kind: "withheld", isSeen: false };
+    const [{ status, replicas }, nodes] = await Promise.all([client.inspect(entranceKey), client.nodes()]);
+    if (status !== "active") return { kind: "absent" };
+    const dead = new Set(nodes.flatMap((one) => (one.status === "dead" ? one.name : [])));
+    const [readings, storeFault] = await Promise.all([
+      role === "operator" ? feeders.read(replicas, dead) : undefined,
+      dead.size > 0 ? storeFaultAt(client) : undefined,
+    ]);
+    if (readings === undefined) return { kind: "withheld", isSeen: true, ...(storeFault && { storeFault }) };
+    // The deployment soon forgets the replica of a dead machine, and the sums still lack what that had counted.
+    const forgotten = [...dead].filter((node) => !readings.some((one) => one.node === node));
+    return {
+      kind: "read",
+      feeders: [...readings.map((one) => narrowed(one, namespace)), ...forgotten.map(deadMachine)].toSorted(
+        (a, b) => Number(a.node > b.node) - Number(a.node < b.node),
+      ),
+      ...(storeFault && { storeFault }),
+    };
+  } catch (error) {
+    if (!(error instanceof ProblemError)) throw error;
+    const { code, message } = error.problem;
+    return code === "not-found" ? { kind: "absent" } : { kind: "failed", message };
+  }
+}
+
+/** A feeder with nothing to order may not have noticed. */
+async function storeFaultAt(client: MusterClient): Promise<StoreFault | undefined> {
+  try {
+    await client.stores.values(entranceKey, { prefix: "-" });
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof ProblemError)) throw error;
+    // The API's own advice begins with a stale read, which renews nothing.
+    const { code, message } = error.problem;
+    return code === "no-quorum"
+      ? { code, message: `no certificate is ordered or renewed: ${message}` }
+      : undefined;
+  }
+}
+
+function narrowed(reading: FeederReading, namespace: string | undefined): FeederReading {
+  if (namespace === undefined || "silence" in reading) return reading;
+  const { node, status } = reading;
+  const isOwn = ({ deployment }: { readonly deployment: string }): boolean =>
+    deployment.startsWith(`${namespace}/`);
+  const names = status.names.filter(isOwn);
+  const hosts = new Set(names.map(({ host }) => host));
+  const certificates = status.certificates.filter(({ host }) => hosts.has(host));
+  return { node, status: { ...status, names, invalid: status.invalid.filter(isOwn), certificates } };
+}

@@ -1,0 +1,204 @@
+/** What of the entrance needs a person, and what helps. All texts are harmless. */
+import { joined } from "../../model/counting.ts";
+import { faultWords } from "../../model/entrance/site.ts";
+import { entranceName } from "../../model/entrance/status.ts";
+import type { DeploymentName } from "../../model/ids.ts";
+import { harmless } from "../../model/unseen.ts";
+import { formatAge } from "../age.ts";
+import { formatBlock, quoted } from "./blocked-names.ts";
+import { dayWords } from "./cells.ts";
+import { answersOf, type Declarer, type EntranceReading, type NameRow } from "./overview.ts";
+
+export interface EntranceTrouble {
+  readonly kind:
+    | "no-entrance"
+    | "no-feeder"
+    | "silent"
+    | "reload"
+    | "store"
+    | "invalid"
+    | "taken"
+    | "no-replica"
+    | "backends-down"
+    | "no-certificate"
+    | "not-renewed"
+    | "certificate-ends";
+  /** Whose owner has to act: the one that declares the name, or the entrance itself. */
+  readonly deployment: DeploymentName;
+  readonly host?: string;
+  readonly what: string;
+  readonly next: string;
+  /** The command within `next`, where that is known. */
+  readonly command?: string;
+}
+
+type Helping = Pick<EntranceTrouble, "next" | "command">;
+
+/** `words` has `%` in the place of the command. */
+function helping(command: string, words: string): Helping {
+  return { command, next: words.replace("%", () => command) };
+}
+
+export const addingHelp = helping("muster add entrance mail=YOU@EXAMPLE.ORG", "an operator adds one: %");
+const inspectingHelp = helping(`muster inspect ${entranceName}`, "% shows its replicas");
+const loggedHelp = (what: string): Helping => helping(`muster logs ${entranceName}`, `% shows ${what}`);
+
+/** Renewal is due with a third of the life left, so with a sixth it is long overdue. */
+const endingShare = 1 / 6;
+const endingMsMax = 30 * 24 * 3_600_000;
+
+export function entranceTroubles(
+  declarers: readonly Declarer[],
+  names: readonly NameRow[],
+  reading: EntranceReading | undefined,
+  nowMs: number,
+): readonly EntranceTrouble[] {
+  const all = [
+    ...(reading?.kind === "absent" ? declarers.map(unserved) : []),
+    ...ofMachines(reading),
+    ...ofStore(reading),
+    ...invalidItems(declarers, reading),
+    ...names.flatMap((row) => [...ofTarget(row), ...ofBackends(row), ...ofCertificate(row, nowMs)]),
+  ].map((one) => ({ ...one, what: harmless(one.what), next: harmless(one.next) }));
+  // The paths of a host share its certificate.
+  return [...new Map(all.map((one) => [`${one.deployment} ${one.what}`, one])).values()];
+}
+
+function unserved({ deployment }: Declarer): EntranceTrouble {
+  const what = `the fleet has no entrance, so the names of ${deployment} lead nowhere`;
+  return { kind: "no-entrance", deployment, what, ...addingHelp };
+}
+
+function ofMachines(reading: EntranceReading | undefined): readonly EntranceTrouble[] {
+  if (reading?.kind !== "read") return [];
+  const deployment = entranceName;
+  if (reading.feeders.every((one) => "silence" in one && one.isExpected))
+    return [{ kind: "no-feeder", deployment, what: "no replica of the entrance runs", ...inspectingHelp }];
+  const faults = reading.feeders.flatMap((one) => {
+    const { node } = one;
+    if ("silence" in one) return one.isExpected ? [] : [{ node, kind: "feeder", message: one.silence }];
+    return one.status.proxyFault === undefined ? [] : [{ node, ...one.status.proxyFault }];
+  });
+  return [...Map.groupBy(faults, ({ kind }) => kind)].map(([kind, alike]): EntranceTrouble => {
+    const on = `on ${joined(alike.map(({ node }) => node))}`;
+    const message = alike[0]?.message;
+    if (kind === "reload") {
+      const what = `${on} the proxy has refused the newest configuration, and serves the one before: ${message}`;
+      return { kind, deployment, what, ...loggedHelp("the proxy's complaint") };
+    }
+    const what = `${on} the ${kind === "feeder" ? "entrance tells no status" : "proxy does not answer"}: ${message}`;
+    return { kind: "silent", deployment, what, ...inspectingHelp };
+  });
+}
+
+function ofStore(reading: EntranceReading | undefined): readonly EntranceTrouble[] {
+  const statuses = answersOf(reading).map(({ status }) => status);
+  const isOrdered = statuses.some(({ isOrdering, storeFault }) => isOrdering && storeFault === undefined);
+  const own = reading !== undefined && "storeFault" in reading ? reading.storeFault : undefined;
+  const fault = own ?? (isOrdered ? undefined : statuses.find(({ storeFault }) => storeFault)?.storeFault);
+  if (fault === undefined) return [];
+  const command = `muster store recover ${entranceName} --lost-are-off`;
+  const usual =
+    fault.code === "no-quorum"
+      ? helping(
+          command,
+          "bring a voter back; or make sure that the lost ones are off, and give up the writes that only they have: %",
+        )
+      : loggedHelp("each attempt");
+  const told = fault.next && { next: fault.next, ...(fault.next.includes(command) ? { command } : {}) };
+  const what = `${fault.message}; the certificates that exist are served on`;
+  return [{ kind: "store", deployment: entranceName, what, ...(told || usual) }];
+}
+
+function invalidItems(
+  declarers: readonly Declarer[],
+  reading: EntranceReading | undefined,
+): readonly EntranceTrouble[] {
+  const told = Map.groupBy(
+    answersOf(reading).flatMap(({ status }) => status.invalid),
+    ({ deployment }) => deployment,
+  );
+  return declarers.flatMap(({ deployment, faults }) => {
+    // A feeder knows more than the declaration, such as the ports of the entrance.
+    const more = (told.get(deployment) ?? [])
+      .map(({ fault }) => fault)
+      .filter((fault) => !faults.some(({ message }) => fault.includes(message)));
+    return [...new Set([...faults.map(faultWords), ...more])].map((fault) => ({
+      kind: "invalid" as const,
+      deployment,
+      what: `a host of ${deployment} is invalid: ${fault}`,
+      ...helping(
+        `muster inspect ${deployment} --manifest`,
+        "correct it and apply it again; % shows what is declared",
+      ),
+    }));
+  });
+}
+
+function ofTarget(row: NameRow): readonly EntranceTrouble[] {
+  const { name, host, deployment, takenBy, replicas } = row;
+  if (takenBy !== undefined) {
+    const { cause, ...help } = formatBlock(host, { ...row, takenBy });
+    const what = `${name} does not lead to ${deployment}: ${cause}`;
+    return [{ kind: "taken", deployment, host, what, ...help }];
+  }
+  if (replicas === undefined || replicas.ready > 0) return [];
+  const help =
+    replicas.desired === 0
+      ? helping(`muster scale ${deployment} 1`, "% starts one")
+      : helping(`muster inspect ${deployment}`, "% says why");
+  const what = `visitors of ${name} get an error: ${deployment} has no ready replica`;
+  return [{ kind: "no-replica", deployment, host, what, ...help }];
+}
+
+function ofBackends({ name, host, deployment, port, machines }: NameRow): readonly EntranceTrouble[] {
+  const failing = machines.filter(({ ready, down }) => ready > 0 && down === ready);
+  if (failing.length === 0) return [];
+  const reason = failing[0]?.backends?.[0]?.reason ?? "check failed";
+  const on = joined(failing.map(({ node }) => node));
+  const what = `on ${on} the proxy reaches no replica of ${deployment} for ${name}: ${reason}`;
+  const help = helping(
+    `muster logs ${deployment}`,
+    `check the host's protocol, and that the program listens on port ${port} of all addresses; % shows its output`,
+  );
+  return [{ kind: "backends-down", deployment, host, what, ...help }];
+}
+
+function ofCertificate(
+  { host, deployment, certificate }: NameRow,
+  nowMs: number,
+): readonly EntranceTrouble[] {
+  if (certificate === undefined) return [];
+  const { served, obstacle } = certificate;
+  const about = { deployment, host };
+  const bringing = `muster entrance certificate ${quoted(host)} < FILE`;
+  const retryMs = (obstacle?.retryAtMs ?? 0) - nowMs;
+  const why = `${obstacle?.message}${retryMs > 0 ? ` (next attempt in ${formatAge(retryMs)})` : ""}`;
+  const help =
+    obstacle?.next === undefined
+      ? helping(bringing, "mend that, or give a certificate of your own: %")
+      : { next: obstacle.next };
+  if (served === undefined)
+    return obstacle === undefined
+      ? []
+      : [
+          {
+            kind: "no-certificate",
+            ...about,
+            what: `${host} is waiting for its certificate: ${why}`,
+            ...help,
+          },
+        ];
+  const { notBeforeMs, notAfterMs, isOwn } = served;
+  const leftMs = notAfterMs - nowMs;
+  const ends = `the certificate of ${host} ${leftMs > 0 ? `ends in ${formatAge(leftMs)}` : `has ended on ${dayWords(notAfterMs)}`}`;
+  const unrenewed = `${ends}, and ${isOwn ? "is your own, which nothing renews" : "has not been renewed"}`;
+  // The obstacle of one's own certificate is its end.
+  if (obstacle !== undefined && isOwn)
+    return [{ kind: "certificate-ends", ...about, what: unrenewed, ...help }];
+  if (obstacle !== undefined)
+    return [{ kind: "not-renewed", ...about, what: `${ends}, and is not renewed: ${why}`, ...help }];
+  if (leftMs > Math.min(endingMsMax, (notAfterMs - notBeforeMs) * endingShare)) return [];
+  const renewing = isOwn ? helping(bringing, "give a new one: %") : loggedHelp("each attempt");
+  return [{ kind: "certificate-ends", ...about, what: unrenewed, ...renewing }];
+}

@@ -1,0 +1,136 @@
+/** The client over machines that are sockets of this test. */
+import { afterEach, expect, test } from "bun:test";
+import { mkdtempSync, rmSync } from "node:fs";
+import { createServer, type Socket } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { ReplicaLogLine } from "../node/node-api.ts";
+import { AgentUnreachable } from "./failures.ts";
+import { MusterClient } from "./muster-client.ts";
+import { SshWays } from "./ssh/ssh-ways.ts";
+
+const key = { namespace: "shop", name: "web" };
+const undo: (() => void)[] = [];
+afterEach(() => undo.splice(0).forEach((step) => step()));
+
+const whole = (body: string, status = 200): string =>
+  `HTTP/1.1 ${status} X\r\nconnection: close\r\ncontent-length: ${body.length}\r\n\r\n${body}`;
+const cut = (body: string): string => `HTTP/1.1 200 X\r\ncontent-length: 9999\r\n\r\n${body}`;
+const held = (body: string): string => cut(body).replace(" X", " Held");
+
+/** Each machine takes a request, says its bytes and hangs up, unless they are `held`; one without bytes is dead. */
+function machines(
+  answers: readonly (string | undefined)[],
+  { staysWithFirst = false, callers = ["ann"] } = {},
+) {
+  const directory = mkdtempSync(join(tmpdir(), "muster-failover-"));
+  const heard: { readonly at: string; readonly request: string; readonly socket: Socket }[] = [];
+  const hosts = answers.map((answer, index) => {
+    const name = `n${index + 1}`;
+    const server = createServer((socket) =>
+      socket.once("data", (request) => {
+        heard.push({ at: name, request: request.toString(), socket });
+        if (answer?.includes(" Held") === true) socket.write(answer);
+        else socket.end(answer ?? "");
+      }),
+    ).listen(join(directory, name));
+    undo.push(() => server.close());
+    return { url: `ssh://${name}`, name, user: undefined, port: undefined, socketPath: undefined };
+  });
+  undo.push(() => rmSync(directory, { recursive: true }));
+  const opened: string[] = [];
+  const ways = new SshWays(hosts, {
+    staysWithFirst,
+    async openForwarding(host) {
+      opened.push(host.name);
+      if (answers[hosts.findIndex(({ url }) => url === host.url)] === undefined)
+        throw new AgentUnreachable({ code: "unreachable", message: `${host.name} is dead` });
+      return {
+        host: host.url,
+        caller: callers[opened.length - 1] ?? "ann",
+        socketPath: join(directory, host.name),
+        isOpen: () => true,
+        close: async () => {},
+      };
+    },
+  });
+  return { client: new MusterClient(ways), heard, opened };
+}
+
+test("requests at the same time share one search for a machine", async () => {
+  const { client, opened } = machines([undefined, cut("["), whole("[]")]);
+  expect(await Promise.all([client.nodes(), client.nodes()])).toEqual([[], []]);
+  expect(opened).toEqual(["n1", "n2", "n3"]);
+});
+
+test("when all are dead, each one's reason is told", async () => {
+  await expect(machines([undefined, undefined]).client.nodes()).rejects.toMatchObject({
+    problem: { places: [{ message: "n1 is dead" }, { message: "n2 is dead" }] },
+  });
+});
+
+test("a write goes to the next machine with the same request id", async () => {
+  const { client, heard } = machines(["", whole("{}")]);
+  await client.scale(key, 3);
+  const [first, second] = heard.map(({ request }) => /idempotency-key: (\S+)/i.exec(request)?.[1]);
+  expect([heard.length, second]).toEqual([2, first ?? "none"]);
+});
+
+test("a write goes to no machine that takes the caller for another person, whose request ids are others", async () => {
+  const { client, heard } = machines(["", whole("{}")], { callers: ["ann", "root"] });
+  await expect(client.scale(key, 3)).rejects.toMatchObject({
+    problem: { next: expect.stringContaining("may have been done") },
+  });
+  expect(heard.map(({ at }) => at)).toEqual(["n1"]);
+});
+
+test("a write that no machine has answered may have been done", async () => {
+  await expect(machines(["", ""]).client.scale(key, 3)).rejects.toMatchObject({
+    problem: { next: expect.stringContaining("went to ssh://n1 first, and may have been done") },
+  });
+});
+
+test("a followed log ends when each machine has cut it off", async () => {
+  const { client, heard } = machines([cut(""), cut("")]);
+  const lines = client.logs(key, { follow: true, signal: new AbortController().signal });
+  await expect(Array.fromAsync(lines)).rejects.toThrow();
+  expect(heard.map(({ at }) => at)).toEqual(["n1", "n2", "n1"]);
+});
+
+test("the refusal of a write that was sent before says so", async () => {
+  const { client } = machines(["", whole('{"problem":{"code":"not-found","message":"gone"}}', 404)]);
+  await expect(client.delete(key)).rejects.toMatchObject({
+    problem: { code: "not-found", next: expect.stringContaining("went to ssh://n1 first") },
+  });
+});
+
+test("a write without a request id goes to no second machine", async () => {
+  const { client, heard } = machines(["", whole("{}")]);
+  await expect(client.restartReplica(key, 0)).rejects.toThrow("ssh://n1 broke off before its answer");
+  expect(heard.map(({ at }) => at)).toEqual(["n1"]);
+});
+
+test("work that is about one machine stays with the first that answered", async () => {
+  const { client, opened } = machines([undefined, "", whole("[]")], { staysWithFirst: true });
+  await expect(client.images()).rejects.toThrow("ssh://n2 broke off");
+  expect(opened).not.toContain("n3");
+});
+
+test("a followed log goes on where each replica was, also among lines of one time", async () => {
+  const line = (replica: number, atMs: number, text: string): ReplicaLogLine => ({
+    replica,
+    atMs,
+    text,
+    stream: "stdout",
+  });
+  const before = [line(0, 10, "a"), line(1, 20, "b"), line(1, 50, "c")];
+  const after = [line(1, 50, "d"), line(0, 30, "e"), line(2, 15, "f")];
+  const text = (lines: readonly ReplicaLogLine[]): string =>
+    lines.map((one) => `${JSON.stringify(one)}\n`).join("");
+  const { client, heard } = machines([held(text(before)), whole(text([...before, ...after]))]);
+  const lines = client.logs(key, { follow: true, tail: 3, signal: new AbortController().signal });
+  const told: ReplicaLogLine[] = [];
+  for await (const one of lines) if (told.push(one) === before.length) heard[0]?.socket.destroy();
+  expect(told).toEqual([...before, ...after]);
+  expect(heard[1]?.request).toContain("logs?follow=true&since=10 ");
+});

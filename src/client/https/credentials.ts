@@ -1,0 +1,68 @@
+/** What the environment gives a command for HTTPS: the token that it shows, and the authorities that it trusts. */
+import { readFileSync } from "node:fs";
+import { createSecureContext, getCACertificates, type SecureContext } from "node:tls";
+import { tokenBytes, tokenPattern, tokenPrefix } from "../../model/rights/token.ts";
+import { readText } from "../../manifest/plain-text.ts";
+import { CommandFailure } from "../failures.ts";
+
+type Env = Readonly<Record<string, string | undefined>>;
+
+export const newTokenWords = "an operator makes one: muster access add NAME --role ROLE --token";
+
+/** Throws CommandFailure. No message has a part of the variable: it may be a secret for something else. */
+export function tokenIn(env: Env, url: string, note: (line: string) => void): string {
+  const given = env["MUSTER_TOKEN"];
+  const token = given?.trim() ?? "";
+  if (!tokenPattern.test(token))
+    throw new CommandFailure({
+      code: "usage",
+      message: `${url} takes a token, and $MUSTER_TOKEN ${given === undefined ? "is not set" : faultOf(token)}`,
+      next: `set it to the token alone; ${newTokenWords}`,
+    });
+  if (token !== given)
+    note(
+      "note: $MUSTER_TOKEN has a line break or blank around the token, which is left out; store it without",
+    );
+  return token;
+}
+
+function faultOf(text: string): string {
+  if (text === "") return "is empty";
+  const digits = 2 * tokenBytes;
+  if (text.startsWith(tokenPrefix) && /^\w*$/.test(text) && text.length !== tokenPrefix.length + digits)
+    return `has ${text.length} characters in place of ${tokenPrefix.length + digits}`;
+  return text.split(/\W+/).some((word) => tokenPattern.test(word))
+    ? "has more than the token, such as quotes, the word Bearer or a second line"
+    : `has none: a token is ${tokenPrefix} and ${digits} hex digits`;
+}
+
+/** As OpenSSL and Node.js read their variables: one file takes the place of the usual authorities, the other adds to them. */
+export function trustIn(env: Env): SecureContext {
+  const usual = authoritiesIn(env, "SSL_CERT_FILE") ?? [
+    ...getCACertificates("bundled"),
+    ...getCACertificates("system"),
+  ];
+  return createSecureContext({
+    ca: [...new Set([...usual, ...(authoritiesIn(env, "NODE_EXTRA_CA_CERTS") ?? [])])],
+  });
+}
+
+function authoritiesIn(env: Env, variable: string): readonly string[] | undefined {
+  const path = env[variable] ?? "";
+  if (path === "") return undefined;
+  const unusable = (why: string): Error =>
+    new CommandFailure({
+      code: "usage",
+      message: `$${variable} names ${path}, which ${why}`,
+      next: "name a file with certificates in PEM, or unset the variable",
+    });
+  let bytes: Uint8Array;
+  try {
+    bytes = readFileSync(path);
+  } catch (error) {
+    throw unusable(`cannot be read: ${error instanceof Error ? error.message : String(error)}`);
+  }
+  const found = readText(bytes).text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g);
+  if (found === null) throw unusable("has no certificate");
+  return found;
+}

@@ -1,0 +1,87 @@
+/** Why the API was not reached by HTTPS, and what helps. Nothing of a stranger's answer is repeated but its status and where it leads. */
+import type { Problem } from "../../model/problem.ts";
+import { newTokenWords } from "./credentials.ts";
+import type { HttpsHost } from "./https-host.ts";
+
+function problem(message: string, next: string): Problem {
+  return { code: "unreachable", message, next };
+}
+
+function codeOf(error: unknown): string {
+  return error instanceof Error && "code" in error ? String(error.code) : "";
+}
+
+export function noAddress({ name }: HttpsHost, error: unknown): Problem {
+  return problem(
+    `DNS has no address for ${name} (${codeOf(error) || "no answer"})`,
+    "check the name; its records are to lead to the machines of the entrance",
+  );
+}
+
+const onMachine = "on a machine of the fleet, muster entrance";
+
+/** `where` is the host, with the address where it has several. Without an error nothing came in time. */
+export function notConnected({ name, port }: HttpsHost, where: string, error: Error | undefined): Problem {
+  const code = codeOf(error);
+  const wrong = (why: string, next: string) =>
+    problem(`the certificate of ${where} ${why}, so the token was not sent`, next);
+  if (code === "ERR_TLS_CERT_ALTNAME_INVALID")
+    return wrong(`is not for ${name}`, `check the name; ${onMachine} says why a name has no certificate`);
+  if (code === "CERT_HAS_EXPIRED" || code === "CERT_NOT_YET_VALID")
+    return wrong(
+      code === "CERT_HAS_EXPIRED" ? "has expired" : "is not valid yet",
+      `check this computer's clock; ${onMachine} says why a certificate is not renewed`,
+    );
+  if (/CERT|SIGNATURE|INVALID_CA/.test(code))
+    return wrong(
+      `is of no authority that this computer trusts (${code})`,
+      `for a private authority, name its certificate in $SSL_CERT_FILE; otherwise ${onMachine} says why the name has none yet`,
+    );
+  if (/SSL|TLS|EPROTO|ECONNRESET/.test(code))
+    return problem(
+      `${where} takes connections, and no TLS for ${name} (${code})`,
+      `check the port; ${onMachine} lists the names and their certificates`,
+    );
+  return problem(
+    `${where} was not reached: ${code === "ECONNREFUSED" ? "the connection was refused" : (error?.message ?? "no answer in time")}`,
+    `the entrance is to run there, with port ${port} open to this computer; $HTTPS_PROXY is not used`,
+  );
+}
+
+/** A proxy says so of the server behind it. */
+export function isOfGateway(status: number): boolean {
+  return status >= 502 && status <= 504;
+}
+
+/** An answer that is not the API's. */
+export function foreignAnswer({ name }: HttpsHost, where: string, { status, headers }: Response): Problem {
+  if (status >= 300 && status < 400) {
+    const target = URL.parse(headers.get("location") ?? "", `https://${name}`)?.host ?? name;
+    return problem(
+      `${where} answers ${status}, a redirect${target === name ? "" : ` to ${target}`}, and a token follows none`,
+      "name the host of the API itself, with no login page in front of it",
+    );
+  }
+  if (isOfGateway(status))
+    return problem(
+      `a proxy at ${where} answers ${status}: the API behind it does not answer`,
+      `ask again; ${onMachine} shows whether ${name} leads to a ready replica of muster/ui`,
+    );
+  if (status === 401 || status === 403 || status === 413 || status === 429)
+    return problem(
+      `a proxy at ${where} refuses the request with ${status}`,
+      "take its password or limit off this name: the API has its own",
+    );
+  return problem(
+    `${where} answers ${status} with a page that is not of Muster's API`,
+    `check the name; an operator gives it to the API: muster add ui host=${name}`,
+  );
+}
+
+export function tokenRefused({ url }: HttpsHost): Problem {
+  return {
+    code: "unauthorized",
+    message: `${url} does not accept $MUSTER_TOKEN: it is not of this fleet, has expired, or was replaced or taken back`,
+    next: `set it to a token that holds; ${newTokenWords}`,
+  };
+}

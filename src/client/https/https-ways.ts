@@ -1,0 +1,216 @@
+/** The addresses of one name: the first at which the API answers is taken, and one that fails goes to the end. */
+import { lookup } from "node:dns/promises";
+import { join } from "node:path";
+import { setTimeout as pause } from "node:timers/promises";
+import type { SecureContext } from "node:tls";
+import * as v from "valibot";
+import { ProblemError, type Problem } from "../../model/problem.ts";
+import { AgentUnreachable } from "../failures.ts";
+import { ownProblemIn } from "../responses.ts";
+import { refuseInterrupted } from "../ssh/login.ts";
+import { PrivateDirectory } from "../ssh/private-directory.ts";
+import { brokenOff } from "../ssh/ssh-failures.ts";
+import type { Way, Ways } from "../ways.ts";
+import { tokenIn, trustIn } from "./credentials.ts";
+import { foreignAnswer, isOfGateway, noAddress, notConnected, tokenRefused } from "./https-failures.ts";
+import type { HttpsHost } from "./https-host.ts";
+import { Tunnel } from "./tunnel.ts";
+
+/** An address has so long alone, then the next one is tried beside it (RFC 8305, section 5). */
+const headStartMs = 250;
+const answerMs = 9_000;
+const selfSchema = v.pipe(v.string(), v.parseJson(), v.object({ caller: v.string(), role: v.string() }));
+
+export interface HttpsOptions {
+  readonly env: Readonly<Record<string, string | undefined>>;
+  /** Ends an opening that is under way. */
+  readonly signal: AbortSignal;
+  readonly note: (line: string) => void;
+  /** In place of the machine's resolver. */
+  readonly addressesOf?: (name: string) => Promise<readonly string[]>;
+}
+
+interface OpenWay extends Way {
+  readonly address: string;
+}
+
+export class HttpsWays implements Ways {
+  readonly #host: HttpsHost;
+  readonly #options: HttpsOptions;
+  /** By address. Each stays to the end: a request that fails is no reason to cut the sessions beside it. */
+  readonly #tunnels = new Map<string, Tunnel>();
+  /** The latest is last. */
+  readonly #failed = new Set<string>();
+  #count = 1;
+  #near:
+    | { readonly token: string; readonly trust: SecureContext; readonly directory: PrivateDirectory }
+    | undefined;
+  #way: OpenWay | undefined;
+  #opening: Promise<OpenWay> | undefined;
+
+  constructor(host: HttpsHost, options: HttpsOptions) {
+    this.#host = host;
+    this.#options = options;
+  }
+
+  get count(): number {
+    return this.#count;
+  }
+
+  get isOpen(): boolean {
+    return this.#way !== undefined;
+  }
+
+  /** Also rejects with the API's refusal of the token, and with CommandFailure for a fault of the environment. */
+  async open(): Promise<Way> {
+    if (this.#way !== undefined) return this.#way;
+    this.#opening ??= this.#openNext().finally(() => (this.#opening = undefined));
+    return this.#opening;
+  }
+
+  passOver(way: Way): void {
+    if (this.#way === undefined || way !== this.#way) return;
+    this.#failed.delete(this.#way.address);
+    this.#failed.add(this.#way.address);
+    this.#way = undefined;
+  }
+
+  unreachable(way: Way, cause: unknown): AgentUnreachable {
+    const { url } = this.#host;
+    const failure = [...this.#tunnels.values()].find((one) => one.socketPath === way.socketPath)?.failure;
+    return new AgentUnreachable(
+      failure === undefined ? brokenOff(url) : notConnected(this.#host, url, failure),
+      { cause },
+    );
+  }
+
+  /** Resolves when no connection and no file is left. Abort the signal first. */
+  async close(): Promise<void> {
+    await this.#opening?.catch(() => {});
+    for (const tunnel of this.#tunnels.values()) tunnel.close();
+    await this.#near?.directory.remove();
+  }
+
+  async #openNext(): Promise<OpenWay> {
+    const { env, signal, note } = this.#options;
+    refuseInterrupted(signal);
+    const near = (this.#near ??= {
+      token: tokenIn(env, this.#host.url, note),
+      trust: trustIn(env),
+      directory: new PrivateDirectory(env),
+    });
+    const addresses = await this.#addresses();
+    refuseInterrupted(signal);
+    const decided = new AbortController();
+    const over = AbortSignal.any([signal, decided.signal]);
+    let turn: Promise<unknown> = Promise.resolve();
+    const attempts = addresses.map((address) => {
+      const begun = turn;
+      const attempt = begun.then(() => {
+        over.throwIfAborted();
+        const path = join(near.directory.path, `${this.#tunnels.size}.sock`);
+        const tunnel =
+          this.#tunnels.get(address) ?? new Tunnel(path, { host: this.#host, address, trust: near.trust });
+        this.#tunnels.set(address, tunnel);
+        return this.#greet(tunnel, address, near.token, over);
+      });
+      turn = begun
+        .then(() => Promise.race([attempt, pause(headStartMs, undefined, { signal: over })]))
+        .then(
+          // The answer has to win before the next attempt begins.
+          () => pause(0),
+          () => {},
+        );
+      return attempt;
+    });
+    const first = await Promise.any(attempts).catch((error: unknown) => {
+      refuseInterrupted(signal);
+      throw this.#noneAnswers(error instanceof AggregateError ? error.errors : [error]);
+    });
+    decided.abort();
+    if (first instanceof ProblemError) throw first;
+    this.#way = first;
+    return first;
+  }
+
+  /** Asked anew at each opening: a dead machine may have been taken out of DNS. */
+  async #addresses(): Promise<readonly string[]> {
+    const { addressesOf = resolved } = this.#options;
+    const found = await addressesOf(this.#host.name).catch((error: unknown) => {
+      if (this.#tunnels.size > 0) return [...this.#tunnels.keys()];
+      throw new AgentUnreachable(noAddress(this.#host, error));
+    });
+    const failed = [...this.#failed];
+    const addresses = [...new Set(found)].toSorted((a, b) => failed.indexOf(a) - failed.indexOf(b));
+    this.#count = addresses.length;
+    return addresses;
+  }
+
+  /** The way, or a refusal that no other address would mend. Rejects with AgentUnreachable. */
+  async #greet(
+    tunnel: Tunnel,
+    address: string,
+    token: string,
+    over: AbortSignal,
+  ): Promise<OpenWay | ProblemError> {
+    const host = this.#host;
+    const where = this.#count > 1 ? `${host.url} (${address})` : host.url;
+    const { socketPath } = tunnel;
+    const headers = { host: new URL(host.url).host, authorization: `Bearer ${token}` };
+    const patience = AbortSignal.timeout(answerMs);
+    await tunnel.listening;
+    let response: Response;
+    let text: string;
+    try {
+      const signal = AbortSignal.any([over, patience]);
+      response = await fetch("http://muster/v1/self", {
+        unix: socketPath,
+        headers,
+        redirect: "manual",
+        signal,
+      });
+      text = await response.text();
+    } catch {
+      const failure = patience.aborted
+        ? undefined
+        : (tunnel.failure ?? new Error("the connection was closed"));
+      throw new AgentUnreachable(notConnected(host, where, failure));
+    }
+    const self = v.safeParse(selfSchema, text);
+    if (response.ok && self.success) {
+      const refusalOf = (answer: Response, problem: Problem | undefined) =>
+        this.#refusalOf(where, answer, problem);
+      return { socketPath, host: host.url, caller: self.output.caller, headers, address, refusalOf };
+    }
+    const problem = ownProblemIn(text);
+    if (problem !== undefined && response.status < 500)
+      return new ProblemError(problem.code === "unauthorized" ? tokenRefused(host) : problem);
+    throw new AgentUnreachable(
+      problem === undefined
+        ? foreignAnswer(host, where, response)
+        : { ...problem, code: "unreachable", message: `${where}: ${problem.message}` },
+    );
+  }
+
+  #refusalOf(where: string, response: Response, problem: Problem | undefined): Error {
+    if (problem !== undefined)
+      return new ProblemError(problem.code === "unauthorized" ? tokenRefused(this.#host) : problem);
+    const foreign = foreignAnswer(this.#host, where, response);
+    return isOfGateway(response.status) ? new AgentUnreachable(foreign) : new ProblemError(foreign);
+  }
+
+  #noneAnswers(errors: readonly unknown[]): unknown {
+    const problems = errors.flatMap((error) => (error instanceof AgentUnreachable ? [error.problem] : []));
+    if (problems.length <= 1) return errors[0];
+    return new AgentUnreachable({
+      code: "unreachable",
+      message: `the API answers at none of the ${problems.length} addresses of ${this.#host.name}`,
+      places: problems.map(({ message }) => ({ message })),
+      next: [...new Set(problems.flatMap(({ next }) => next ?? []))].join("; or "),
+    });
+  }
+}
+
+async function resolved(name: string): Promise<readonly string[]> {
+  return (await lookup(name, { all: true })).map(({ address }) => address);
+}

@@ -1,0 +1,38 @@
+/** The confirmations by which a lock's holder shows its agent that it is not frozen. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { lockConfirmMs } from "../../model/lock.ts";
+
+/** Without renewals, as during an election, the holder confirms at this interval. */
+const idleMs = lockConfirmMs / 2;
+const retryMs = 250;
+
+export class Confirmer {
+  readonly #send: (timeout: AbortSignal) => Promise<unknown>;
+  #woken = new AbortController();
+
+  constructor(send: (timeout: AbortSignal) => Promise<unknown>) {
+    this.#send = send;
+  }
+
+  /** Confirms at once. Called for each renewal, so that the agent's clock sets the pace. */
+  wake(): void {
+    this.#woken.abort();
+  }
+
+  /** Runs until the signal aborts. A failure needs no handling: without confirmations the lease ends. */
+  async run(signal: AbortSignal): Promise<void> {
+    const wake = (): void => this.wake();
+    signal.addEventListener("abort", wake, { once: true });
+    // The first lease needs no confirmation.
+    this.#woken = new AbortController();
+    for (let waitMs = idleMs; !signal.aborted;) {
+      await sleep(waitMs, undefined, { signal: this.#woken.signal }).catch(() => {});
+      if (signal.aborted) return;
+      this.#woken = new AbortController();
+      waitMs = await this.#send(AbortSignal.timeout(idleMs)).then(
+        () => idleMs,
+        () => retryMs,
+      );
+    }
+  }
+}

@@ -1,0 +1,188 @@
+/** A piece of work that runs while a lock is held, and is told in time when it has to stop. */
+import { setTimeout as pause } from "node:timers/promises";
+import type { Holding, LockLine } from "../../model/lock.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { AgentUnreachable, Interrupted } from "../failures.ts";
+import { Confirmer } from "./confirmer.ts";
+
+interface Store {
+  readonly namespace: string;
+  readonly name: string;
+}
+
+/** `client.stores` is one. */
+export interface LockSource {
+  lock(
+    store: Store,
+    lock: string,
+    signal: AbortSignal,
+    options: { keep: true; confirm?: true },
+  ): AsyncIterable<LockLine>;
+  confirmLock(store: Store, lock: string, holder: string, signal: AbortSignal): Promise<unknown>;
+  unlock(store: Store, holding: Holding, signal: AbortSignal): Promise<unknown>;
+}
+
+export interface HeldLock extends Holding {
+  /** Aborts `graceMs` before the lease ends, when the stream breaks, and with the caller's signal. */
+  readonly signal: AbortSignal;
+}
+
+export interface LockOptions {
+  /** Ends the wait with `Interrupted`, and later asks the work to stop. */
+  readonly signal: AbortSignal;
+  /** What the work needs to stop. */
+  readonly graceMs?: number;
+  /** Told again and again while another one has the lock. What it throws ends the wait. */
+  readonly onWaiting?: (by: string | undefined) => void;
+  /** Told the end of each lease by `now`, the first one before the work begins. */
+  readonly onLease?: (until: number) => void;
+  readonly now?: () => number;
+}
+
+/** The reason of an aborted `HeldLock.signal`, and what `withLock` rejects with once the work has ended. */
+export class LockLost extends Error {
+  override readonly name = "LockLost";
+}
+
+export const lockGraceMs = 2_000;
+/** Timers stand still while a machine sleeps, so the clock is read so often. */
+const lookMs = 100;
+/** How much slower than the reader's clock that of an agent on another machine may go. */
+const drift = 0.01;
+/** The lease ends by itself, so a release is not worth a long wait. */
+const releaseMs = 3_000;
+
+/** Waits for the lock, runs `work`, and hands the lock over when `work` has ended: a broken connection alone hands nothing over. */
+export async function withLock<T>(
+  source: LockSource,
+  { store, lock }: { readonly store: Store; readonly lock: string },
+  options: LockOptions,
+  work: (held: HeldLock) => Promise<T>,
+): Promise<T> {
+  const { signal, graceMs = lockGraceMs, now = () => performance.now() } = options;
+  for (;;) {
+    if (signal.aborted) throw new Interrupted(`interrupted before the lock ${lock} was held`);
+    const reading = new AbortController();
+    const stopWaiting = (): void => reading.abort();
+    signal.addEventListener("abort", stopWaiting);
+    const lines = timed(requestLock(source, store, lock, reading.signal), now);
+    let fence: number | undefined;
+    try {
+      const first = await firstLease(lines, options).finally(() =>
+        signal.removeEventListener("abort", stopWaiting),
+      );
+      fence = first?.fence;
+      if (first === undefined && !signal.aborted) throw new ProblemError(endedProblem);
+      // A lease that comes too late to be of use is given back.
+      if (first === undefined || signal.aborted || first.until - graceMs <= now()) continue;
+      const { holder } = first;
+      const confirmer =
+        holder === undefined
+          ? undefined
+          : new Confirmer((timeout) => source.confirmLock(store, lock, holder, timeout));
+      const onLease = (until: number): void => {
+        options.onLease?.(until);
+        confirmer?.wake();
+      };
+      const lost = watchLease(lines, first, { ...options, graceMs, now, onLease, signal: reading.signal });
+      void confirmer?.run(AbortSignal.any([reading.signal, lost]));
+      const held = { lock, fence: first.fence, signal: AbortSignal.any([signal, lost]) };
+      return await work(held).finally(() => lost.throwIfAborted());
+    } finally {
+      reading.abort();
+      if (fence !== undefined) await release(source, store, { lock, fence });
+    }
+  }
+}
+
+/** An agent of 0.2.0 refuses `confirm`. It renews the lease for as long as the connection is open. */
+async function* requestLock(
+  source: LockSource,
+  store: Store,
+  lock: string,
+  signal: AbortSignal,
+): AsyncGenerator<LockLine> {
+  try {
+    yield* source.lock(store, lock, signal, { keep: true, confirm: true });
+  } catch (error) {
+    if (!(error instanceof ProblemError && error.problem.code === "invalid-request")) throw error;
+    yield* source.lock(store, lock, signal, { keep: true });
+  }
+}
+
+const endedProblem = {
+  code: "unreachable",
+  message: "the agent ended its answer before the lock was held",
+  next: "muster status says whether it is back; then ask again",
+} as const;
+
+interface Lease {
+  readonly fence: number;
+  readonly until: number;
+  readonly holder: string | undefined;
+}
+
+type Told = Lease | { readonly by: string | undefined };
+
+/** A line may have waited in a buffer or in a stopped agent. So its time counts from the request, which left before the agent began to count. */
+async function* timed(lines: AsyncIterable<LockLine>, now: () => number): AsyncGenerator<Told> {
+  let origin = now();
+  let lastMs = 0;
+  for await (const line of lines) {
+    origin = Math.min(now() - line.afterMs, origin + drift * (line.afterMs - lastMs));
+    lastMs = line.afterMs;
+    yield line.held
+      ? { fence: line.fence, until: origin + line.afterMs + line.forMs, holder: line.holder }
+      : { by: line.by };
+  }
+}
+
+async function firstLease(
+  lines: AsyncIterator<Told>,
+  { onWaiting }: LockOptions,
+): Promise<Lease | undefined> {
+  for (;;) {
+    const next = await lines.next();
+    if (next.done === true) return undefined;
+    if ("fence" in next.value) return next.value;
+    onWaiting?.(next.value.by);
+  }
+}
+
+function watchLease(
+  lines: AsyncIterable<Told>,
+  first: Lease,
+  { signal, graceMs, now, onLease }: LockOptions & Required<Pick<LockOptions, "graceMs" | "now">>,
+): AbortSignal {
+  const lost = new AbortController();
+  const lose = (why: string): void => lost.abort(new LockLost(why));
+  let { until } = first;
+  const isOver = (): boolean => {
+    if (now() >= until - graceMs) lose("its lease was not renewed in time");
+    return lost.signal.aborted || signal.aborted;
+  };
+  const read = async (): Promise<void> => {
+    for await (const told of lines) {
+      if (isOver()) return;
+      if (!("fence" in told) || told.fence !== first.fence) return lose("the agent says that it is over");
+      until = told.until;
+      onLease?.(until);
+    }
+    lose("the agent has ended its answer");
+  };
+  const look = async (): Promise<void> => {
+    while (!isOver()) await pause(lookMs);
+  };
+  onLease?.(until);
+  read().catch((error: unknown) => lose(error instanceof Error ? error.message : String(error)));
+  void look();
+  return lost.signal;
+}
+
+async function release(source: LockSource, store: Store, holding: Holding): Promise<void> {
+  try {
+    await source.unlock(store, holding, AbortSignal.timeout(releaseMs));
+  } catch (error) {
+    if (![ProblemError, AgentUnreachable, Interrupted].some((kind) => error instanceof kind)) throw error;
+  }
+}

@@ -1,0 +1,177 @@
+/** Moves data from a client's side: begins each move, follows it, and waits until the replicas run again. */
+import { joined } from "../model/counting.ts";
+import { isOver, type MoveRequest, type MoveView } from "../model/move.ts";
+import { ProblemError } from "../model/problem.ts";
+import { allKnown, isKnown, type ListedDeployment } from "../model/listed-deployment.ts";
+import { readAll } from "./known-views.ts";
+import { CommandFailure, Interrupted } from "./failures.ts";
+import type { MusterClient } from "./muster-client.ts";
+import { poll } from "./waiting/wait.ts";
+
+export interface Moved extends MoveView {
+  /** From the stop until the replicas were ready again, as this client saw it. Absent when none ran. */
+  readonly outageMs?: number;
+}
+
+export interface MoveWatch {
+  /** Gives up the move, unless it is decided. */
+  readonly signal: AbortSignal;
+  /** How long the replicas may take to be ready again, and the source to answer again. */
+  readonly timeoutMs: number;
+  readonly onView: (view: MoveView) => Promise<void>;
+  readonly onState: (state: string) => void;
+}
+
+const lookMs = 100;
+const beforeStop: readonly string[] = ["preparing", "copying", "waiting"];
+
+/** The move was given up, and the replicas run where they were. */
+export class Stayed extends CommandFailure {}
+
+/** Rejects with Stayed when the data stays where it was. */
+export async function moveData(client: MusterClient, request: MoveRequest, watch: MoveWatch): Promise<Moved> {
+  const begun = await client.beginMove(request);
+  try {
+    await watch.onView(begun);
+    const ready = await readyReplicas(client, begun);
+    const { view, stoppedAt } = await followed(client, begun, watch);
+    if (view.stage === "given-up")
+      throw new Stayed({
+        code: "failed",
+        message: `the data of ${joined(view.volumes.map((volume) => `${view.namespace}/${volume}`))} stays on ${view.fromName}: ${view.reason}`,
+        next: "its replicas go on there; run the command again when the cause is gone",
+      });
+    if (ready.length === 0) return view;
+    await untilReady(client, view, ready, watch);
+    return { ...view, outageMs: Math.round(performance.now() - stoppedAt) };
+  } catch (error) {
+    if (error instanceof Interrupted) throw await cancelled(client, begun);
+    throw error;
+  }
+}
+
+async function followed(
+  client: MusterClient,
+  begun: MoveView,
+  { signal, timeoutMs, onView, onState }: MoveWatch,
+): Promise<{ readonly view: MoveView; readonly stoppedAt: number }> {
+  const { id, from, fromName } = begun;
+  let [view, stoppedAt, heardAt] = [begun, performance.now(), performance.now()];
+  while (!isOver(view)) {
+    await Bun.sleep(lookMs);
+    if (signal.aborted) throw new Interrupted("interrupted during a move");
+    const { moves, unreachable } = await client.moves(from).catch(ignoringAgents);
+    const found = moves.find((one) => one.id === id);
+    if (found !== undefined) {
+      [view, heardAt] = [found, performance.now()];
+      if (beforeStop.includes(view.stage)) stoppedAt = heardAt;
+      await onView(view);
+    } else if (unreachable.length === 0) view = await endOf(client, view);
+    else if (performance.now() < heardAt + timeoutMs)
+      onState(`${fromName} has the data, and does not answer`);
+    else
+      throw new CommandFailure({
+        code: "timeout",
+        message: `${fromName} has the data, and does not answer`,
+        next: `the move ends by itself when ${fromName} is back; muster volume ls shows where the data is then`,
+      });
+  }
+  return { view, stoppedAt };
+}
+
+/** The agent that is asked may be restarted meanwhile, and may be the source. */
+function ignoringAgents(error: unknown): { moves: readonly MoveView[]; unreachable: readonly string[] } {
+  if (error instanceof Interrupted || (error instanceof ProblemError && error.problem.code === "forbidden"))
+    throw error;
+  return { moves: [], unreachable: ["the agent"] };
+}
+
+/** Of a move that the source has forgotten with its last agent: the volumes tell. */
+async function endOf(client: MusterClient, view: MoveView): Promise<MoveView> {
+  const { nodes } = await client.allVolumes();
+  // A source that did not list its volumes may still have them.
+  if (!nodes.some(({ node }) => node === view.from)) return view;
+  const has = (node: string): boolean =>
+    nodes
+      .flatMap((one) => (one.node === node ? one.volumes : []))
+      .filter((one) => one.namespace === view.namespace)
+      .some(({ name, volume }) => view.volumes.includes(name === undefined ? volume : `${name}/${volume}`));
+  return has(view.to) || !has(view.from)
+    ? { ...view, stage: "moved" }
+    : { ...view, stage: "given-up", reason: "its agent was started anew" };
+}
+
+async function cancelled(client: MusterClient, move: MoveView): Promise<CommandFailure> {
+  try {
+    await client.cancelMove(move);
+    return new CommandFailure({
+      code: "interrupted",
+      message: `the move is given up: the data stays on ${move.fromName}`,
+    });
+  } catch (error) {
+    return new CommandFailure({
+      code: "interrupted",
+      message: `no longer waiting, and the move to ${move.toName} goes on: ${error instanceof Error ? error.message : String(error)}`,
+      next: "muster volume ls shows where the data is",
+    });
+  }
+}
+
+interface Replica {
+  readonly name: string;
+  readonly replica: number;
+}
+
+async function partiesOf(
+  client: MusterClient,
+  { namespace, deployments }: MoveView,
+): Promise<readonly ListedDeployment[]> {
+  return readAll(async () =>
+    (await client.deployments(namespace)).filter((view) =>
+      deployments.some(({ name }) => name === view.name),
+    ),
+  );
+}
+
+/** Those that serve for good: a replica that failed before the move is not waited for after it. */
+async function readyReplicas(client: MusterClient, move: MoveView): Promise<readonly Replica[]> {
+  return (await partiesOf(client, move)).filter(isKnown).flatMap(({ name, replicas, spec }) => {
+    const moving = move.deployments.find((one) => one.name === name)?.replicas ?? [];
+    const serving = replicas.filter(({ replica, ready }) => ready && moving.includes(replica));
+    return spec.template.restart === "always" && spec.job === undefined
+      ? serving.map(({ replica }) => ({ name, replica }))
+      : [];
+  });
+}
+
+async function untilReady(
+  client: MusterClient,
+  move: MoveView,
+  awaited: readonly Replica[],
+  watch: MoveWatch,
+): Promise<void> {
+  const aim = {
+    name: `the data has moved to ${move.toName}, but ${move.deployments.map(({ name }) => name).join(", ")}`,
+    lacks: "does not run there yet",
+    next: `muster ps -n ${move.namespace} says why`,
+  };
+  const { signal, timeoutMs } = watch;
+  await poll(aim, { signal, timeoutMs }, async () => {
+    const views = allKnown(await partiesOf(client, move), "it is not known whether it runs");
+    const missing = views.flatMap(({ name, replicas, desired }) => {
+      const wanted = Math.min(desired, awaited.filter((one) => one.name === name).length);
+      const there = replicas.filter(
+        ({ node, ready, replica }) =>
+          node === move.to && ready && awaited.some((one) => one.name === name && one.replica === replica),
+      );
+      // It may have been scaled down meanwhile.
+      const isWhole =
+        there.length >= wanted ||
+        replicas.filter(({ ready, node }) => ready && node !== move.from).length >= desired;
+      return isWhole ? [] : name;
+    });
+    const state = `${missing.join(", ")} starting on ${move.toName}`;
+    watch.onState(state);
+    return { done: missing.length === 0 ? true : undefined, state, againMs: 50 };
+  });
+}

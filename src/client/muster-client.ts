@@ -1,0 +1,511 @@
+/**
+ * The typed client of the API. It mirrors NodeApi; what NodeApi refuses with a value arrives here as
+ * a thrown ProblemError, and a missing agent as AgentUnreachable.
+ */
+import type { Gauge } from "../model/usage/program-gauge.ts";
+import type { Availability } from "../model/member.ts";
+import type { PastUsageQuery } from "../model/usage/past-usage.ts";
+import type { MarksChange } from "../model/node-marks.ts";
+import type { HistoryEvent } from "../model/event.ts";
+import type { Pin } from "../model/images/pin.ts";
+import { ProblemError, type Problem } from "../model/problem.ts";
+import type { Intent, Quota } from "../model/quota/quota.ts";
+import type { DeploymentSpec, PullPolicy } from "../model/spec.ts";
+import type { WatchRequest } from "../model/watch.ts";
+import type {
+  ContainerChoice,
+  DeploymentKey,
+  HistoryQuery,
+  LogQuery,
+  ReplicaLogLine,
+  RolloutChange,
+  WriteAnswer,
+} from "../node/node-api.ts";
+import type { VolumeKey } from "../node/requests/node-volumes.ts";
+import type { TraceRequest } from "../node/network/traces.ts";
+import type { ExecRequest, ExecSession, TerminalSize } from "../ports/container-runtime.ts";
+import type { Answered, Item, Route, Sent } from "./calls.ts";
+import { oneRoundOf, repetitionOf, withFailover } from "./failover.ts";
+import { Interrupted } from "./failures.ts";
+import { resumed } from "./streams/resumed.ts";
+import { ResumedLogs } from "./streams/resumed-logs.ts";
+import { brokenCopy, isReset, throwCut, valueIn, wholeOf } from "./responses.ts";
+import { enter, send, type CallOptions } from "./sending.ts";
+import { textLines } from "./text-lines.ts";
+import { oneSocket, type Way, type Ways } from "./ways.ts";
+import { declareHeaders, pinsHeaders, writeHeaders, type DeclareOptions } from "./write-headers.ts";
+import type { MoveRequest, MoveView } from "../model/move.ts";
+import { withoutPlaceholders } from "../model/listed-deployment.ts";
+import { readKnown } from "./known-views.ts";
+import { StoreClient } from "./store-client.ts";
+import { wholeAnswer } from "./whole-answer.ts";
+import { ConfigsClient } from "./configs-client.ts";
+
+/** For callers that may not import the agent. */
+export type { WriteAnswer };
+
+export class MusterClient {
+  readonly stores = new StoreClient({
+    json: (route, sent, options) => this.#json(route, sent, options),
+    lines: (route, sent, signal) => this.#values(route, sent, signal),
+    whole: (route, sent) => this.#whole(route, sent),
+  });
+  readonly configs = new ConfigsClient((route, sent) => this.#json(route, sent));
+  readonly #ways: Ways;
+  readonly #untilInterrupted: { readonly signal?: AbortSignal };
+
+  /** `ways`, or the path of a socket. When `interrupted` aborts, calls that wait for an answer reject with Interrupted. */
+  constructor(ways: Ways | string, interrupted?: AbortSignal) {
+    this.#ways = typeof ways === "string" ? oneSocket(ways) : ways;
+    this.#untilInterrupted = interrupted === undefined ? {} : { signal: interrupted };
+  }
+
+  /** The way that requests take now. Opening one may take seconds; rejects with AgentUnreachable when none opens. */
+  way(): Promise<Way> {
+    return this.#ways.open();
+  }
+
+  /** For a caller that finds the agent of `way` silent: later requests take the next way, or the same one anew. */
+  passOver(way: Way): void {
+    this.#ways.passOver(way);
+  }
+
+  status() {
+    return this.#json("GET /v1/status", {});
+  }
+
+  self() {
+    return this.#json("GET /v1/self", {});
+  }
+
+  /** Replaces the calling replica's problems until `ttlMs` has passed. `ProblemReporter` also renews them. */
+  reportProblems(body: Sent<"PUT /v1/self/problems">["body"]) {
+    return this.#json("PUT /v1/self/problems", { body });
+  }
+
+  /** Replaces the calling replica's gauges in its agent's metrics, for a minute. */
+  reportGauges(gauges: readonly Gauge[]) {
+    return this.#json("PUT /v1/self/gauges", { body: { gauges: [...gauges] } });
+  }
+
+  nodes() {
+    return this.#json("GET /v1/nodes", {});
+  }
+
+  /** `node` is its name, or the start of its id. */
+  setAvailability(node: string, availability: Availability) {
+    return this.#json("PUT /v1/nodes", { body: { node, availability } });
+  }
+
+  /** `node` is its name, or the start of its id. */
+  changeMarks(node: string, { labels, taints }: MarksChange) {
+    return this.#json("POST /v1/nodes/labels", { body: { node, labels, taints } });
+  }
+
+  /** `node` is its name, or the start of its id. */
+  forgetNode(node: string, force: boolean) {
+    return this.#json("DELETE /v1/nodes", { query: { node, force } });
+  }
+
+  /** `once`: for one machine. */
+  invite(ttlMs: number, once = false) {
+    return this.#json("POST /v1/invites", { body: { ttlMs, ...(once ? { once } : {}) } });
+  }
+
+  invites() {
+    return this.#json("GET /v1/invites", {});
+  }
+
+  /** `invite` is its id, or the start of it. */
+  takeInviteBack(invite: string) {
+    return this.#json("DELETE /v1/invites", { query: { invite } });
+  }
+
+  promises(scope: "fleet" | "node") {
+    return this.#json("GET /v1/promises", { query: { scope } });
+  }
+
+  async deployments(namespace: string | undefined) {
+    const query = namespace === undefined ? {} : { namespace };
+    return (await this.#json("GET /v1/deployments", { query })).map(withoutPlaceholders);
+  }
+
+  declare(spec: DeploymentSpec, options: DeclareOptions) {
+    const headers = declareHeaders(options);
+    return this.#json("PUT /v1/deployments/:namespace/:name", { key: spec, body: spec }, { headers });
+  }
+
+  /** As it would be declared: its secret files sealed, those without content as they are now. */
+  sealed(spec: DeploymentSpec) {
+    return this.#json("POST /v1/deployments/:namespace/:name/sealed", { key: spec, body: spec });
+  }
+
+  scale(key: DeploymentKey, replicas: number) {
+    const sent = { key, body: { replicas } };
+    return this.#json("PUT /v1/deployments/:namespace/:name/scale", sent, { headers: writeHeaders() });
+  }
+
+  /** Back to a former version, or whether an update goes on. */
+  steer(key: DeploymentKey, change: RolloutChange) {
+    const sent = { key, body: change };
+    return this.#json("POST /v1/deployments/:namespace/:name/rollout", sent, { headers: writeHeaders() });
+  }
+
+  /** Anew from what is left, when most of its voters are lost. */
+  recover(key: DeploymentKey, mayRunTwice: boolean) {
+    const sent = { key, body: { mayRunTwice } };
+    return this.#json("POST /v1/deployments/:namespace/:name/recovery", sent);
+  }
+
+  /** New replicas, one after the other. */
+  async restart(key: DeploymentKey, pins?: readonly Pin[]): Promise<WriteAnswer> {
+    const sent = { key, query: {} };
+    const options = { headers: { ...writeHeaders(), ...pinsHeaders(pins) } };
+    const text = await this.#text("POST /v1/deployments/:namespace/:name/restart", sent, options);
+    // Without a replica it is a write.
+    const answer: WriteAnswer = JSON.parse(text);
+    return answer;
+  }
+
+  /** New runs of one replica's containers, or of one of them. */
+  async restartReplica(key: DeploymentKey, replica: number, container?: string): Promise<void> {
+    const query = { replica, ...(container === undefined ? {} : { container }) };
+    await this.#text("POST /v1/deployments/:namespace/:name/restart", { key, query });
+  }
+
+  delete(key: DeploymentKey) {
+    return this.#json("DELETE /v1/deployments/:namespace/:name", { key }, { headers: writeHeaders() });
+  }
+
+  /** Like `inspect`, but returns an unknown deployment at once. */
+  async find(key: DeploymentKey) {
+    return withoutPlaceholders(await this.#json("GET /v1/deployments/:namespace/:name", { key }));
+  }
+
+  /** Retries for a few seconds while no member of the cohort responds, and then rejects with `no-steward`. */
+  inspect(key: DeploymentKey) {
+    return readKnown(() => this.find(key));
+  }
+
+  runs(key: DeploymentKey) {
+    return this.#json("GET /v1/deployments/:namespace/:name/runs", { key });
+  }
+
+  beginRun(key: DeploymentKey) {
+    return this.#json("POST /v1/deployments/:namespace/:name/runs", { key }, { headers: writeHeaders() });
+  }
+
+  endRun(key: DeploymentKey) {
+    return this.#json("POST /v1/deployments/:namespace/:name/runs/end", { key }, { headers: writeHeaders() });
+  }
+
+  cohort(key: DeploymentKey) {
+    return this.#json("GET /v1/deployments/:namespace/:name/cohort", { key });
+  }
+
+  /** Resolves when the agent has done it, or is gone before it could say so. `force`: also where deployments stand still without it. */
+  async down(keep: boolean, force = false): Promise<void> {
+    // The upgrade of an outdated machine stops its agent by this request, and that agent refuses unknown fields.
+    await this.#end(force ? { keep, force } : { keep });
+  }
+
+  /** The containers stop and the agent ends; the node stays a member. */
+  halt(): Promise<void> {
+    return this.#end({ keep: false, halt: true });
+  }
+
+  async #end(body: { readonly keep: boolean; readonly force?: true; readonly halt?: true }): Promise<void> {
+    const response = await this.#fetch("POST /v1/down", { body }, this.#untilInterrupted);
+    await response.text().catch(() => "");
+  }
+
+  async *events(
+    key: DeploymentKey,
+    { follow, sinceIndex, tail, signal }: HistoryQuery,
+  ): AsyncGenerator<HistoryEvent> {
+    const sent = { key, query: { follow, since: sinceIndex, ...(tail === undefined ? {} : { tail }) } };
+    let kind = "message";
+    for await (const line of this.#lines("GET /v1/deployments/:namespace/:name/events", sent, signal)) {
+      if (line === "") kind = "message";
+      else if (line.startsWith("event: ")) kind = line.slice("event: ".length);
+      else if (line.startsWith("data: ")) {
+        if (kind === "problem") {
+          const problem: Problem = JSON.parse(line.slice("data: ".length));
+          throw new ProblemError(problem);
+        }
+        const event: HistoryEvent = JSON.parse(line.slice("data: ".length));
+        yield event;
+      }
+    }
+  }
+
+  /** One stream of one agent; `watchFleet` goes on when that breaks. */
+  watch(request: WatchRequest, signal: AbortSignal) {
+    return this.#values("POST /v1/watch", { body: request }, signal);
+  }
+
+  /** Answers a line of routes, and all before it. */
+  took(n: number) {
+    return this.#json("POST /v1/watch/took", { body: { n } });
+  }
+
+  /** Lines that are followed go on at the next machine when theirs dies. */
+  async *logs(key: DeploymentKey, query: LogQuery): AsyncGenerator<ReplicaLogLine> {
+    if (!query.follow) return yield* this.#logs(key, query);
+    const told = new ResumedLogs(query);
+    const open = (signal: AbortSignal) => this.#logs(key, { ...told.nextQuery(), signal });
+    const lines = resumed(this, { open }, { signal: query.signal, onBreak: oneRoundOf(this.#ways) });
+    for await (const line of lines) if (told.isNew(line)) yield line;
+  }
+
+  #logs(key: DeploymentKey, { signal, sinceMs, ...which }: LogQuery) {
+    const query = { ...which, ...(sinceMs === undefined ? {} : { since: sinceMs }) };
+    return this.#values("GET /v1/deployments/:namespace/:name/logs", { key, query }, signal);
+  }
+
+  exec(key: DeploymentKey, choice: ContainerChoice, request: ExecRequest): Promise<ExecSession> {
+    return this.#session("GET /v1/deployments/:namespace/:name/exec", { key, query: choice }, request);
+  }
+
+  attach(
+    key: DeploymentKey,
+    choice: ContainerChoice,
+    terminal: TerminalSize | undefined,
+  ): Promise<ExecSession> {
+    const request = terminal === undefined ? {} : { terminal };
+    return this.#session("GET /v1/deployments/:namespace/:name/attach", { key, query: choice }, request);
+  }
+
+  /** A connection to a port of a replica, or of any that runs. */
+  forward(
+    key: DeploymentKey,
+    query: { readonly replica?: number; readonly port: number },
+  ): Promise<ExecSession> {
+    return this.#session("GET /v1/deployments/:namespace/:name/forward", { key, query }, {});
+  }
+
+  /** A tar archive; breaks off with an error when not all of it came. */
+  async copyOut(
+    key: DeploymentKey,
+    choice: ContainerChoice,
+    path: string,
+  ): Promise<AsyncIterable<Uint8Array>> {
+    const sent = { key, query: { ...choice, path } };
+    try {
+      const { body } = await this.#fetch(
+        "GET /v1/deployments/:namespace/:name/files",
+        sent,
+        this.#untilInterrupted,
+      );
+      return wholeOf(body ?? new ReadableStream<Uint8Array>(), (error) => {
+        throw brokenCopy(error);
+      });
+    } catch (error) {
+      // The answer had begun, and broke before its first bytes were through.
+      throw isReset(error) ? brokenCopy(error) : error;
+    }
+  }
+
+  async copyIn(
+    key: DeploymentKey,
+    choice: ContainerChoice,
+    { path, archive }: { readonly path: string; readonly archive: ReadableStream<Uint8Array> },
+  ): Promise<void> {
+    const sent = { key, query: { ...choice, path }, archive };
+    await this.#text("PUT /v1/deployments/:namespace/:name/files", sent);
+  }
+
+  usage(scope: "fleet" | "node") {
+    return this.#json("GET /v1/usage", { query: { scope } });
+  }
+
+  pastUsage(query: PastUsageQuery = {}) {
+    return this.#json("GET /v1/usage/past", { query: { scope: "fleet", ...query } });
+  }
+
+  network(scope: "fleet" | "node") {
+    return this.#json("GET /v1/network", { query: { scope } });
+  }
+
+  namespaces() {
+    return this.#json("GET /v1/namespaces", {});
+  }
+
+  setNamespace(name: string, isOpen: boolean) {
+    return this.#json("PUT /v1/namespaces", { body: { name, isOpen } });
+  }
+
+  access() {
+    return this.#json("GET /v1/access", {});
+  }
+
+  giveAccess(body: Sent<"POST /v1/access">["body"]) {
+    return this.#json("POST /v1/access", { body });
+  }
+
+  takeAccessBack(name: string) {
+    return this.#json("DELETE /v1/access", { query: { name } });
+  }
+
+  /** Replaces the whole quota; `{}` takes it away. */
+  setQuota(name: string, quota: Quota) {
+    return this.#json("PUT /v1/namespaces", { body: { name, quota } });
+  }
+
+  /** In which order the namespace's quota lets these declarations through. */
+  planQuota(namespace: string, intent: Intent) {
+    return this.#json("POST /v1/namespaces/:namespace/quota-plan", { key: { namespace }, body: intent });
+  }
+
+  /** What a replica of the namespace hears that asks for the name. */
+  resolve(name: string, namespace: string) {
+    return this.#json("GET /v1/names", { query: { name, namespace } });
+  }
+
+  /** How far a packet gets; what is no replica, deployment or node is refused. */
+  trace({ port, ...ends }: TraceRequest) {
+    const { number, protocol = "tcp" } = port ?? {};
+    const query = { ...ends, protocol, ...(number === undefined ? {} : { port: number }) };
+    return this.#json("GET /v1/network/trace", { query });
+  }
+
+  volumes() {
+    return this.#json("GET /v1/volumes", {});
+  }
+
+  allVolumes() {
+    return this.#json("GET /v1/volumes/all", {});
+  }
+
+  /** Gives up what a lost node has of a deployment. */
+  async forgetData(key: DeploymentKey, node: string): Promise<void> {
+    await this.#text("DELETE /v1/deployments/:namespace/:name/data", { key, query: { node } });
+  }
+
+  /** Is not interrupted: the caller needs the answer to give the move up. */
+  beginMove(body: MoveRequest) {
+    return this.#json("POST /v1/volumes/moves", { body }, { signal: AbortSignal.timeout(60_000) });
+  }
+
+  moves(from: string) {
+    return this.#json("GET /v1/volumes/moves", { query: { from } });
+  }
+
+  /** Also after an interrupt. */
+  cancelMove({ from, id }: MoveView) {
+    const signal = AbortSignal.timeout(10_000);
+    return this.#json("DELETE /v1/volumes/moves", { query: { from, id } }, { signal });
+  }
+
+  async removeVolume({ namespace, name }: VolumeKey, volume: string, { isOld = false } = {}): Promise<void> {
+    const query = { namespace, ...(name === undefined ? {} : { name }), volume };
+    await this.#text(isOld ? "DELETE /v1/volumes/old" : "DELETE /v1/volumes", { query });
+  }
+
+  images() {
+    return this.#json("GET /v1/images", {});
+  }
+
+  imagePorts(reference: string) {
+    return this.#json("GET /v1/images/ports", { query: { reference } });
+  }
+
+  image(reference: string) {
+    return this.#json("GET /v1/images/details", { query: { reference } });
+  }
+
+  removeImage(reference: string) {
+    return this.#json("DELETE /v1/images", { query: { reference } });
+  }
+
+  /** What their registries say that these mean now. */
+  tags(references: readonly string[]) {
+    return this.#json("POST /v1/images/tags", { body: { references: [...references] } });
+  }
+
+  pruneImages(all: boolean) {
+    return this.#json("POST /v1/images/prune", { body: { all } });
+  }
+
+  pullImage(
+    reference: string,
+    { pull, signal }: { readonly pull: PullPolicy; readonly signal: AbortSignal },
+  ) {
+    return this.#values("POST /v1/images/pull", { body: { reference, pull } }, signal);
+  }
+
+  /** `path` is absolute, on the agent's machine. */
+  loadImages(path: string, { signal, ...rest }: { readonly name?: string; readonly signal: AbortSignal }) {
+    return this.#values("POST /v1/images/load", { body: { path, ...rest } }, signal);
+  }
+
+  /** The same from the caller's machine. */
+  uploadImages(
+    archive: ReadableStream<Uint8Array>,
+    { signal, ...query }: { readonly name?: string; readonly signal: AbortSignal },
+  ) {
+    return this.#values("POST /v1/images/upload", { query, archive }, signal);
+  }
+
+  pushImage(
+    reference: string,
+    { destination, signal }: { readonly destination: string; readonly signal: AbortSignal },
+  ) {
+    return this.#values("POST /v1/images/push", { body: { reference, destination } }, signal);
+  }
+
+  async saveImages(references: readonly string[], signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
+    const sent = { body: { references: [...references] } };
+    const { body } = await this.#fetch("POST /v1/images/save", sent, { signal });
+    return wholeOf(body ?? new Blob([]).stream(), (cause) => {
+      if (signal.aborted) throw new Interrupted("interrupted before the archive was whole", { cause });
+      const message = "the archive broke off before all of it had come";
+      const next = "ask again; the agent's log may say why";
+      throw new ProblemError({ code: "unreachable", message, next }, { cause });
+    });
+  }
+
+  #session<const R extends Route>(route: R, sent: Sent<R>, request: object): Promise<ExecSession> {
+    return withFailover(this.#ways, "read", (way) =>
+      enter({ way, ways: this.#ways }, route, sent, { request, ...this.#untilInterrupted }),
+    );
+  }
+
+  /** One JSON value a line; a problem on the way is thrown. */
+  async *#values<const R extends Route>(
+    route: R,
+    sent: Sent<R>,
+    signal: AbortSignal,
+  ): AsyncGenerator<Item<R>> {
+    // Empty lines keep a silent stream open at the entrance.
+    for await (const text of this.#lines(route, sent, signal)) if (text !== "") yield valueIn<Item<R>>(text);
+  }
+
+  async #json<const R extends Route>(route: R, sent: Sent<R>, options: CallOptions = {}) {
+    return JSON.parse(await this.#text(route, sent, options)) as Answered<R>;
+  }
+
+  async #text<const R extends Route>(route: R, sent: Sent<R>, options: CallOptions = {}): Promise<string> {
+    return new TextDecoder().decode((await this.#whole(route, sent, options)).bytes);
+  }
+
+  #whole<const R extends Route>(route: R, sent: Sent<R>, options: CallOptions = {}) {
+    return wholeAnswer(this.#ways, route, sent, { ...this.#untilInterrupted, ...options });
+  }
+
+  /** Ends quietly when the caller's signal aborts. */
+  async *#lines<const R extends Route>(route: R, sent: Sent<R>, signal: AbortSignal): AsyncGenerator<string> {
+    try {
+      const { body } = await this.#fetch(route, sent, { signal });
+      if (body !== null) yield* textLines(wholeOf(body, throwCut));
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    }
+  }
+
+  #fetch<const R extends Route>(route: R, sent: Sent<R>, options: CallOptions): Promise<Response> {
+    return withFailover(this.#ways, repetitionOf(route), (way) =>
+      send({ way, ways: this.#ways }, route, sent, options),
+    );
+  }
+}

@@ -1,0 +1,98 @@
+/** Keeps a program's current problems reported to its agent, so that `muster ps`, the metrics and notify show them. */
+import { createHash } from "node:crypto";
+import { ProblemError } from "../model/problem.ts";
+import {
+  areSameProblems,
+  problemLimits,
+  problemTtlMs,
+  type ProgramProblem,
+} from "../model/reported-problems.ts";
+import { harmless } from "../model/unseen.ts";
+import type { MusterClient } from "./muster-client.ts";
+
+export type { ProgramProblem };
+
+export interface ProblemReporterOptions {
+  /** Ends the renewals. */
+  readonly signal: AbortSignal;
+  /** Gets one line when the agent begins to refuse the reports. */
+  readonly log?: (line: string) => void;
+  /** The time between two renewals. */
+  readonly renewMs?: number;
+}
+
+export class ProblemReporter {
+  readonly #client: Pick<MusterClient, "reportProblems">;
+  readonly #options: ProblemReporterOptions;
+  /** Undefined before the first report, so that even an empty one replaces the list of an earlier process. */
+  #problems: readonly ProgramProblem[] | undefined;
+  #timer: ReturnType<typeof setTimeout> | undefined;
+  #isSending = false;
+  #isRefused = false;
+
+  constructor(client: Pick<MusterClient, "reportProblems">, options: ProblemReporterOptions) {
+    this.#client = client;
+    this.#options = options;
+    options.signal.addEventListener("abort", () => clearTimeout(this.#timer), { once: true });
+  }
+
+  /**
+   * Replaces this replica's whole list, and renews it in the background; an empty list clears it. Never throws, and an unchanged
+   * list costs nothing. Texts are cut to the API's limits, and problems beyond its count become one. Each change of a text is an
+   * entry in the deployment's log, so leave counters and ages out of it.
+   */
+  report(problems: readonly ProgramProblem[]): void {
+    const fitting = withinLimits(problems);
+    if (this.#problems !== undefined && areSameProblems(fitting, this.#problems)) return;
+    this.#problems = fitting;
+    if (!this.#isSending) void this.#send();
+  }
+
+  async #send(): Promise<void> {
+    const { signal, renewMs = problemTtlMs.default / 4 } = this.#options;
+    const problems = this.#problems ?? [];
+    clearTimeout(this.#timer);
+    if (signal.aborted) return;
+    this.#isSending = true;
+    const isTaken = await this.#deliver(problems);
+    this.#isSending = false;
+    if (problems !== this.#problems) return this.#send();
+    if (signal.aborted || (isTaken && problems.length === 0)) return;
+    this.#timer = setTimeout(() => void this.#send(), renewMs).unref();
+  }
+
+  async #deliver(problems: readonly ProgramProblem[]): Promise<boolean> {
+    try {
+      await this.#client.reportProblems({ problems: [...problems] });
+      this.#isRefused = false;
+      return true;
+    } catch (error) {
+      // An agent that restarts is unreachable for a moment. An agent of 0.2.0 refuses until it is upgraded.
+      if (!(error instanceof ProblemError) || problems.length === 0) return false;
+      if (!this.#isRefused) this.#options.log?.(`the agent refuses problem reports: ${error.message}`);
+      this.#isRefused = true;
+      return false;
+    }
+  }
+}
+
+function withinLimits(problems: readonly ProgramProblem[]): readonly ProgramProblem[] {
+  const all = [...new Map(problems.map(fitted).map((problem) => [problem.id, problem])).values()];
+  if (all.length <= problemLimits.count) return all;
+  const rest = all.splice(problemLimits.count - 1);
+  const message = `${rest.length} more problems: ${rest.map(({ id }) => id).join(", ")}`;
+  return [...all, fitted({ id: "more-problems", message })];
+}
+
+function fitted(problem: ProgramProblem): ProgramProblem {
+  const next = cut(problem.next ?? "", problemLimits.next);
+  const digest = createHash("sha256").update(problem.id).digest("hex").slice(0, 8);
+  const isFit = problem.id !== "" && cut(problem.id, problemLimits.id) === problem.id;
+  const id = isFit ? problem.id : `${cut(problem.id, problemLimits.id - digest.length)}${digest}`;
+  return { id, message: cut(problem.message, problemLimits.message) || id, ...(next === "" ? {} : { next }) };
+}
+
+function cut(text: string, lengthMax: number): string {
+  const line = harmless(text).trim();
+  return line.length <= lengthMax ? line : `${line.slice(0, lengthMax - 3).toWellFormed()}...`;
+}

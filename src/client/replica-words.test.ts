@@ -1,0 +1,61 @@
+import { expect, test } from "bun:test";
+import { singleContainer } from "../model/template.ts";
+import type { ContainerReport } from "../model/promise.ts";
+import type { DeploymentView, ReplicaView } from "../model/views.ts";
+import { waitsFor } from "./replica-words.ts";
+
+const template = singleContainer({ image: "nginx:1.27" });
+
+function wordsOf(replica: Partial<ReplicaView>, runtime?: string): string | undefined {
+  const container: ContainerReport = {
+    name: "main",
+    isInit: false,
+    phase: "starting",
+    ready: false,
+    restarts: 0,
+  };
+  const one: ReplicaView = {
+    replica: 0,
+    promise: "",
+    node: "",
+    nodeName: "n1",
+    phase: "starting",
+    ready: false,
+    restarts: 0,
+    sinceMs: 0,
+    templateHash: "",
+    address: "",
+    containers: [container],
+    ...replica,
+  };
+  const spec = {
+    namespace: "default",
+    name: "web",
+    replicas: 1,
+    template: { ...template, ...(runtime === undefined ? {} : { runtime }) },
+  };
+  const view: DeploymentView = {
+    id: "",
+    namespace: "default",
+    name: "web",
+    spec,
+    templateHash: "",
+    status: "active",
+    running: 0,
+    desired: 1,
+    epoch: 1,
+    replicas: [one],
+    unplaced: [],
+    freshness: { source: "steward", node: "", index: 0 },
+  };
+  return waitsFor(view, one);
+}
+
+test("a replica that starts says which image it pulls, unless it has something to say itself", () => {
+  expect(wordsOf({})).toBe("pulls nginx:1.27");
+  expect(wordsOf({ message: "no such image" })).toBe("no such image");
+  expect(wordsOf({ phase: "running" })).toBeUndefined();
+  // Its node has not told of its containers yet.
+  expect(wordsOf({ containers: [] })).toBeUndefined();
+  expect(wordsOf({}, "process")).toBeUndefined();
+});

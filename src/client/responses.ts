@@ -1,0 +1,68 @@
+/** Reading what an agent answers, and the words for an answer that breaks off. */
+import { ProblemError, type Problem } from "../model/problem.ts";
+import { AgentSilent, AgentUnreachable } from "./failures.ts";
+import type { Way } from "./ways.ts";
+
+export function valueIn<T>(line: string): T {
+  const value: T & { readonly problem?: Problem } = JSON.parse(line);
+  if (value.problem !== undefined) throw new ProblemError(value.problem);
+  return value;
+}
+
+/** Undefined where these are not the agent's own words. */
+export function ownProblemIn(text: string): Problem | undefined {
+  try {
+    const { problem }: { problem?: Problem } = JSON.parse(text);
+    return typeof problem?.message === "string" ? problem : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** What to throw for an answer that is no success. */
+export async function refusalIn(way: Way, response: Response): Promise<Error> {
+  const text = await response.text();
+  const problem = ownProblemIn(text);
+  if (way.refusalOf !== undefined) return way.refusalOf(response, problem);
+  const message = `the agent answered ${response.status} without a problem: ${text.slice(0, 200)}`;
+  return new ProblemError(problem ?? { code: "internal", message });
+}
+
+/** A body that breaks off says so in our words: `fail` throws them. */
+export async function* wholeOf(
+  body: AsyncIterable<Uint8Array>,
+  fail: (cause: unknown) => never,
+): AsyncGenerator<Uint8Array> {
+  try {
+    yield* body;
+  } catch (error) {
+    fail(error);
+  }
+}
+
+export function throwCut(cause: unknown): never {
+  throw new AgentSilent(
+    {
+      code: "unreachable",
+      message: "the agent ended before its answer did",
+      next: "muster status says whether it is back; then ask again",
+    },
+    { cause },
+  );
+}
+
+export function brokenCopy(cause: unknown): ProblemError {
+  return new ProblemError(
+    {
+      code: "unreachable",
+      message: "the copy broke off before all of it had come",
+      next: "run it again; the log of the agent that holds the replica may say why",
+    },
+    { cause },
+  );
+}
+
+export function isReset(error: unknown): boolean {
+  const cause = error instanceof AgentUnreachable ? error.cause : undefined;
+  return cause instanceof Error && "code" in cause && cause.code === "ECONNRESET";
+}

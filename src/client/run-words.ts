@@ -1,0 +1,69 @@
+/** Jobs and their runs, in words for people. */
+import { counted } from "../model/counting.ts";
+import type { JobView, Run } from "../model/jobs/job.ts";
+import { isOverdue, type RunAtWork } from "../model/jobs/job-trouble.ts";
+import { formatAge } from "./age.ts";
+
+/** `22 Dec 02:30 CET`; a zone without a short name has its offset. */
+export function dueWords(atMs: number, timeZone: string): string {
+  const parts = new Intl.DateTimeFormat("en-GB", {
+    ...{ timeZone, timeZoneName: "short", hourCycle: "h23" },
+    ...{ day: "numeric", month: "short", hour: "2-digit", minute: "2-digit" },
+  }).formatToParts(atMs);
+  const of = (kind: Intl.DateTimeFormatPartTypes): string =>
+    parts.find(({ type }) => type === kind)?.value ?? "";
+  return `${of("day")} ${of("month").slice(0, 3)} ${of("hour")}:${of("minute")} ${of("timeZoneName")}`;
+}
+
+/** The two largest units: `12s`, `4m10s`, `26h5m`. */
+export function tookWords(spanMs: number): string {
+  const seconds = Math.max(0, Math.round(spanMs / 1_000));
+  if (seconds < 60) return `${seconds}s`;
+  const [whole, units] = seconds < 3_600 ? [seconds, "ms"] : [Math.floor(seconds / 60), "hm"];
+  return `${Math.floor(whole / 60)}${units[0]}${whole % 60 === 0 ? "" : `${whole % 60}${units[1]}`}`;
+}
+
+/** `ok`, `failed: exited with 7`, `at work: 3 of 10 done`. */
+export function resultWords(run: Pick<Run, "result" | "reason" | "completed" | "completions">): string {
+  const { result, reason, completed, completions } = run;
+  const isPart = completions > 1 && completed < completions && (completed > 0 || result === "working");
+  const details = [
+    ...(reason === undefined ? [] : [result === "working" ? `the last try failed: ${reason}` : reason]),
+    ...(isPart ? [`${completed} of ${completions} done`] : []),
+  ];
+  return `${result === "working" ? "at work" : result}${details.length === 0 ? "" : `: ${details.join(", ")}`}`;
+}
+
+/** How a job stands, beside its troubles: `run 41 at work for 26h, 1 time skipped`, `next in 3h`. */
+export function jobStatusWords(job: JobView, nowMs: number): readonly string[] {
+  const { working, waiting, last, unmet, nextDueMs, isStopped } = job;
+  const isProblem = last?.number === unmet?.number && isStopped !== true;
+  const lastWords = last === undefined ? [] : [`run ${last.number} ${last.result} ${agoWords(last, nowMs)}`];
+  return [
+    ...(isStopped === true ? ["stopped"] : []),
+    // An overdue run and an unmet one are problems, which say the same.
+    ...(working === undefined || isOverdue(job) ? [] : [workWords(working, nowMs)]),
+    ...(working === undefined && !isProblem && (last?.result === "ok" || last?.result === "ended")
+      ? lastWords
+      : []),
+    ...(waiting === undefined ? [] : [`run ${waiting.number} waits`]),
+    ...(nextDueMs === undefined ? [] : [`next in ${formatAge(nextDueMs - nowMs)}`]),
+  ];
+}
+
+function agoWords({ endedMs, dueMs }: Run, nowMs: number): string {
+  return `${formatAge(nowMs - (endedMs ?? dueMs))} ago`;
+}
+
+export function workWords(
+  { number, begunMs, completed, completions, skipped }: RunAtWork,
+  nowMs: number,
+): string {
+  const spanMs = nowMs - (begunMs ?? nowMs);
+  const span = spanMs < 86_400_000 ? formatAge(spanMs) : `${Math.floor(spanMs / 3_600_000)}h`;
+  return [
+    `run ${number} ${begunMs === undefined ? "has not begun yet" : `at work for ${span}`}`,
+    ...(completions > 1 ? [`${completed} of ${completions} done`] : []),
+    ...(skipped === undefined ? [] : [`${counted(skipped, "time")} skipped`]),
+  ].join(", ");
+}

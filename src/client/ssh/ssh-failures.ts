@@ -1,0 +1,112 @@
+/** Why no agent was reached by ssh, and what to do about it. ssh has one exit code for all, so its words are read. */
+import type { Problem } from "../../model/problem.ts";
+import { loginWords, type Host } from "./host.ts";
+
+function problem(message: string, next: string): Problem {
+  return { code: "unreachable", message, next };
+}
+
+export const noSsh = problem(
+  "there is no ssh on this computer, and other machines are reached by it",
+  "install OpenSSH's client, such as by apt install openssh-client",
+);
+
+const hostKey = /^Host key verification failed/;
+const login = /Permission denied \(|Too many authentication failures/;
+const noAnswer =
+  /^ssh: (connect to host|Could not resolve)|^(kex|ssh)_exchange_identification|^Connection (timed out|closed|reset|to .* (timed out|closed))|^Timeout, server|^stdio forwarding failed|^channel \d+: open failed/;
+
+/** Whether a line of ssh is one that `notLoggedIn` puts into words. */
+export function isFailure(line: string): boolean {
+  return [hostKey, login, noAnswer].some((pattern) => pattern.test(line));
+}
+
+/** `said` are the lines that ssh wrote before it ended. */
+export function notLoggedIn(host: Host, said: readonly string[]): Problem {
+  const ssh = loginWords(host);
+  if (said.some((line) => hostKey.test(line)))
+    return problem(
+      `the host key of ${host.url} is not known, or has changed`,
+      `${ssh} shows the key, and says how to accept it`,
+    );
+  const refusal = said.find((line) => login.test(line));
+  if (refusal !== undefined)
+    return problem(
+      `${host.url} refused the login: ${refusal.slice(refusal.search(login))}`,
+      `check the user's name, and that the account has your key; ${ssh} has to work first`,
+    );
+  const silence = said.find((line) => noAnswer.test(line));
+  if (silence !== undefined)
+    return problem(
+      `${host.url} was not reached: ${silence.replace(/^ssh: /, "")}`,
+      `check the name and the port, and that the machine is up and runs sshd; ${ssh} has to work first`,
+    );
+  return problem(
+    `ssh to ${host.url} failed: ${said.at(-1) ?? "it ended without a word"}`,
+    `${ssh} has to work first`,
+  );
+}
+
+/** What a look at the far socket found. `unknown`: the account runs no commands. */
+export type SocketState = "missing" | "closed" | "listening" | "left" | "unknown";
+
+/** The user has logged in, and sshd has not connected to the socket. */
+export function notForwarded(
+  host: Host,
+  { user, path }: { readonly user: string; readonly path: string },
+  state: SocketState,
+): Problem {
+  const allow =
+    "sshd needs AllowTcpForwarding and AllowStreamLocalForwarding (yes or local) and no DisableForwarding, and a key with restrict needs port-forwarding";
+  const start = "start the agent on that machine, by systemctl start muster or muster up";
+  const give = `an operator gives access by muster access add ${user} --role viewer`;
+  const isOwn = host.socketPath === undefined && user !== "root";
+  switch (state) {
+    case "listening":
+      return problem(`${host.url} forbids forwarding: its sshd does not connect ${user} to ${path}`, allow);
+    case "closed":
+      return problem(
+        `${user} may not open ${path} on ${host.url}`,
+        isOwn ? give : "leave the path out: each person with access has a socket of their own",
+      );
+    case "left":
+      return problem(`no agent runs on ${host.url}: nothing listens on ${path}`, start);
+    case "missing":
+      return isOwn
+        ? problem(
+            `${user} has no access on ${host.url}, or no agent runs there: ${path} is missing`,
+            `${give}; or ${start}`,
+          )
+        : problem(
+            `no agent runs on ${host.url}: ${path} is missing`,
+            `${start}; or name its socket: ${hostWithSocket(host)}`,
+          );
+    case "unknown":
+      return problem(
+        `${host.url} does not connect ${user} to ${path}: no access, no agent, or forwarding is forbidden`,
+        `${give}; or ${start}; ${allow}`,
+      );
+  }
+}
+
+function hostWithSocket({ url, socketPath = "" }: Host): string {
+  return `${url.slice(0, url.length - socketPath.length).replace(/\/$/, "")}/PATH`;
+}
+
+export function notAnswering(host: Host): Problem {
+  return problem(
+    `the agent on ${host.url} takes connections and does not answer`,
+    `look at it on that machine: ${loginWords(host)}`,
+  );
+}
+
+export function noSocketName(host: Host, user: string): Problem {
+  return problem(
+    `the user ${JSON.stringify(user)} of ${host.url} has a name that no socket has`,
+    `name the socket: ${hostWithSocket(host)}`,
+  );
+}
+
+export function brokenOff(url: string): Problem {
+  return problem(`the connection to the agent on ${url} broke off`, "run the command again");
+}

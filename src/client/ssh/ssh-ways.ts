@@ -1,0 +1,104 @@
+/** Machines that are tried one after the other, with one forwarding at a time. */
+import type { Problem } from "../../model/problem.ts";
+import { AgentUnreachable } from "../failures.ts";
+import type { Way, Ways } from "../ways.ts";
+import type { Host } from "./host.ts";
+import { brokenOff, noSsh } from "./ssh-failures.ts";
+import type { Forwarding } from "./forwarding.ts";
+
+type Opened = Pick<Forwarding, keyof Way | "isOpen" | "close">;
+
+export interface SshWaysOptions<F> {
+  readonly openForwarding: (host: Host) => Promise<F>;
+  /** For work that is about one machine: the first that answers has no successor. */
+  readonly staysWithFirst?: boolean;
+  /** A machine answers. `passed`: why those before it did not. */
+  readonly onOpen?: (url: string, passed: readonly Problem[]) => void;
+  /** A machine does not answer, or not any more. */
+  readonly onFailure?: (url: string) => void;
+}
+
+export class SshWays<F extends Opened> implements Ways {
+  readonly count: number;
+  /** In the order in which they are tried: one that fails goes to the end. */
+  #hosts: readonly Host[];
+  readonly #options: SshWaysOptions<F>;
+  #forwarding: F | undefined;
+  #opening: Promise<F> | undefined;
+  #closing: Promise<unknown> = Promise.resolve();
+  #lost: Problem | undefined;
+  #isClosed = false;
+
+  constructor(hosts: readonly Host[], options: SshWaysOptions<F>) {
+    this.count = hosts.length;
+    this.#hosts = hosts;
+    this.#options = options;
+  }
+
+  /** Whether a request would go out without a login. */
+  get isOpen(): boolean {
+    return this.#forwarding?.isOpen() === true;
+  }
+
+  async open(): Promise<F> {
+    if (this.#forwarding?.isOpen() === false) this.passOver(this.#forwarding);
+    if (this.#forwarding !== undefined) return this.#forwarding;
+    this.#opening ??= this.#openNext().finally(() => (this.#opening = undefined));
+    return this.#opening;
+  }
+
+  passOver(way: Way): void {
+    const forwarding = this.#forwarding;
+    if (forwarding === undefined || way !== forwarding) return;
+    this.#lost = brokenOff(forwarding.host);
+    this.#failed(forwarding.host);
+    this.#drop();
+  }
+
+  unreachable({ host = "" }: Way, cause: unknown): AgentUnreachable {
+    return new AgentUnreachable(brokenOff(host), { cause });
+  }
+
+  /** Resolves when no process and no file is left. An opening that is under way is waited for: abort its signal first. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#opening?.catch(() => {});
+    this.#drop();
+    await this.#closing;
+  }
+
+  async #openNext(): Promise<F> {
+    const problems: Problem[] = [];
+    const hosts = this.#hosts;
+    for (const host of hosts) {
+      if (this.#isClosed) throw new AgentUnreachable(brokenOff(host.url));
+      try {
+        this.#forwarding = await this.#options.openForwarding(host);
+        if (this.#options.staysWithFirst === true) this.#hosts = [host];
+        this.#options.onOpen?.(host.url, [...(this.#lost === undefined ? [] : [this.#lost]), ...problems]);
+        return this.#forwarding;
+      } catch (error) {
+        if (!(error instanceof AgentUnreachable) || error.problem === noSsh || hosts.length === 1)
+          throw error;
+        problems.push(error.problem);
+        this.#failed(host.url);
+      }
+    }
+    throw new AgentUnreachable({
+      code: "unreachable",
+      message: `no agent answers on any of ${this.count} machines`,
+      places: problems.map(({ message }) => ({ message })),
+      next: problems[0]?.next ?? "",
+    });
+  }
+
+  #failed(url: string): void {
+    this.#hosts = this.#hosts.toSorted((a, b) => Number(a.url === url) - Number(b.url === url));
+    this.#options.onFailure?.(url);
+  }
+
+  #drop(): void {
+    this.#closing = Promise.all([this.#closing, this.#forwarding?.close()]);
+    this.#forwarding = undefined;
+  }
+}

@@ -1,0 +1,136 @@
+/** `client.stores`: small versioned values. Refusals are thrown as ProblemError; an unmet condition has the code `changed`. */
+import type { Holding, LockLine } from "../model/lock.ts";
+import { ProblemError } from "../model/problem.ts";
+import {
+  type RecoveryConsent,
+  valueKeyPattern,
+  valueKeyWords,
+  type ReadValue,
+  type StoreKey,
+  type StoreView,
+  type ValueConditions,
+  type ValuesView,
+  type ValueWritten,
+} from "../model/store.ts";
+import type { Answered, Item, Route, Sent } from "./calls.ts";
+import type { CallOptions } from "./sending.ts";
+import { writeHeaders } from "./write-headers.ts";
+
+/** The client's ways to ask, with its failover. */
+export interface Asking {
+  json<const R extends Route>(route: R, sent: Sent<R>, options?: CallOptions): Promise<Answered<R>>;
+  lines<const R extends Route>(route: R, sent: Sent<R>, signal: AbortSignal): AsyncIterable<Item<R>>;
+  whole<const R extends Route>(
+    route: R,
+    sent: Sent<R>,
+  ): Promise<{ readonly headers: Headers; readonly bytes: Uint8Array }>;
+}
+
+interface Reading {
+  /** Without a majority, what a member knew last will do. */
+  readonly stale?: boolean;
+}
+
+export class StoreClient {
+  readonly #ask: Asking;
+
+  constructor(ask: Asking) {
+    this.#ask = ask;
+  }
+
+  async list(namespace?: string): Promise<readonly StoreView[]> {
+    return (await this.#ask.json("GET /v1/stores", { query: namespace === undefined ? {} : { namespace } }))
+      .stores;
+  }
+
+  /** Throws `not-found` for a store that is not there. */
+  values(store: StoreKey, query: Reading & { readonly prefix?: string } = {}): Promise<ValuesView> {
+    return this.#ask.json("GET /v1/stores/:namespace/:name/values", { key: store, query });
+  }
+
+  /** Undefined where the value is not there, or the store. */
+  async get(store: StoreKey, key: string, query: Reading = {}): Promise<ReadValue | undefined> {
+    try {
+      const sent = { key: valueAt(store, key), query };
+      const { headers, bytes } = await this.#ask.whole("GET /v1/stores/:namespace/:name/values/:key", sent);
+      const version = Number(headers.get("etag")?.slice(1, -1));
+      return { bytes, version, secret: headers.has("muster-secret"), isStale: headers.has("muster-stale") };
+    } catch (error) {
+      const problem = error instanceof ProblemError ? error.problem : undefined;
+      if (problem?.code === "not-found" && problem.isUnknownRoute !== true) return undefined;
+      throw error;
+    }
+  }
+
+  /** A text is stored as UTF-8. The first write founds the store. */
+  async put(
+    store: StoreKey,
+    key: string,
+    bytes: Uint8Array | string,
+    { secret, ...conditions }: ValueConditions & { readonly secret?: boolean } = {},
+  ): Promise<ValueWritten> {
+    const content = typeof bytes === "string" ? new TextEncoder().encode(bytes) : bytes;
+    const sent = { key: valueAt(store, key), query: secret === true ? { secret } : {}, content };
+    return this.#ask.json("PUT /v1/stores/:namespace/:name/values/:key", sent, writing(conditions));
+  }
+
+  async remove(store: StoreKey, key: string, conditions: ValueConditions = {}): Promise<ValueWritten> {
+    const sent = { key: valueAt(store, key) };
+    return this.#ask.json("DELETE /v1/stores/:namespace/:name/values/:key", sent, writing(conditions));
+  }
+
+  /** Lines until `signal` aborts. `withLock` makes a safe holder of them. */
+  lock(
+    store: StoreKey,
+    lock: string,
+    signal: AbortSignal,
+    query: { readonly keep?: boolean; readonly confirm?: boolean } = {},
+  ): AsyncIterable<LockLine> {
+    const sent = { key: { ...store, lock }, query };
+    return this.#ask.lines("GET /v1/stores/:namespace/:name/locks/:lock", sent, signal);
+  }
+
+  confirmLock(store: StoreKey, lock: string, holder: string, signal: AbortSignal): Promise<object> {
+    const sent = { key: { ...store, lock }, query: { holder } };
+    return this.#ask.json("POST /v1/stores/:namespace/:name/locks/:lock", sent, { signal });
+  }
+
+  unlock(store: StoreKey, { lock, fence }: Holding, signal: AbortSignal): Promise<object> {
+    const sent = { key: { ...store, lock }, query: { fence } };
+    return this.#ask.json("DELETE /v1/stores/:namespace/:name/locks/:lock", sent, { signal });
+  }
+
+  /** With all that it has. Throws `not-found` for a store that is not there. */
+  delete(store: StoreKey): Promise<{ readonly changed: boolean }> {
+    return this.#ask.json("DELETE /v1/stores/:namespace/:name", { key: store }, writing({}));
+  }
+
+  /** All its values at one moment, the secret ones sealed. */
+  saved(store: StoreKey, query: Reading = {}) {
+    return this.#ask.json("GET /v1/stores/:namespace/:name/backup", { key: store, query });
+  }
+
+  recover(store: StoreKey, body: RecoveryConsent): Promise<StoreView> {
+    return this.#ask.json("POST /v1/stores/:namespace/:name/recovery", { key: store, body });
+  }
+}
+
+/** Checked here as well: a URL with `..` or with no key at all would be another request. */
+function valueAt({ namespace, name }: StoreKey, key: string) {
+  if (valueKeyPattern.test(key)) return { namespace, name, key };
+  throw new ProblemError({
+    code: "invalid-request",
+    message: `${JSON.stringify(key)} is not ${valueKeyWords}`,
+  });
+}
+
+function writing({ ifVersion, ifAbsent, ifHeld }: ValueConditions): CallOptions {
+  return {
+    headers: {
+      ...writeHeaders(),
+      ...(ifVersion === undefined ? {} : { "if-match": `"${ifVersion}"` }),
+      ...(ifHeld === undefined ? {} : { "if-held": `${ifHeld.lock}=${ifHeld.fence}` }),
+      ...(ifAbsent === true ? { "if-none-match": "*" } : {}),
+    },
+  };
+}

@@ -1,0 +1,24 @@
+/** Which stores stand still without a machine. */
+import { ProblemError } from "../model/problem.ts";
+import { storeName } from "../model/store.ts";
+import type { MusterClient } from "./muster-client.ts";
+
+/** The names of the stores in which the machine votes, and whose other voters that are up are no majority. */
+export async function storesNeeding(client: MusterClient, machine: string): Promise<readonly string[]> {
+  const stores = await client.stores.list().catch((error: unknown) => {
+    // A machine with a failing disk must still be able to leave.
+    if (error instanceof ProblemError) return [];
+    throw error;
+  });
+  if (stores.length === 0) return [];
+  const up = (await client.nodes()).filter(({ name, status }) => name !== machine && status === "alive");
+  return stores
+    .filter(({ voters }) => voters.includes(machine))
+    .filter(({ voters }) => 2 * up.filter(({ name }) => voters.includes(name)).length <= voters.length)
+    .map(storeName);
+}
+
+export function storesWords(names: readonly string[]): string {
+  const more = names.length > 3 ? ` and ${names.length - 3} more` : "";
+  return `the ${names.length === 1 ? "store" : "stores"} ${names.slice(0, 3).join(", ")}${more}`;
+}

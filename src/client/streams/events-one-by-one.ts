@@ -1,0 +1,38 @@
+/** The histories of deployments by one request for each: for an agent that has too many watchers. */
+import type { HistoryEvent } from "../../model/event.ts";
+import { ProblemError } from "../../model/problem.ts";
+import type { DeploymentKey } from "../../node/node-api.ts";
+import type { MusterClient } from "../muster-client.ts";
+
+/** Returns the events of a namespace's deployments, ordered by time. An undefined `namespace` means all namespaces. */
+export async function eventsOneByOne(
+  client: MusterClient,
+  namespace: string | undefined,
+  signal: AbortSignal,
+): Promise<readonly HistoryEvent[]> {
+  const views = await client.deployments(namespace);
+  return byTime(await Promise.all(views.map((view) => historyOf(client, view, signal))));
+}
+
+/** Stewards' clocks differ: no line goes before the one that its own log has first. */
+export function byTime(histories: readonly (readonly HistoryEvent[])[]): readonly HistoryEvent[] {
+  const timed = histories.flatMap((events) => {
+    let atMs = 0;
+    return events.map((event) => ({ event, atMs: (atMs = Math.max(atMs, event.atMs)) }));
+  });
+  return timed.toSorted((a, b) => a.atMs - b.atMs).map(({ event }) => event);
+}
+
+export async function historyOf(
+  client: MusterClient,
+  key: DeploymentKey,
+  signal: AbortSignal,
+): Promise<readonly HistoryEvent[]> {
+  try {
+    return await Array.fromAsync(client.events(key, { follow: false, sinceIndex: 0, signal }));
+  } catch (error) {
+    // It was deleted a moment ago.
+    if (error instanceof ProblemError && error.problem.code === "not-found") return [];
+    throw error;
+  }
+}

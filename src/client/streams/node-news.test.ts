@@ -1,0 +1,72 @@
+import { expect, test } from "bun:test";
+import type { NodeView } from "../../model/views.ts";
+import { NodeNews } from "./node-news.ts";
+
+const nothing = { cpuMillis: 0, memoryBytes: 0 };
+const n2: NodeView = {
+  ...{ id: "b", name: "n2", status: "alive", addresses: [], version: "0.2.0", architecture: "amd64" },
+  ...{ capacity: nothing, free: nothing, labels: {}, self: false, life: 1 },
+};
+
+/** The reader begins at 100 s with `first`, and gets a line every 10 s. */
+function told(
+  first: Partial<NodeView> | undefined,
+  ...later: readonly (Partial<NodeView> | "gone")[]
+): string[] {
+  const news = new NodeNews();
+  return [first, ...later].flatMap((change, at) => {
+    if (change === undefined) return [];
+    const line =
+      change === "gone"
+        ? ({ node: "n2", gone: true } as const)
+        : { node: "n2", version: "", is: { ...n2, ...change } };
+    const events = news.hear(line, { nowMs: 100_000 + at * 10_000, isFirst: at === 0 });
+    return events.map(({ kind, cause }) => `${kind}: ${cause}`);
+  });
+}
+
+test("of the fleet as it is found, only the dead are told", () => {
+  expect(told({ condition: "cordoned", returnedMs: 5 })).toEqual([]);
+  expect(told({ status: "left" })).toEqual([]);
+  expect(told({ status: "dead" })).toEqual(["dead: n2 is dead"]);
+});
+
+test("a machine's life is told step by step", () => {
+  const back = { life: 2, returnedMs: 139_900 };
+  const steps = [{}, { status: "suspect" }, { status: "dead", heardMs: 128_900 }, back] as const;
+  expect(
+    told(undefined, ...steps, { ...back, condition: "cordoned" }, back, { status: "left" }, "gone"),
+  ).toEqual([
+    "joined: n2 joined",
+    "dead: n2 is dead, last heard 1.1 s ago",
+    "back: n2 is back, with its agent started anew",
+    "cordoned: n2 is cordoned, and takes nothing new",
+    "open: n2 takes replicas again",
+    "left: n2 has left the fleet",
+  ]);
+  expect(told({ status: "dead" }, "gone").at(-1)).toBe("forgotten: n2 is no longer listed");
+});
+
+test("a death and a restart between two lines are told all the same", () => {
+  expect(told({}, { returnedMs: 105_000 })).toEqual(["dead: n2 was dead for a while", "back: n2 is back"]);
+  expect(told({}, { life: 2 })).toEqual(["restarted: n2 has started its agent anew, version 0.2.0"]);
+});
+
+test("another agent's view of the same fleet is no news", () => {
+  expect(told({ returnedMs: 50_000 }, {}, { returnedMs: 50_400 }, { returnedMs: 90_000 })).toEqual([]);
+  expect(told({}, { returnedMs: 105_000 }, { returnedMs: 105_300 })).toHaveLength(2);
+  // An agent that has just started suspects all that it remembers.
+  expect(told({ status: "dead" }, { status: "suspect" }, { status: "dead" })).toHaveLength(1);
+  expect(told({ condition: "cordoned" }, { status: "suspect", life: 0 }, { condition: "cordoned" })).toEqual(
+    [],
+  );
+});
+
+test("a machine that answers while its disk takes no writes is not called dead", () => {
+  const steps = [
+    { status: "suspect", condition: "stalled" },
+    { status: "dead", condition: "lost" },
+    {},
+  ] as const;
+  expect(told({}, ...steps).map((line) => line.split(":")[0])).toEqual(["stalled", "lost", "open"]);
+});

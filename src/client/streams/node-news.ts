@@ -1,0 +1,137 @@
+/** What has happened to machines, found by comparing the states that `watch` tells. Pure. */
+import type { NodeId } from "../../model/ids.ts";
+import type { MemberCondition } from "../../model/member.ts";
+import type { NodeView } from "../../model/views.ts";
+import type { NodeLine } from "../../model/watch.ts";
+import { formatAge } from "../age.ts";
+
+export interface NodeEvent {
+  readonly node: NodeId;
+  readonly nodeName: string;
+  /** When the reader learned of it, milliseconds since 1970. */
+  readonly atMs: number;
+  readonly kind: "joined" | "dead" | "back" | "restarted" | "left" | "forgotten" | "open" | MemberCondition;
+  /** In words for people. */
+  readonly cause: string;
+  /** Of `dead`, as in the node's view. */
+  readonly heardMs?: number;
+}
+
+type News = Pick<NodeEvent, "kind" | "cause" | "heardMs">;
+
+/** A suspect is none of these: most refute, and an agent that has just started suspects everybody. */
+type Standing = "up" | "dead" | "left";
+
+interface Known {
+  readonly name: string;
+  readonly standing: Standing;
+  readonly condition: MemberCondition | undefined;
+  readonly life: number | undefined;
+  /** No return before this is news. */
+  readonly upSinceMs: number;
+}
+
+/** Two agents see the same return at slightly different times, and no death is found out faster. */
+const sameReturnMs = 1_000;
+
+const conditionWords: Readonly<Record<MemberCondition | "open", string>> = {
+  open: "takes replicas again",
+  cordoned: "is cordoned, and takes nothing new",
+  draining: "is being drained",
+  leaving: "is leaving the fleet",
+  stalled: "stands still: its disk takes no writes",
+  lost: "counts as lost: its disk takes no writes",
+};
+
+export class NodeNews {
+  readonly #known = new Map<NodeId, Known>();
+  /** Also of those that are forgotten: histories still name them. */
+  readonly #names = new Map<NodeId, string>();
+
+  nameOf(node: NodeId): string | undefined {
+    return this.#names.get(node);
+  }
+
+  /** `isFirst`: the line is of the fleet as the reader finds it. Of that only the dead are told. */
+  hear(
+    line: NodeLine,
+    { nowMs, isFirst }: { readonly nowMs: number; readonly isFirst: boolean },
+  ): readonly NodeEvent[] {
+    if ("gone" in line) return this.#forget(line.node, nowMs);
+    const { id, name } = line.is;
+    const before = this.#known.get(id);
+    const after = knownOf(line.is, before, nowMs);
+    this.#known.set(id, after);
+    this.#names.set(id, name);
+    const all = before === undefined ? arrival(line.is, nowMs) : changes(line.is, { before, after, nowMs });
+    return all
+      .filter(({ kind }) => !isFirst || kind === "dead")
+      .map(({ cause, ...news }) => ({
+        node: id,
+        nodeName: name,
+        atMs: nowMs,
+        ...news,
+        cause: `${name} ${cause}`,
+      }));
+  }
+
+  #forget(nodeName: string, atMs: number): readonly NodeEvent[] {
+    const [node, known] = [...this.#known].find(([, { name }]) => name === nodeName) ?? [];
+    if (node === undefined) return [];
+    this.#known.delete(node);
+    if (known?.standing === "left") return [];
+    return [{ node, nodeName, atMs, kind: "forgotten", cause: `${nodeName} is no longer listed` }];
+  }
+}
+
+function knownOf(view: NodeView, before: Known | undefined, nowMs: number): Known {
+  const { name, status, condition, life, returnedMs = 0 } = view;
+  // What a silent one has said of itself may be old, or from an agent's disk.
+  const speaks = status === "alive" || condition !== undefined;
+  const silent = status === "dead" || status === "left" ? status : (before?.standing ?? "up");
+  return {
+    name,
+    standing: speaks ? "up" : silent,
+    condition: speaks ? condition : before?.condition,
+    life: speaks || before === undefined ? life : before.life,
+    upSinceMs: Math.max(returnedMs, before?.upSinceMs ?? nowMs - sameReturnMs),
+  };
+}
+
+function arrival(view: NodeView, nowMs: number): readonly News[] {
+  const joined = { kind: "joined", cause: "joined" } as const;
+  if (view.status === "left") return [joined, farewell];
+  return view.status === "dead" && view.condition === undefined ? [joined, death(view, nowMs)] : [joined];
+}
+
+const farewell: News = { kind: "left", cause: "has left the fleet" };
+
+function changes(
+  view: NodeView,
+  { before, after, nowMs }: { readonly before: Known; readonly after: Known; readonly nowMs: number },
+): readonly News[] {
+  if (after.standing !== "up") {
+    if (after.standing === before.standing) return [];
+    return [after.standing === "dead" ? death(view, nowMs) : farewell];
+  }
+  const isAnew = before.life !== undefined && after.life !== undefined && before.life !== after.life;
+  const agent = isAnew ? ", with its agent started anew" : "";
+  const news: News[] = [];
+  if (before.standing === "left") news.push({ kind: "joined", cause: "joined again" });
+  else if (before.standing === "dead") news.push({ kind: "back", cause: `is back${agent}` });
+  else if (after.upSinceMs > before.upSinceMs + sameReturnMs)
+    news.push({ kind: "dead", cause: "was dead for a while" }, { kind: "back", cause: `is back${agent}` });
+  else if (isAnew)
+    news.push({ kind: "restarted", cause: `has started its agent anew, version ${view.version}` });
+  const kind = after.condition ?? "open";
+  if (after.condition !== before.condition && !(kind === "open" && before.standing === "left"))
+    news.push({ kind, cause: conditionWords[kind] });
+  return news;
+}
+
+function death({ heardMs }: NodeView, nowMs: number): News {
+  if (heardMs === undefined) return { kind: "dead", cause: "is dead" };
+  const agoMs = Math.max(0, nowMs - heardMs);
+  const ago = agoMs < 60_000 ? `${(agoMs / 1000).toFixed(1)} s` : formatAge(agoMs);
+  return { kind: "dead", heardMs, cause: `is dead, last heard ${ago} ago` };
+}

@@ -1,0 +1,212 @@
+/** What is wrong with a deployment, and how it is said: the judgement and its words, situation by situation. */
+import { expect, test } from "bun:test";
+import type { NodeNetworkView } from "../model/network/network-views.ts";
+import { askedRestartCause } from "../model/promise.ts";
+import type { PortSpec } from "../model/spec.ts";
+import { singleContainer } from "../model/template.ts";
+import { troublesOf, type Circumstances } from "../model/trouble.ts";
+import type { ContainerView, DeploymentView, ReplicaView, RolloutView } from "../model/views.ts";
+import { statusWords, troubleWords } from "./trouble-words.ts";
+
+const nowMs = 100_000_000;
+const data = { kind: "volume", volume: "data", target: "/data", readOnly: false } as const;
+const spec = {
+  namespace: "shop",
+  name: "db",
+  replicas: 1,
+  template: singleContainer({ image: "db:1", mounts: [data] }),
+};
+
+function replica(more: Partial<ReplicaView> = {}, container: Partial<ContainerView> = {}): ReplicaView {
+  const name = spec.template.containers[0]?.name ?? "";
+  return {
+    ...{ replica: 0, promise: "g/1", node: "b", nodeName: "n2", templateHash: "new", address: "" },
+    ...{ phase: "running", ready: true, restarts: container.restarts ?? 0, sinceMs: 0 },
+    containers: [{ name, isInit: false, phase: "running", ready: true, restarts: 0, ...container }],
+    ...more,
+  };
+}
+
+function viewOf(more: Partial<DeploymentView>): DeploymentView {
+  const { replicas = [replica()] } = more;
+  return {
+    ...{ id: "d", namespace: "shop", name: "db", spec, templateHash: "new", status: "active", epoch: 1 },
+    ...{ desired: 1, running: replicas.filter(({ ready }) => ready).length, replicas, unplaced: [] },
+    freshness: { source: "steward", node: "a", index: 1 },
+    ...more,
+  };
+}
+
+/** The status, and what its gravest trouble needs. */
+function said(more: Partial<DeploymentView>, around: Partial<Circumstances> = {}): string {
+  const view = viewOf(more);
+  const troubles = troublesOf(view, { nowMs, ...around });
+  return `${statusWords(view, troubles)} [${troubles[0]?.needs ?? "nothing"}]`;
+}
+
+const rollout: RolloutView = { version: 2, declaredMs: 0, status: "under-way", former: [] };
+const old = replica({ templateHash: "old" });
+
+test("what runs, has done its work or is stopped is well", () => {
+  expect(said({})).toBe("ok [nothing]");
+  expect(said({ desired: 0, replicas: [] })).toBe("ok [nothing]");
+  const done = replica({ phase: "completed", ready: false }, { phase: "completed", exitCode: 0 });
+  expect(said({ replicas: [done] })).toBe("completed [nothing]");
+});
+
+test("a program that has ended is well again after a minute for each restart, and after ten at most", () => {
+  const after = (agoMs: number, restarts: number, end: Partial<ContainerView> = { exitCode: 1 }) =>
+    said({ replicas: [replica({ sinceMs: nowMs - agoMs }, { restarts, lastEnd: "exited with 1", ...end })] });
+  expect(after(3_000, 1)).toBe("restarted 3s ago: exited with 1 (replica 0 on n2) [attention]");
+  expect([after(60_000, 1), after(600_000, 50)]).toEqual(["ok [nothing]", "ok [nothing]"]);
+  expect(after(90_000, 2)).toStartWith("restarted");
+  expect(after(3_000, 1, { exitCode: 0 })).toStartWith("restarted");
+  // A power cut, a restart on purpose, and a clock that is hours ahead.
+  expect(after(3_000, 1, {})).toBe("ok [nothing]");
+  expect(after(3_000, 1, { exitCode: 143, lastEnd: askedRestartCause })).toBe("ok [nothing]");
+  expect(after(-7_200_000, 1)).toBe("ok [nothing]");
+});
+
+test("what has just begun is work, and asks for attention after a while", () => {
+  const unready = (sinceMs: number) =>
+    said({ replicas: [replica({ ready: false, sinceMs, message: "refused" })] });
+  expect(unready(nowMs - 1_000)).toBe("not ready: refused (replica 0 on n2) [time]");
+  expect(unready(nowMs - 15_000)).toEndWith("[attention]");
+});
+
+test("a failure asks for a person, unless its replica is about to go", () => {
+  const failed = (more: Partial<ReplicaView>) =>
+    replica(
+      { phase: "completed", ready: false, ...more },
+      { phase: "completed", exitCode: 7, message: "exited with 7" },
+    );
+  expect(said({ replicas: [failed({})] })).toBe("failed: exited with 7 (replica 0 on n2) [person]");
+  expect(said({ replicas: [failed({ templateHash: "old" })] })).toEndWith("[attention]");
+  expect(said({ replicas: [failed({}), replica({ replica: 1 })] })).toEndWith("[attention]");
+  expect(said({ desired: 2, replicas: [failed({}), failed({ replica: 1 })] })).toContain(
+    "on n2), and 1 more",
+  );
+});
+
+test("replicas are not looked at once for each other one: an agent judges on its main thread", () => {
+  let looks = 0;
+  const replicas = Array.from({ length: 500 }, (_, at) => ({
+    ...replica({ replica: at }),
+    get phase() {
+      looks += 1;
+      return "running" as const;
+    },
+  }));
+  expect(said({ desired: replicas.length, replicas })).toBe("ok [nothing]");
+  expect(looks).toBeLessThan(50 * replicas.length);
+});
+
+test("nothing is ok while an old version runs, or too many or too few do", () => {
+  expect(said({ replicas: [old], rollout })).toBe("updating: 0 of 1 replicas run what is declared [time]");
+  expect(said({ desired: 2 })).toBe("changing [time]");
+  expect(said({ replicas: [replica(), replica({ phase: "releasing", ready: false })] })).toBe(
+    "changing [time]",
+  );
+});
+
+test("after a version was taken back the replicas are ok, and the line does not end with that", () => {
+  const failure = { version: 2, templateHash: "bad", cause: "it exits" };
+  expect(said({ rollout: { ...rollout, failure } })).toBe(
+    "ok; version 2 has failed and was taken back: it exits [person]",
+  );
+  expect(said({ rollout: { ...rollout, failure }, replicas: [old] })).toStartWith("version 2 has failed");
+});
+
+test("an update that was taken back for a prerequisite is not said to have failed", () => {
+  const failure = {
+    version: 2,
+    templateHash: "held",
+    cause: "shop/migrate has failed",
+    wasHeld: true,
+  } as const;
+  expect(said({ rollout: { ...rollout, failure } })).toBe(
+    "ok; version 2 was taken back before it began: shop/migrate has failed [person]",
+  );
+});
+
+test("a pause asks for a person where it holds something back", () => {
+  const paused = { ...rollout, status: "paused" } as const;
+  expect(said({ rollout: paused })).toBe("ok; updates are paused [attention]");
+  expect(said({ rollout: paused, replicas: [old] })).toMatch(/^updates are paused; updating.*\[person\]$/);
+  expect(said({ rollout: paused, replicas: [old, replica({ replica: 1 })] })).toEndWith("[attention]");
+});
+
+test("a machine that has the data and refuses is named with the data and the ways out", () => {
+  const obstacle = {
+    kind: "data-refused",
+    nodeName: "n2",
+    replicas: [0],
+    detail: "without disk=big",
+    isLasting: true,
+  } as const;
+  const view = viewOf({ replicas: [], unplaced: ["words"], obstacles: [obstacle] });
+  expect(troublesOf(view, { nowMs }).map((one) => [one.needs, troubleWords(view, one)])).toEqual([
+    [
+      "person",
+      {
+        what: "not placed: replica 0 has its data on n2, which is without disk=big (volume data)",
+        next: expect.stringMatching(/^change n2 or the declaration .*muster volume rm on n2/),
+      },
+    ],
+  ]);
+  // A steward that tells no data.
+  expect(said({ replicas: [], unplaced: ["words"] })).toBe("not placed: words [attention]");
+  expect(said({ replicas: [replica({ misfit: "without disk=big" })] })).toStartWith(
+    "misplaced: replica 0 runs on n2, which is without disk=big",
+  );
+});
+
+test("what any machine says of the network counts", () => {
+  const node = (more: Partial<NodeNetworkView>): Partial<Circumstances> => {
+    const one = { node: "c", nodeName: "n3", encryption: "none", mtuBytes: 1_400, problems: [], repairs: [] };
+    return { network: { nodes: [{ ...one, heldPorts: [], ...more }], unreachable: [] } };
+  };
+  const held = { port: 80, protocol: "tcp", namespace: "shop", name: "db", holder: "nginx" };
+  expect(said({}, node({ heldPorts: [held] }))).toBe("on n3 port 80/tcp leads to nginx [person]");
+  expect(said({}, node({ heldPorts: [{ ...held, name: "web" }] }))).toBe("ok [nothing]");
+  const silent = { node: "b", nodeName: "n2", address: "", port: 1, isHeard: false };
+  expect(said({}, node({ silent: [silent] }))).toBe("no way to its replicas on n2 from n3 [attention]");
+  expect(said({}, node({ silent: [{ ...silent, node: "a" }] }))).toBe("ok [nothing]");
+});
+
+test("what nobody leads does not end with ok", () => {
+  expect(said({ freshness: { source: "member", node: "a", index: 1 } })).toBe(
+    "no steward answers; last known: well [attention]",
+  );
+});
+
+test("a firewall is said where it keeps something from the deployment", () => {
+  const firewall = [{ chain: "ip filter FORWARD", stopsIn: true, stopsOut: true }];
+  const behind = (nodeName: string, ports: readonly PortSpec[]): string => {
+    const node: NodeNetworkView = {
+      ...{ node: "x", nodeName, encryption: "none", mtuBytes: 1450 },
+      ...{ problems: [], repairs: [], heldPorts: [], firewall },
+    };
+    const template = singleContainer({ image: "db:1", ports });
+    return said({ spec: { ...spec, template } }, { network: { nodes: [node], unreachable: [] } });
+  };
+  const port = { container: 80, published: 8080, protocol: "tcp" } as const;
+  expect([behind("n2", [port]), behind("n2", []), behind("n1", [port])]).toEqual([
+    "on n2 a firewall cuts published ports and the way out (ip filter FORWARD) [attention]",
+    "on n2 a firewall cuts the way out (ip filter FORWARD) [attention]",
+    "on n1 a firewall cuts published ports (ip filter FORWARD) [attention]",
+  ]);
+  expect([behind("n1", []), behind("n1", [{ ...port, local: true }])]).toEqual([
+    "ok [nothing]",
+    "ok [nothing]",
+  ]);
+});
+
+test("the guide has a row for every kind that has words", async () => {
+  const source = await Bun.file(new URL("trouble-words.ts", import.meta.url)).text();
+  const guide = await Bun.file(new URL("../../docs/reference/statuses.md", import.meta.url)).text();
+  const cases = /export function symptomWords.*?\n}\n/s.exec(source)?.[0] ?? "";
+  const kinds = [...cases.matchAll(/case "([a-z-]+)":/g)].map(([, kind]) => `\`${kind}\``);
+  expect(kinds.length).toBeGreaterThan(20);
+  expect(kinds.filter((kind) => !guide.includes(kind))).toEqual([]);
+});

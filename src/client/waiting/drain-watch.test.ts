@@ -1,0 +1,41 @@
+import { expect, test } from "bun:test";
+import type { NodeView } from "../../model/views.ts";
+import { DrainWatch } from "./drain-watch.ts";
+
+const resources = { cpuMillis: 1, memoryBytes: 1 };
+const node: NodeView = {
+  ...{ id: "a", name: "n1", status: "alive", addresses: [], version: "1", architecture: "amd64" },
+  ...{ capacity: resources, free: resources, labels: {}, self: false },
+};
+const draining: NodeView = { ...node, condition: "draining" };
+
+test("nobody waits for a drain that somebody has ended", () => {
+  const watch = new DrainWatch(0);
+  expect(watch.look(node, 2, 100)).toBeUndefined();
+  expect(watch.look(draining, 2, 200)).toBeUndefined();
+  expect(watch.look(node, 2, 300)?.message).toContain("uncordon lets its replicas stay");
+  expect(watch.look({ ...node, condition: "cordoned" }, 2, 300)?.message).toContain("node cordon lets");
+});
+
+test("nor for one that ended before this node heard of it", () => {
+  const watch = new DrainWatch(0);
+  expect(watch.look(node, 2, 9_000)).toBeUndefined();
+  expect(watch.look(node, 2, 10_000)).toMatchObject({ code: "changed" });
+});
+
+test("a machine that dies meanwhile has not given its replicas away", () => {
+  const watch = new DrainWatch(0);
+  expect(watch.look(draining, 2, 100)).toBeUndefined();
+  expect(watch.look({ ...draining, status: "suspect" }, 2, 200)).toBeUndefined();
+  expect(watch.look({ ...draining, status: "dead" }, 0, 300)?.message).toBe(
+    "n1 is dead, and 2 replicas did not serve elsewhere yet",
+  );
+});
+
+test("what is empty is drained, whatever becomes of the machine then", () => {
+  const watch = new DrainWatch(0);
+  expect(watch.look(draining, 1, 100)).toBeUndefined();
+  expect(watch.look(draining, 0, 200)).toBeUndefined();
+  expect(watch.look({ ...draining, status: "dead" }, 0, 300)).toBeUndefined();
+  expect(watch.look(node, 0, 300)).toBeUndefined();
+});

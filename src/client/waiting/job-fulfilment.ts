@@ -1,0 +1,35 @@
+/** Whether a write to a job has come true: its schedule is in force, or its one run has ended well. */
+import { commandOf } from "../../model/advice-words.ts";
+import type { JobView, Run } from "../../model/jobs/job.ts";
+import { deploymentName } from "../../model/spec.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { CommandFailure } from "../failures.ts";
+import { resultWords } from "../run-words.ts";
+
+type Key = Pick<DeploymentView, "namespace" | "name">;
+
+/** `view` has seen the write. Throws when the run that it asked for is over, and not well. */
+export function isJobFulfilled(
+  view: DeploymentView,
+  { working, waiting, last, nextDueMs }: JobView,
+): boolean {
+  const { spec, replicas } = view;
+  if (spec.replicas === 0)
+    return working === undefined && replicas.every(({ phase }) => phase === "broken" || phase === "stopped");
+  if (spec.job?.schedule !== undefined) return nextDueMs !== undefined;
+  if (working !== undefined || waiting !== undefined || last?.templateHash !== view.templateHash)
+    return false;
+  if (last.result !== "ok") throw runFailure(view, last);
+  return true;
+}
+
+export function runFailure(key: Key, run: Run): CommandFailure {
+  const deployment = deploymentName(key);
+  const logs = `${commandOf({ kind: "read-logs", deployment })} --run ${run.number}`;
+  const again = `${commandOf({ kind: "begin-run", deployment })} runs it again`;
+  return new CommandFailure({
+    code: "failed",
+    message: `${deployment}: run ${run.number} ${resultWords(run)}`,
+    next: run.tries === 0 ? again : `${logs} shows what it wrote; ${again}`,
+  });
+}

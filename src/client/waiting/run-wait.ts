@@ -1,0 +1,39 @@
+/** Waiting for the end of a job's run. */
+import { commandOf } from "../../model/advice-words.ts";
+import type { RunView } from "../../model/jobs/job.ts";
+import { deploymentName } from "../../model/spec.ts";
+import type { DeploymentKey } from "../../node/node-api.ts";
+import { CommandFailure } from "../failures.ts";
+import type { MusterClient } from "../muster-client.ts";
+import { resultWords } from "../run-words.ts";
+import { poll, type WaitOptions } from "./wait.ts";
+
+/** Resolves with the run, however it has ended. */
+export function waitUntilOver(
+  client: MusterClient,
+  key: DeploymentKey,
+  number: number,
+  options: WaitOptions,
+): Promise<RunView> {
+  const deployment = deploymentName(key);
+  const next = `${commandOf({ kind: "list-runs", deployment })} shows what becomes of it`;
+  return poll(
+    { name: `run ${number} of ${deployment}`, lacks: "is not over yet", next },
+    options,
+    async () => {
+      const { runs } = await client.runs(key);
+      const run = runs.find((one) => one.number === number && one.isOfOtherSide !== true);
+      if (run === undefined && runs.some((one) => one.number > number))
+        throw new CommandFailure({
+          code: "failed",
+          message: `${deployment} no longer keeps run ${number}`,
+          next,
+        });
+      const isOver = run !== undefined && run.result !== "waiting" && run.result !== "working";
+      return {
+        done: isOver ? run : undefined,
+        state: run === undefined ? "not known yet" : resultWords(run),
+      };
+    },
+  );
+}

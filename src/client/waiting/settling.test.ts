@@ -1,0 +1,80 @@
+import { expect, test } from "bun:test";
+import type { Probe } from "../../model/container/probe.ts";
+import { singleContainer } from "../../model/template.ts";
+import type { DeploymentView, ReplicaView } from "../../model/views.ts";
+import { Settling } from "./settling.ts";
+
+const probe: Probe = {
+  action: { kind: "tcp", port: 80 },
+  initialDelayMs: 0,
+  periodMs: 1_000,
+  timeoutMs: 1_000,
+  successThreshold: 1,
+  failureThreshold: 3,
+};
+
+/** Looks at one replica, each time as told; the answer is what is left until it is settled. */
+function watcher(isProbed = false): (atMs: number, restarts: number, ready?: boolean) => number | undefined {
+  const template = singleContainer({ image: "web", probes: isProbed ? { readiness: probe } : {} });
+  const settling = new Settling(0);
+  return (atMs, restarts, ready = true) => {
+    const replica: ReplicaView = {
+      replica: 0,
+      promise: "p",
+      node: "",
+      nodeName: "n1",
+      phase: "running",
+      ready,
+      restarts,
+      sinceMs: 0,
+      templateHash: "",
+      address: "",
+      containers: [],
+    };
+    const view: DeploymentView = {
+      id: "",
+      namespace: "default",
+      name: "web",
+      spec: { namespace: "default", name: "web", replicas: 1, template },
+      templateHash: "",
+      status: "active",
+      running: 1,
+      desired: 1,
+      epoch: 1,
+      replicas: [replica],
+      unplaced: [],
+      freshness: { source: "steward", node: "", index: 1 },
+    };
+    settling.look(view, atMs);
+    return settling.restMs(replica, atMs);
+  };
+}
+
+test("what ran before is settled at the first look, whatever it went through", () => {
+  expect(watcher()(0, 7)).toBe(0);
+});
+
+test("what begins to run has to go on for twice the time it took, and no longer than a bound", () => {
+  const quick = watcher();
+  expect([quick(10, 0, false), quick(100, 0), quick(250, 0), quick(300, 0)]).toEqual([undefined, 200, 50, 0]);
+  expect(watcher()(60_000, 0)).toBe(350);
+});
+
+test("a probe that has answered is enough", () => {
+  const web = watcher(true);
+  expect([web(100, 0, false), web(900, 0)]).toEqual([undefined, 0]);
+});
+
+test("what was started again has to run for a second, probes or not", () => {
+  for (const isProbed of [false, true]) {
+    const web = watcher(isProbed);
+    web(100, 0, false);
+    expect([web(500, 1), web(900, 1), web(1_000, 2), web(1_100, 2, false), web(5_000, 3)]).toEqual([
+      1_000,
+      600,
+      1_000,
+      undefined,
+      1_000,
+    ]);
+  }
+});

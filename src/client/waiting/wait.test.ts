@@ -1,0 +1,316 @@
+/** What `--wait` waits for, and what it says when that does not come, against a fleet in memory. */
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
+import { withoutReadiness } from "../../../test/without-readiness.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { knownReads } from "../../../test/known-reads.ts";
+import type { DeploymentsApi } from "../../node/node-api.ts";
+import { createApi, type Api } from "../../server/server.ts";
+import { MusterClient } from "../muster-client.ts";
+import { runAgainst, type Ran } from "../../cli/cli-bench.ts";
+import { waitUntilWhole } from "./wait.ts";
+
+const web = { namespace: "default", name: "web" };
+const note = "note: default/web: one node: no loss is tolerated\n";
+let node: MemoryNode;
+let deployments: { -readonly [Name in keyof DeploymentsApi]: DeploymentsApi[Name] };
+
+beforeEach(async () => {
+  node = await createMemoryNode();
+  ({ deployments } = node.agent);
+});
+afterEach(() => node.close());
+
+function muster(words: string, input = ""): Promise<Ran> {
+  return runAgainst(node.socketPath, words.split(" "), input);
+}
+
+/**
+ * What is answered from here on: each look sees the next of these, and then the last one again.
+ * Tells how many there were.
+ */
+function show(...looks: readonly ((view: DeploymentView) => Partial<DeploymentView>)[]): () => number {
+  const inspect = knownReads(deployments);
+  let at = 0;
+  deployments.find = async (key) => {
+    const seen = await inspect(key);
+    const look = looks[Math.min(at++, looks.length - 1)];
+    return seen.ok && look !== undefined ? { ok: true, value: { ...seen.value, ...look(seen.value) } } : seen;
+  };
+  return () => at;
+}
+
+/** Does it in the moment of the first look of whoever waits. */
+function atFirstLook(act: () => Promise<unknown>): void {
+  const inspect = knownReads(deployments);
+  deployments.find = async (key) => {
+    deployments.find = inspect;
+    await act();
+    return inspect(key);
+  };
+}
+
+/** Advances the client's clock by 1 ms per reading until its second poll, so a slow machine cannot end a wait before that. */
+function holdClockUntilSecondPoll(): Disposable {
+  const realNow = performance.now.bind(performance);
+  let heldMs = realNow();
+  const polls = spyOn(MusterClient.prototype, "inspect");
+  const now = spyOn(performance, "now").mockImplementation(() =>
+    polls.mock.calls.length < 2 ? ++heldMs : realNow(),
+  );
+  return {
+    [Symbol.dispose]() {
+      now.mockRestore();
+      polls.mockRestore();
+    },
+  };
+}
+
+test("a wait ends when somebody else has asked for something else since", async () => {
+  await muster("run web");
+  atFirstLook(() => deployments.scale(web, 2, { requestId: "other" }));
+  expect(await muster("scale web 5 --wait")).toEqual({
+    code: 1,
+    out: "",
+    errors:
+      `${note}muster: default/web was changed by somebody else since: it is to have 2 replicas, not 5\n` +
+      "next: muster inspect web -n default shows what holds now; run the command again if yours shall hold\n",
+  });
+  atFirstLook(() => muster("apply -f -", "{name: web, image: web, replicas: 3, env: {A: 1}}"));
+  const { code, errors } = await muster("scale web 3 --wait --json");
+  expect([code, JSON.parse(errors.split("\n").at(-2) ?? "").problem]).toMatchObject([
+    1,
+    {
+      code: "conflict",
+      message: "default/web was changed by somebody else since: another declaration holds, 3 replicas of web",
+    },
+  ]);
+  show(() => ({ status: "deleting", desired: 0 }));
+  expect((await muster("scale web 3 --wait")).errors).toContain("default/web is being deleted");
+});
+
+test("a version that has failed is said to have, though the next one is under way already", async () => {
+  await muster("run web --wait");
+  // As when an image and a secret fail together, and the secret is tried alone at once.
+  const failed = {
+    version: 2,
+    declaredMs: 0,
+    images: "web",
+    outcome: "failed",
+    cause: "exited with 3",
+  } as const;
+  show(({ templateHash }) => ({
+    templateHash: "f".repeat(64),
+    rollout: { version: 4, declaredMs: 0, status: "under-way", former: [{ ...failed, templateHash }] },
+  }));
+  const { errors } = await muster("apply -f - --wait", "{name: web, image: web, env: {A: 1}}");
+  expect(errors).toContain("default/web: version 2 has failed and was taken back: exited with 3");
+});
+
+test("what has ended while another deployment was waited for does not pass for running", async () => {
+  const inspect = knownReads(deployments);
+  let looksSince = 0;
+  deployments.find = async (key) => {
+    const seen = await inspect(key);
+    if (!seen.ok) return seen;
+    const hasEnded = looksSince > 3;
+    if (key.name !== "web") {
+      looksSince += 1;
+      return hasEnded ? seen : { ok: true, value: { ...seen.value, replicas: [] } };
+    }
+    if (!hasEnded) looksSince = 0;
+    const ended = (one: DeploymentView["replicas"][number]) => ({
+      ...one,
+      phase: "completed" as const,
+      containers: one.containers.map((all) => ({ ...all, phase: "completed" as const, exitCode: 1 })),
+    });
+    return hasEnded ? { ok: true, value: { ...seen.value, replicas: seen.value.replicas.map(ended) } } : seen;
+  };
+  const { code, errors, out } = await muster(
+    "apply -f - --wait",
+    "{name: web, image: web}\n---\n{name: slow, image: web}\n",
+  );
+  expect([code, out]).toEqual([1, "default/slow: running, 1 replica\n"]);
+  expect(errors).toContain("default/web/0 has ended with exit code 1");
+});
+
+test("a wait goes on when the very same was asked for once more, and when nobody answers who knows better", async () => {
+  await muster("run web");
+  atFirstLook(() => deployments.scale(web, 5, { requestId: "other" }));
+  expect((await muster("scale web 5 --wait")).out).toBe("default/web: running, 5 replicas\n");
+  // A charter knows neither number nor template.
+  const charter = { source: "charter", node: "", index: 0 } as const;
+  const looks = show(
+    () => ({ epoch: 2, desired: 0, templateHash: "", replicas: [], freshness: charter }),
+    () => ({}),
+  );
+  expect((await muster("scale web 4 --wait")).out).toBe("default/web: running, 4 replicas\n");
+  expect(looks()).toBeGreaterThan(1);
+});
+
+test("a wait outlives the agent that it asks", async () => {
+  await muster("run web");
+  const client = new MusterClient(node.socketPath);
+  const write = await client.scale(web, 5);
+  await node.api.close(0);
+  const told: string[] = [];
+  let again: Promise<Api> | undefined;
+  // It comes back once its absence was noticed.
+  const onState = (state: string): void => {
+    told.push(state);
+    if (told.length === 1) again = createApi(node.agent, { socketPath: node.socketPath });
+  };
+  const options = { timeoutMs: 120_000, signal: new AbortController().signal, onState };
+  expect((await waitUntilWhole(client, web, write, options)).desired).toBe(5);
+  expect(told[0]).toContain("no agent answers");
+  atFirstLook(async () => void (await again)?.close(0));
+  using _clock = holdClockUntilSecondPoll();
+  expect(await muster("scale web 4 --wait --timeout 300ms")).toEqual({
+    code: 4,
+    out: "",
+    errors:
+      `${note}muster: default/web is not there yet after 0s: no agent answers on ${node.socketPath}\n` +
+      "next: what was asked for stays asked for; muster events web -n default shows what happens\n",
+  });
+});
+
+test("replicas that are to end keep a smaller number from being there, and a timeout says so", async () => {
+  await muster("run deaf --name web --replicas 3 --stop-timeout 1h --wait");
+  const { errors } = await muster("scale web 1 --wait --timeout 300ms");
+  expect(errors).toContain("1 of 1 replicas run; 2 more still to end");
+});
+
+test("what is deleted is gone when there is another one of its name", async () => {
+  await muster("run web");
+  atFirstLook(() => muster("run web"));
+  expect(await muster("delete web --wait")).toEqual({
+    code: 0,
+    out: "default/web: gone\n",
+    errors: "",
+  });
+  expect((await new MusterClient(node.socketPath).inspect(web)).epoch).toBe(2);
+});
+
+test("a deletion that takes long names the command that shows what is left", async () => {
+  await muster("run deaf --name web --stop-timeout 1h --wait");
+  expect(await muster("delete web --wait --timeout 300ms")).toEqual({
+    code: 4,
+    out: "",
+    errors:
+      "muster: default/web is not gone yet after 0s: 1 replica is still there\n" +
+      "next: what was asked for stays asked for; muster inspect web -n default shows what is left\n",
+  });
+});
+
+test("a program that failed and is not started again is no success", async () => {
+  const failed = await withoutReadiness(node.agent, () =>
+    muster("run job --name web --restart never --wait -- 4"),
+  );
+  expect(failed).toEqual({
+    code: 1,
+    out: "",
+    errors:
+      `${note}muster: default/web/0 has ended with exit code 4, and its restart policy does not start it again\n` +
+      "next: muster logs default/web/0 shows what it wrote; muster restart default/web runs it again\n",
+  });
+  expect((await withoutReadiness(node.agent, () => muster("run job --restart never --wait"))).out).toBe(
+    "default/job: completed, 1 replica\n",
+  );
+});
+
+test("an image that does not exist ends a wait at once: only another declaration helps", async () => {
+  const { code, errors } = await muster("run nosuch --name web --wait");
+  expect({ code, errors }).toEqual({
+    code: 1,
+    errors:
+      `${note}muster: default/web/0 will not run as it is declared: cannot get the image: there is no image nosuch\n` +
+      "next: declare it anew with what is missing; if you built the image yourself, load it on each machine that may run it: docker save nosuch | muster image load -\n",
+  });
+});
+
+test("an update to an image that does not exist ends a wait at once, and the good file is not taken for it", async () => {
+  await muster("apply -f - --wait", "{name: web, image: web}");
+  const { code, errors } = await muster("apply -f - --wait", "{name: web, image: 'app:2'}");
+  expect([code, errors]).toEqual([1, expect.stringContaining("docker save app:2 | muster image load -\n")]);
+  expect((await muster("ps")).out).toMatch(/ 1\/1 +web +n1 +the update waits, .*there is no image app:2/);
+  expect(JSON.parse((await muster("inspect web --json")).out).troubles[0]).toMatchObject({
+    ...{ kind: "no-image", nodeName: "n1", image: "app:2", needs: "person" },
+    helps: [{ kind: "declare-anew" }, { kind: "load-image", image: "app:2" }],
+  });
+  expect((await muster("events web")).errors).toMatch(/^trouble: the update waits.*\nnext: /);
+  expect(
+    (await node.agent.fleet.metrics()).find(({ name }) => name === "muster_deployment_well"),
+  ).toMatchObject({
+    samples: [{ labels: { namespace: "default", deployment: "web" }, value: 0 }],
+  });
+  expect((await muster("apply -f - --wait", "{name: web, image: web}")).code).toBe(0);
+});
+
+test("a replica that is to move is waited for", async () => {
+  await muster("run web --wait");
+  const looks = show(
+    ...Array.from({ length: 8 }, () => ({ replicas }: DeploymentView) => ({
+      replicas: replicas.map((one) => ({ ...one, misfit: "without disk=ssd" })),
+    })),
+    () => ({}),
+  );
+  expect((await muster("scale web 1 --wait")).code).toBe(0);
+  expect(looks()).toBeGreaterThan(8);
+});
+
+test("a pause is told at once, and ends a wait", async () => {
+  await muster("apply -f - --wait", "{name: web, image: web}");
+  await muster("rollout pause web");
+  const { code, errors } = await muster("apply -f - --wait", "{name: web, image: web, env: {A: 1}}");
+  expect(code).toBe(1);
+  expect(errors).toContain("note: default/web: updates are paused: muster rollout resume default/web");
+  expect(errors).toContain("muster: default/web: updates are paused\nnext: muster rollout resume");
+});
+
+test("loading is not proposed for an image that is pulled at every start", async () => {
+  const { code, errors } = await muster("apply -f - --wait", "{name: web, image: nosuch, pull: always}");
+  expect([code, errors]).toEqual([
+    1,
+    expect.stringMatching(/there is no image nosuch\n.*what is missing\n$/),
+  ]);
+});
+
+test("what a program that failed wrote last is told with the failure", async () => {
+  const asked = spyOn(node.agent.containers, "logs").mockImplementation(async () => ({
+    ok: true,
+    value: (async function* () {
+      yield { replica: 0, stream: "stderr" as const, atMs: 0, text: "no password: \u001b[31mset PGPASSWORD" };
+    })(),
+  }));
+  const { errors } = await withoutReadiness(node.agent, () =>
+    muster("run job --name web --restart never --wait -- 4"),
+  );
+  expect(errors).toContain(
+    "default/web/0 wrote last:\n  no password: set PGPASSWORD\nmuster: default/web/0 has ended",
+  );
+  expect(asked.mock.lastCall?.[1]).toMatchObject({ replica: 0, tail: 5, follow: false });
+});
+
+test("a program that is started again and again does not run, and a timeout says so", async () => {
+  await muster("run job -- 1");
+  const inspect = knownReads(deployments);
+  const untilRestarted = (times: number) =>
+    waitFor(`started again ${times} times`, async () => {
+      const seen = await inspect({ namespace: "default", name: "job" });
+      return seen.ok && seen.value.replicas.some(({ restarts }) => restarts >= times) ? seen : undefined;
+    });
+  await untilRestarted(0);
+  // However slow the machine is, whoever waits sees it again after two more starts.
+  let first: number | undefined;
+  deployments.find = async (key) => {
+    if (first !== undefined) return untilRestarted(first + 2);
+    const seen = await inspect(key);
+    first = seen.ok ? seen.value.replicas[0]?.restarts : undefined;
+    return seen;
+  };
+  using _clock = holdClockUntilSecondPoll();
+  const { code, errors } = await muster("scale job 1 --wait --timeout 1s");
+  expect(code).toBe(4);
+  expect(errors).toMatch(/ 0 of 1 replicas run; .*started again \d+ times\n/);
+});

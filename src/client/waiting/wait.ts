@@ -1,0 +1,182 @@
+/** Waiting until what was asked for is so. */
+import { ProblemError } from "../../model/problem.ts";
+import { troublesOf } from "../../model/trouble.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import type { DeploymentKey, WriteAnswer } from "../../node/node-api.ts";
+import { AgentUnreachable, Interrupted } from "../failures.ts";
+import type { MusterClient } from "../muster-client.ts";
+import { CommandFailure } from "../failures.ts";
+import { dismissal, Fulfilment } from "./fulfilment.ts";
+import { formatAge } from "../age.ts";
+import { symptomWords } from "../trouble-words.ts";
+
+export interface WaitOptions {
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal;
+  /** When the time began to count, by the clock of `performance`; from the call on without it. */
+  readonly beganMs?: number;
+  /** Where given, the time counts anew whenever one of the waits that share it sees a job at work: a run may take hours. */
+  readonly work?: { seenMs: number };
+  /** Told how far it is, in words for people, whenever that is another thing than before. */
+  readonly onState?: (state: string) => void;
+}
+
+/** How often is asked: soon at first, because most things are quick here. */
+const firstPauseMs = 20;
+const pauseMsMax = 250;
+
+/** What is waited for, in the words of a wait that ends without it. */
+export interface Aim {
+  /** Who it is about. */
+  readonly name: string;
+  readonly lacks: string;
+  readonly next: string;
+}
+
+function arrival({ name, namespace }: DeploymentKey): Aim {
+  const next = `what was asked for stays asked for; muster events ${name} -n ${namespace} shows what happens`;
+  return { name: `${namespace}/${name}`, lacks: "is not there yet", next };
+}
+
+/** The history of a deployment is not told while it is being deleted. */
+function deletion({ name, namespace }: DeploymentKey): Aim {
+  const next = `what was asked for stays asked for; muster inspect ${name} -n ${namespace} shows what is left`;
+  return { name: `${namespace}/${name}`, lacks: "is not gone yet", next };
+}
+
+/** Problems that pass while a cohort heals. */
+const passing: ReadonlySet<string> = new Set(["no-quorum", "no-steward", "unreachable", "too-many-requests"]);
+
+/** What keeps a look from being taken; undefined when another one will not fare better. An agent is often started again. */
+function hindrance(error: unknown): string | undefined {
+  if (error instanceof Interrupted) return "";
+  const isPassing =
+    error instanceof AgentUnreachable || (error instanceof ProblemError && passing.has(error.problem.code));
+  return isPassing ? error.problem.message : undefined;
+}
+
+/**
+ * Resolves with the deployment once exactly its replicas run, all of them as of the write. Fails when what was asked for
+ * will not come any more: see `Fulfilment`.
+ */
+export function waitUntilWhole(
+  client: MusterClient,
+  key: DeploymentKey,
+  write: WriteAnswer,
+  options: WaitOptions,
+): Promise<DeploymentView> {
+  return wholeness(client, key, write)(options);
+}
+
+/** The same as often as it is called: it remembers how often each replica was started when it was first seen. */
+export function wholeness(
+  client: MusterClient,
+  key: DeploymentKey,
+  write: WriteAnswer,
+): (options: WaitOptions) => Promise<DeploymentView> {
+  const fulfilment = new Fulfilment(write, performance.now());
+  return (options) =>
+    poll(arrival(key), options, async () => {
+      const view = await client.inspect(key);
+      const { isDone, ...seen } = fulfilment.look(view, performance.now());
+      return { ...seen, done: isDone ? view : undefined };
+    });
+}
+
+/** Resolves once the replica has been started more often than `before`, and is ready or has done its work. */
+export function waitUntilRestarted(
+  client: MusterClient,
+  key: DeploymentKey,
+  { replica, before }: { readonly replica: number; readonly before: number },
+  options: WaitOptions,
+): Promise<true> {
+  return poll(arrival(key), options, async () => {
+    const view = await client.inspect(key);
+    const one = view.replicas.find((each) => each.replica === replica);
+    const isThere = (one?.phase === "running" && one.ready) || one?.phase === "completed";
+    const trouble = troublesOf(view, { nowMs: Date.now() }).find(
+      (each) => "replica" in each && each.replica === replica,
+    );
+    const isAnew = one !== undefined && one.restarts > before;
+    if (isAnew && trouble?.needs === "person") throw dismissal(view, trouble);
+    const state =
+      trouble === undefined ? `replica ${replica} is ${one?.phase ?? "gone"}` : symptomWords(trouble);
+    return { done: isAnew && isThere && trouble?.kind !== "failed" ? true : undefined, state };
+  });
+}
+
+/** Resolves once nothing is left of the deployment that was deleted; another one may have its name by then. */
+export async function waitUntilGone(
+  client: MusterClient,
+  key: DeploymentKey,
+  write: WriteAnswer,
+  options: WaitOptions,
+): Promise<void> {
+  const look = async () => {
+    try {
+      const view = await client.inspect(key);
+      const isGone = view.epoch > write.epoch || (view.status === "deleted" && view.replicas.length === 0);
+      return { done: isGone ? true : undefined, state: stillThere(view.replicas.length) };
+    } catch (error) {
+      if (error instanceof ProblemError && error.problem.code === "not-found")
+        return { done: true, state: "" };
+      throw error;
+    }
+  };
+  await poll(deletion(key), options, look);
+}
+
+interface Look<T> {
+  readonly done: T | undefined;
+  readonly state: string;
+  /** Another look is worth while then, sooner than the pauses have it. */
+  readonly againMs?: number;
+  /** A run of a job is. */
+  readonly isAtWork?: boolean;
+}
+
+export async function poll<T>(
+  { name, lacks, next }: Aim,
+  options: WaitOptions,
+  look: () => Promise<Look<T>>,
+): Promise<T> {
+  const { beganMs = performance.now(), work } = options;
+  let pauseMs = firstPauseMs;
+  let state = "";
+  const tell = (now: string): void => {
+    if (now !== state) options.onState?.(`${name}: ${now}`);
+    state = now;
+  };
+  for (;;) {
+    let againMs = pauseMs;
+    try {
+      const seen = await look();
+      if (seen.done !== undefined) return seen.done;
+      tell(seen.state);
+      if (work !== undefined && seen.isAtWork === true) work.seenMs = performance.now();
+      againMs = Math.min(pauseMs, seen.againMs ?? pauseMs);
+    } catch (error) {
+      const why = hindrance(error);
+      if (why === undefined) throw error;
+      if (why !== "") tell(why);
+    }
+    if (options.signal.aborted)
+      throw new CommandFailure({
+        code: "interrupted",
+        message: `no longer waiting for ${name}: ${state}`,
+        next,
+      });
+    if (performance.now() + againMs > Math.max(beganMs, work?.seenMs ?? 0) + options.timeoutMs)
+      throw new CommandFailure({
+        code: "timeout",
+        message: `${name} ${lacks} after ${formatAge(options.timeoutMs)}: ${state}`,
+        next,
+      });
+    await Bun.sleep(againMs);
+    pauseMs = Math.min(pauseMsMax, pauseMs * 1.5);
+  }
+}
+
+function stillThere(replicas: number): string {
+  return replicas === 1 ? "1 replica is still there" : `${replicas} replicas are still there`;
+}

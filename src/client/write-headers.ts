@@ -1,0 +1,36 @@
+/** What a write says beside its body. */
+import type { Pin } from "../model/images/pin.ts";
+import { versionTag } from "../model/spec-version.ts";
+import { hasOrder, orderOf, type DeclaredOrder } from "../model/version-order.ts";
+import type { DeploymentView } from "../model/views.ts";
+
+/** Writes carry an id of their own, so that one that is sent again changes nothing twice. */
+export function writeHeaders(): Record<string, string> {
+  return { "idempotency-key": Bun.randomUUIDv7() };
+}
+
+export function pinsHeaders(pins: readonly Pin[] = []): Readonly<Record<string, string>> {
+  return pins.length === 0 ? {} : { "muster-pins": JSON.stringify(pins) };
+}
+
+export type DeclareOptions = DeclaredOrder & {
+  readonly createOnly: boolean;
+  /** The request is refused as `changed` unless the deployment is still declared as in this view. */
+  readonly basis?: DeploymentView;
+  readonly pins?: readonly Pin[];
+};
+
+export function declareHeaders({
+  createOnly,
+  basis,
+  pins,
+  ...order
+}: DeclareOptions): Record<string, string> {
+  return {
+    ...writeHeaders(),
+    ...pinsHeaders(pins),
+    ...(hasOrder(order) ? { "muster-order": JSON.stringify(orderOf(order)) } : {}),
+    ...(createOnly ? { "if-none-match": "*" } : {}),
+    ...(basis === undefined ? {} : { "if-match": versionTag(basis) }),
+  };
+}

@@ -1,0 +1,174 @@
+/** What of this machine's network matters to replicas. Changes nothing: links are tried in a namespace that goes again. */
+import type { MachineFacts, PortUse } from "./machine-facts.ts";
+import { chainsThatStop } from "./arriving-packets.ts";
+import { findProgram, tryProgram } from "./try-program.ts";
+import type { Answer, ClosedPort } from "./machine-facts.ts";
+
+export type NetworkFacts = Pick<
+  MachineFacts,
+  | "packetFilter"
+  | "filterModulesLacking"
+  | "linkPair"
+  | "vxlan"
+  | "wireguard"
+  | "tunnel"
+  | "closedPorts"
+  | "hasUfw"
+  | "stoppingChains"
+>;
+
+/** Our own tables, which are no firewall. */
+const ownTables = "muster";
+
+/** What the agent's rules are made of, by the module of the kernel that each needs. */
+const filterParts: Readonly<Record<string, string>> = {
+  nft_fib_inet: "type filter hook prerouting priority raw; fib saddr . iif oif missing drop",
+  nft_nat:
+    "type nat hook prerouting priority dstnat; meta nfproto ipv4 meta l4proto tcp dnat ip to 10.0.0.1:80",
+  nft_masq: "type nat hook postrouting priority srcnat; masquerade",
+  nft_ct: "type filter hook prerouting priority raw; udp dport 7441 notrack",
+  nft_numgen: "type filter hook prerouting priority raw; meta mark set numgen random mod 2",
+  nft_socket: "type filter hook prerouting priority raw; socket wildcard { 0, 1 } accept",
+  nft_reject_inet: "type filter hook forward priority filter; meta l4proto tcp reject with tcp reset",
+};
+
+/** Rules as the agent writes them, to be judged by the kernel and not kept. */
+const rulesToCheck = `table inet muster-doctor {
+map publish { type inet_proto . inet_service : ipv4_addr . inet_service; }
+chain inbound { type nat hook prerouting priority dstnat; policy accept;
+fib daddr type local meta nfproto ipv4 meta l4proto tcp dnat ip addr . port to meta l4proto . th dport map @publish
+}
+${Object.entries(filterParts)
+  .map(([name, rule]) => chainOf(name, rule))
+  .join("\n")}
+}
+`;
+
+/** `agent`: what that of this machine tells of its part in the network. */
+export async function gatherNetwork(
+  agentPort: number,
+  agent: MachineFacts["network"],
+): Promise<NetworkFacts> {
+  const isRoot = process.getuid?.() === 0;
+  const { tunnelPorts, stoppingFirewalls } = await import("../node/compose.ts");
+  const [packetFilter, linkPair, vxlan, wireguard, ruleset, uses, strangers] = await Promise.all([
+    isRoot ? tryProgram(["nft", "--check", "--file", "-"], rulesToCheck) : undefined,
+    isRoot ? tryLink("veth") : undefined,
+    isRoot ? tryLink("vxlan", "id", "1", "dstport", `${tunnelPorts.plain}`) : undefined,
+    isRoot ? tryLink("wireguard") : undefined,
+    isRoot ? tryProgram(["nft", "--json", "list", "ruleset"]) : undefined,
+    findPortUses(tunnelPorts.plain),
+    findStrangers(tunnelPorts.plain),
+  ]);
+  const isFilterWhole = packetFilter === undefined || packetFilter.exitCode === 0;
+  const wanted = [
+    { protocol: "tcp", port: agentPort, use: "agents", isUntracked: false },
+    { protocol: "udp", port: agentPort, use: "agents", isUntracked: false },
+    { protocol: "udp", port: tunnelPorts.plain, use: "replicas", isUntracked: true },
+    // Where the kernel cannot, a program may.
+    ...(wireguard?.exitCode === 0 || (agent?.encryption ?? "none") !== "none"
+      ? [
+          {
+            protocol: "udp",
+            port: tunnelPorts.encrypted,
+            use: "replicas, encrypted",
+            isUntracked: false,
+          } as const,
+        ]
+      : []),
+  ] as const;
+  return {
+    packetFilter,
+    filterModulesLacking: isFilterWhole ? [] : await lackingModules(),
+    linkPair,
+    vxlan,
+    wireguard,
+    tunnel: { port: tunnelPorts.plain, uses: uses.filter(({ protocol }) => protocol === "udp"), strangers },
+    closedPorts: closedPorts(ruleset, wanted),
+    hasUfw: ruleset?.out.includes('"ufw-user-input"') === true,
+    stoppingChains: isRoot ? stoppingChains(stoppingFirewalls) : [],
+  };
+}
+
+function chainOf(name: string, rule: string): string {
+  return `chain ${name} { ${rule.replace("; ", "; policy accept;\n")}\n}`;
+}
+
+/** Asked one by one, because the kernel does not say what it stumbled over. */
+async function lackingModules(): Promise<readonly string[]> {
+  const answers = await Promise.all(
+    Object.entries(filterParts).map(async ([name, rule]) => {
+      const table = `table inet muster-doctor {\n${chainOf(name, rule)}\n}\n`;
+      const answer = await tryProgram(["nft", "--check", "--file", "-"], table);
+      return answer?.exitCode === 0 ? [] : [name];
+    }),
+  );
+  const lacking = answers.flat();
+  // Where nothing works, it is none of these.
+  return lacking.length === Object.keys(filterParts).length ? [] : lacking;
+}
+
+function closedPorts(
+  ruleset: Answer | undefined,
+  wanted: readonly (Omit<ClosedPort, "chains"> & { readonly isUntracked: boolean })[],
+): readonly ClosedPort[] {
+  if (ruleset?.exitCode !== 0) return [];
+  const rules: unknown = JSON.parse(ruleset.out);
+  return wanted.flatMap(({ isUntracked, ...port }) => {
+    const chains = chainsThatStop(rules, { ...port, isUntracked }, ownTables);
+    return chains.length === 0 ? [] : [{ ...port, chains }];
+  });
+}
+
+/** As the agent itself sees them; empty where the kernel has no packet filter, which another check tells of. */
+function stoppingChains(find: () => readonly string[]): readonly string[] {
+  try {
+    return find();
+  } catch {
+    return [];
+  }
+}
+
+async function tryLink(type: string, ...options: readonly string[]): Promise<Answer | undefined> {
+  const ip = findProgram("ip");
+  if (ip === undefined) return undefined;
+  return tryProgram(["unshare", "--net", ip, "link", "add", "name", "doctor0", "type", type, ...options]);
+}
+
+/** Devices of VXLAN share a port when their headers are alike, and ours have the group policy's. */
+async function findStrangers(port: number): Promise<readonly string[]> {
+  const listed = await tryProgram(["ip", "-json", "-details", "link", "show", "type", "vxlan"]);
+  return listed?.exitCode === 0 ? parseStrangers(listed.out, port) : [];
+}
+
+/** Of `ip -json -details link show type vxlan`. */
+export function parseStrangers(text: string, port: number): readonly string[] {
+  const links: unknown = text.trim() === "" ? [] : JSON.parse(text);
+  if (!Array.isArray(links)) return [];
+  return links.flatMap((link: unknown) => {
+    const { ifname, linkinfo } = Object(link);
+    const data = Object(Object(linkinfo).info_data);
+    const isAlone = data.gbp !== true || data.external === true;
+    return data.port === port && isAlone ? [String(ifname)] : [];
+  });
+}
+
+export async function findPortUses(port: number): Promise<readonly PortUse[]> {
+  const listed = await tryProgram(["ss", "-Hltunp", "sport", "=", `:${port}`]);
+  return listed === undefined ? [] : parsePortUses(listed.out);
+}
+
+/** Of `ss -Hltunp`. */
+export function parsePortUses(table: string): readonly PortUse[] {
+  const uses: PortUse[] = [];
+  for (const line of table.split("\n")) {
+    const protocol = line.split(/\s+/)[0];
+    if (protocol !== "tcp" && protocol !== "udp") continue;
+    const holders = [...line.matchAll(/\("([^"]*)",pid=(\d+)/g)].map(([, name = "", pid]) => ({
+      name,
+      pid: Number(pid),
+    }));
+    uses.push({ protocol, holders });
+  }
+  return uses;
+}

@@ -1,0 +1,24 @@
+/** Runs a program for what it says, bounded in time. */
+import { runProgram } from "../linux/run-program.ts";
+import type { Answer } from "./machine-facts.ts";
+
+const timeoutMs = 10_000;
+
+/** Where a program is; undefined when it is not installed. */
+export function findProgram(name: string): string | undefined {
+  return Bun.which(name) ?? undefined;
+}
+
+/** Undefined when the program is not installed. One that does not end in time is killed, and that is its answer. */
+export async function tryProgram(
+  command: readonly [string, ...string[]],
+  input = "",
+): Promise<Answer | undefined> {
+  const [name, ...args] = command;
+  const path = findProgram(name);
+  if (path === undefined) return undefined;
+  const env = { ...process.env, LC_ALL: "C" };
+  const { exitCode, isKilled, stdout, stderr } = await runProgram([path, ...args], { input, env, timeoutMs });
+  const late = isKilled ? `\n${name} did not end within ${timeoutMs / 1000} s` : "";
+  return { exitCode, out: stdout, said: stderr + late };
+}

@@ -1,0 +1,69 @@
+/** Sizes, spans of time and command lines as Compose has them, written as a manifest does. */
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { exactBytes, formatSpan } from "../quantity.ts";
+
+const units = ["", "k", "m", "g", "t", "p"];
+
+/** `64m` is 64 MiB: all units are powers of 1024. */
+export function writtenSize(text: string): Outcome<string, string> {
+  const [, count, unit = ""] = /^(\d{1,15}(?:\.\d{1,9})?) ?([kmgtp]?)i?b?$/i.exec(text.trim()) ?? [];
+  if (count === undefined) return refused("is not a size such as 64m, 1.5gb or 1024");
+  const bytes = Math.round(Number(count) * 1024 ** units.indexOf(unit.toLowerCase()));
+  return Number.isSafeInteger(bytes) ? ok(exactBytes(bytes)) : refused("is too large");
+}
+
+const spanUnits: Readonly<Record<string, number>> = {
+  ...{ ns: 1e-6, us: 1e-3, µs: 1e-3, ms: 1, s: 1_000 },
+  ...{ m: 60_000, h: 3_600_000, d: 86_400_000 },
+};
+
+/** `1m30s`. A number alone has no meaning but 0. */
+export function spanMsOf(text: string): Outcome<number, string> {
+  if (text === "0") return ok(0);
+  if (!/^(?:\d{1,15}(?:\.\d{1,9})?(?:ns|us|µs|ms|s|m|h|d))+$/.test(text))
+    return refused(
+      `is not a span of time such as 30s or 1m30s${/^\d+$/.test(text) ? `; write ${text}s` : ""}`,
+    );
+  let spanMs = 0;
+  for (const [, count, unit = ""] of text.matchAll(/([\d.]+)([a-zµ]+)/g))
+    spanMs += Number(count) * (spanUnits[unit] ?? 0);
+  return ok(Math.round(spanMs));
+}
+
+export function writtenSpan(text: string): Outcome<string, string> {
+  const span = spanMsOf(text);
+  return span.ok ? ok(formatSpan(span.value)) : span;
+}
+
+/**
+ * Words as a shell splits them, though none runs: what only a shell could do is refused.
+ * Docker's own splitting ends there without a word.
+ */
+export function wordsOf(text: string): Outcome<readonly string[], string> {
+  const words: string[] = [];
+  let word: string | undefined;
+  let quote = "";
+  for (let at = 0; at < text.length; at += 1) {
+    const char = text[at] ?? "";
+    if (quote !== "'" && char === "\\") {
+      at += 1;
+      if (at === text.length) return refused("ends in a backslash, which stands for nothing alone");
+      word = `${word ?? ""}${text[at] ?? ""}`;
+    } else if (char === quote) quote = "";
+    else if (quote !== "") word = `${word ?? ""}${char}`;
+    else if (char === '"' || char === "'") {
+      quote = char;
+      word ??= "";
+    } else if (/\s/.test(char)) {
+      if (word !== undefined) words.push(word);
+      word = undefined;
+    } else if (/[;&|<>()`]/.test(char))
+      return refused(
+        `has ${char}, which takes a shell, and none runs here: write [sh, -c, "..."], or put it in quotes`,
+      );
+    else word = `${word ?? ""}${char}`;
+  }
+  if (quote !== "") return refused(`has a quote ${quote} that nothing closes`);
+  if (word !== undefined) words.push(word);
+  return ok(words);
+}

@@ -1,0 +1,79 @@
+/** Whatever a Compose file holds, it is read or refused with a place, and never quietly turned into something else. */
+import { expect, test } from "bun:test";
+import fc from "fast-check";
+import { refused } from "../../model/outcome.ts";
+import { wordsOf } from "./amounts.ts";
+import { readCompose } from "./compose.ts";
+import { parseEnvLines } from "./files/env-lines.ts";
+import { notedKeys, refusedKeys } from "../not-supported.ts";
+import { idleKeys, takenKeys } from "./services/service-keys.ts";
+import { fillVariables } from "./files/variables.ts";
+
+const runs = { numRuns: 300 };
+const nowhere = {
+  env: {},
+  architecture: "amd64",
+  folder: "/srv/shop",
+  read: () => refused({ isMissing: true, message: "is not there" }),
+  look: () => undefined,
+  filesBelow: () => undefined,
+};
+const read = (value: unknown) =>
+  readCompose([{ name: "compose.yaml", text: JSON.stringify(value) }], {}, nowhere);
+
+test("any service is a deployment, or refused at a line", () => {
+  const scalar = fc.oneof(
+    fc.constantFrom("a", "a:b", "/a:/b", "80:80", "1g", "10s", "no", "true", "[", "$X", "${X:-1}", "${"),
+    fc.string({ maxLength: 6 }),
+    fc.integer(),
+    fc.boolean(),
+    fc.constant(null),
+  );
+  const value = fc.oneof(
+    scalar,
+    fc.array(scalar, { maxLength: 3 }),
+    fc.dictionary(fc.constantFrom("a", "test", "limits", "source", "target", "type", "driver"), scalar),
+  );
+  const known = [...takenKeys, ...idleKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)];
+  const key = fc.constantFrom(...known, "extends");
+  fc.assert(
+    fc.property(fc.dictionary(key, value, { maxKeys: 5 }), (service) => {
+      const outcome = read({ services: { a: { image: "x", ...service } } });
+      if (outcome.ok) expect(outcome.value.specs.map(({ name }) => name)).toEqual(["a"]);
+      else
+        for (const fault of outcome.error)
+          expect(fault.message === "" || fault.file === undefined).toBe(false);
+    }),
+    runs,
+  );
+});
+
+test("what is written with its dollar signs doubled arrives as it was", () => {
+  fc.assert(
+    fc.property(fc.string({ unit: fc.constantFrom("$", "{", "}", "A", ":", "-", " ", "é") }), (text) => {
+      const filled = fillVariables(text.replaceAll("$", "$$$$"), () => "value");
+      expect(filled.ok && filled.value.text).toBe(text);
+    }),
+    runs,
+  );
+});
+
+test("what is quoted as a shell takes it is one word, and one value of an .env file", () => {
+  fc.assert(
+    fc.property(
+      fc.string({ unit: fc.constantFrom("a", " ", "#", "$", '"', "\n", ";", "é", "=") }),
+      (text) => {
+        expect(wordsOf(`x '${text}' y`)).toEqual({ ok: true, value: ["x", text, "y"] });
+        expect(parseEnvLines(`A='${text}' # more\nB=1`, () => undefined)).toEqual({
+          unset: [],
+          values: new Map([
+            ["A", text],
+            ["B", "1"],
+          ]),
+          faults: [],
+        });
+      },
+    ),
+    runs,
+  );
+});

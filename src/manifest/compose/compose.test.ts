@@ -1,0 +1,188 @@
+/**
+ * Transcripts in testdata: files, each after a line `>>> NAME`, a line `----`, and what is made of them. Lines `$ NAME=value`
+ * before the first file are the shell's variables, `-p PROFILE` switches services on. All files named `*compose*.yaml` in the
+ * project's own folder are read, in their order. `REWRITE=1` writes the results anew; read the difference before it is committed.
+ */
+import { describe, expect, test } from "bun:test";
+import { readdirSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { ok, refused } from "../../model/outcome.ts";
+import { differences, secretWords } from "../differences.ts";
+import { deploymentsIn } from "../../model/declaration.ts";
+import { parseManifests } from "../../applying/manifests.ts";
+import { formatPlace } from "../manifest.ts";
+import { manifestText, shortManifest } from "../manifest-text.ts";
+import { readCompose, type Composed } from "./compose.ts";
+import { isComposeText } from "./files/detect.ts";
+import type { Surroundings } from "./files/surroundings.ts";
+
+const folder = "/srv/shop";
+
+function inMemory(files: ReadonlyMap<string, string>, env: Surroundings["env"] = {}): Surroundings {
+  const at = (path: string): string | undefined => files.get(path);
+  return {
+    env,
+    folder,
+    architecture: "amd64",
+    read(path) {
+      const text = at(path);
+      return text === undefined
+        ? refused({ isMissing: true, message: "is not there" })
+        : ok(new TextEncoder().encode(text));
+    },
+    look: (path) => (at(path) === undefined ? undefined : { isFile: true, mode: 0o644 }),
+    filesBelow(path) {
+      const inside = [...files.keys()].filter((file) => file.startsWith(`${path}/`));
+      return inside.length === 0 ? undefined : inside.map((file) => file.slice(path.length + 1));
+    },
+  };
+}
+
+function outcomeOf(input: string): string {
+  const [head = "", ...parts] = input.split(/^>>> /m);
+  const files = new Map(
+    parts.map((part) => [
+      resolve(folder, part.slice(0, part.indexOf("\n"))),
+      part.slice(part.indexOf("\n") + 1),
+    ]),
+  );
+  const env = Object.fromEntries(
+    [...head.matchAll(/^\$ (\w+)=(.*)$/gm)].map(([, name, value]) => [name, value]),
+  );
+  const named = [...files].filter(([path]) => /^\/srv\/shop\/[^/]*compose[^/]*\.yaml$/.test(path));
+  const read = readCompose(
+    named.map(([path, text]) => ({ name: path.slice(folder.length + 1), text })),
+    { profiles: [...head.matchAll(/^-p (.*)$/gm)].map((match) => match[1] ?? "") },
+    inMemory(files, env),
+  );
+  return read.ok ? wordsOf(read.value) : read.error.map(lineOf).join("");
+}
+
+const lineOf = ({ message, path, ...place }: Composed["notes"][number]): string =>
+  `${formatPlace(place)}: ${path === undefined ? "" : `${path}: `}${message}\n`;
+
+function wordsOf({ specs, notes, missing }: Composed): string {
+  const written = specs.map((spec) => manifestText(shortManifest(spec))).join("---\n");
+  // Applied, the manifests declare the same; the content of secrets is in none.
+  const again = parseManifests([{ text: written }], "elsewhere");
+  expect(again).toMatchObject({ ok: true, value: specs.map(() => ({})) });
+  for (const [at, spec] of deploymentsIn(again.ok ? again.value : []).entries())
+    expect(differences(spec, specs[at] ?? spec).filter(({ after }) => after !== secretWords)).toEqual([]);
+  return [
+    written,
+    ...notes.map((note) => `note: ${lineOf(note)}`),
+    ...missing.map(
+      ({ path, file }) =>
+        `makes ${path}${file === undefined ? "" : `, ${file.mode.toString(8)}: ${JSON.stringify(file.content)}`}\n`,
+    ),
+  ].join("");
+}
+
+describe("transcripts", () => {
+  const testdata = join(import.meta.dir, "testdata");
+  for (const name of readdirSync(testdata).toSorted())
+    test(name, async () => {
+      const path = join(testdata, name);
+      const written = await Bun.file(path).text();
+      const inputs = written.split(/^====\n/m).map((text) => text.split(/^----\n/m)[0] ?? "");
+      const actual = inputs.map((input) => `${input}----\n${outcomeOf(input)}`).join("====\n");
+      if (process.env["REWRITE"] === "1") await Bun.write(path, actual);
+      else expect(actual).toBe(written);
+    });
+});
+
+const shop =
+  ">>> compose.yaml\nservices:\n  web:\n    image: nginx\n    environment:\n      GREETING: grüße\n";
+
+test("what editors and other systems put at the ends of lines and the starts of files changes nothing", () => {
+  const meant = outcomeOf(shop);
+  expect(meant).toContain("GREETING: grüße");
+  const [head = "", text = ""] = shop.split("compose.yaml\n");
+  for (const other of [
+    `\ufeff${text}`,
+    text.replaceAll("\n", "\r\n"),
+    text.replaceAll("\n", "\r"),
+    JSON.stringify({ services: { web: { image: "nginx", environment: { GREETING: "grüße" } } } }),
+  ])
+    expect(outcomeOf(`${head}compose.yaml\n${other}`)).toBe(meant);
+});
+
+test("a Compose file is known as one in any encoding, and with what keeps it from being read", () => {
+  const text = "services:\n  web:\n    image: nginx\n";
+  const wide = Buffer.concat([Buffer.from([0xff, 0xfe]), Buffer.from(text, "utf16le")]);
+  for (const written of [
+    ...[text, Buffer.from(`${text}    user: größe\n`, "latin1"), wide],
+    ...[text.replace("    ", "\t"), `\`\`\`yaml\n${text}`, `${text}    user: "a\n`],
+  ])
+    expect(isComposeText(written)).toBe(true);
+  expect(isComposeText("name: services\nimage: x\n\tservices: y\n")).toBe(false);
+});
+
+test("a space that is none for YAML is named where it stands", () => {
+  const said = outcomeOf(">>> compose.yaml\nservices:\n  web:\n    image:\u00a0nginx\n    user: a\n");
+  expect(said).toBe(
+    "compose.yaml:3:5: a space in this line is none for YAML, but a no-break or wide one: type it anew\n",
+  );
+});
+
+test("a file in another encoding is refused where it shows", () => {
+  const text = Buffer.from("services:\n  web:\n    image: nginx # größer\n", "latin1");
+  const read = readCompose([{ name: "compose.yaml", text }], {}, inMemory(new Map()));
+  expect(read.ok ? [] : read.error.map(lineOf)).toEqual([
+    "compose.yaml:3:22: this character is not in UTF-8\n",
+  ]);
+});
+
+test("aliases and variables that multiply are refused quickly", () => {
+  const lists = Array.from(
+    { length: 12 },
+    (_, level) => `x-${level + 1}: &a${level + 1} [${`*a${level},`.repeat(9)}]`,
+  );
+  const bomb = `>>> compose.yaml\nx-0: &a0 [x]\n${lists.join("\n")}\nservices: {a: {image: x}}\n`;
+  expect(outcomeOf(bomb)).toContain("too many values, aliases filled in");
+  const doubled = Array.from({ length: 40 }, (_, level) => `A${level + 1}=$A${level}$A${level}`).join("\n");
+  const growing = `>>> compose.yaml\nservices: {a: {image: x, command: $A40}}\n>>> .env\nA0=0123456789\n${doubled}\n`;
+  expect(outcomeOf(growing)).toContain("the value of A15 has a variable that cannot be filled in");
+});
+
+test("services are counted before they are compared", () => {
+  const services = Array.from({ length: 1_001 }, (_, index) => `  s${index}: {image: a}\n`);
+  expect(outcomeOf(`>>> compose.yaml\nservices:\n${services.join("")}`)).toContain("1000 services at most");
+});
+
+test("no message shows what variables hold", () => {
+  const secret = "S3cret Wort";
+  const fields = [
+    ...["image", "restart", "user", "hostname", "working_dir", "stop_signal", "pull_policy", "network_mode"],
+    ...[
+      "stop_grace_period",
+      "mem_limit",
+      "cpus",
+      "scale",
+      "platform",
+      "read_only",
+      "init",
+      "runtime",
+      "shm_size",
+    ],
+  ].map((key) => `    ${key}: "$SECRET"`);
+  const lists = [
+    ...["ports", "volumes", "cap_add", "networks", "depends_on", "links", "tmpfs", "secrets", "configs"],
+    ...["security_opt", "extra_hosts", "devices", "sysctls"],
+  ].map((key) => `    ${key}: ["\${SECRET}"]`);
+  const long = [
+    ...[
+      'ports: [{ target: "$SECRET", published: "$SECRET" }]',
+      'volumes: [{ type: volume, source: "$SECRET", target: /a }]',
+    ],
+    ...[
+      'secrets: [{ source: "$SECRET" }]',
+      'ulimits: { nofile: "$SECRET" }',
+      'healthcheck: { test: x, interval: "$SECRET" }',
+    ],
+  ].map((line) => `    ${line}`);
+  const text = ["services:", "  a:", ...fields, ...lists, "  b:", "    image: x", ...long, ""].join("\n");
+  const said = outcomeOf(`>>> compose.yaml\n${text}>>> .env\nSECRET="${secret}"\nOTHER="${secret}\n`);
+  expect(said.split("\n").length).toBeGreaterThan(30);
+  expect(said).not.toMatch(/S3cret|Wort/i);
+});

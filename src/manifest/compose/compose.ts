@@ -1,0 +1,183 @@
+/** Compose files as deployments of Muster: the project is a namespace, in which services find each other by name. */
+import { setPrograms } from "./services/programs.ts";
+import { refused, ok, type Outcome } from "../../model/outcome.ts";
+import type { DeploymentName } from "../../model/ids.ts";
+import type { FilePlace } from "../../model/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import type { DeploymentKey } from "../../node/node-api.ts";
+import { specOf } from "../manifest.ts";
+import { orderFaults } from "../order.ts";
+import type { Fault } from "../source.ts";
+import type { MissingPath } from "./volumes/brought-files.ts";
+import { needsOf, type Need } from "./services/dependencies.ts";
+import { labelOf } from "../../model/label.ts";
+import { checkNetworks } from "./networks/network-rules.ts";
+import { aliasesOf } from "./networks/other-names.ts";
+import { readProject, type ComposeFile, type Project, type ProjectOptions } from "./files/project.ts";
+import { checkPublished } from "./networks/published-twice.ts";
+import { Report } from "./files/report.ts";
+import { hostsOfServices, saysHosts } from "./services/hosts.ts";
+import { draftOf } from "./services/service.ts";
+import { reachOfServices } from "./networks/shared-networks.ts";
+import type { ServiceContext } from "./services/service-context.ts";
+import { withStartFirst } from "./services/update.ts";
+import type { Surroundings } from "./files/surroundings.ts";
+import { memberOf, placeOf, textOf, type MapTree } from "./files/tree.ts";
+import { checkVolumes } from "./volumes/volume-rules.ts";
+import { awaitedJobOf } from "./services/awaited-job.ts";
+
+export interface ComposeOptions extends ProjectOptions {
+  /** In place of the project's name. */
+  readonly namespace?: string;
+  /** A variable without a value or a default is a fault. */
+  readonly refusesUnset?: boolean | undefined;
+}
+
+export interface Composed {
+  /** Who is depended on comes first. */
+  readonly specs: readonly DeploymentSpec[];
+  /** The services that are jobs, as the ordinary deployments that 0.1.0 made of them. */
+  readonly beforeJobs: readonly DeploymentSpec[];
+  /** The services whose hosts, if any, come from labels for Traefik. */
+  readonly routed: readonly DeploymentName[];
+  /** What may surprise, with its places. */
+  readonly notes: readonly Fault[];
+  /** Of this machine. */
+  readonly missing: readonly MissingPath[];
+  /** Deployments of the services that no profile switches on: they are in the files all the same. */
+  readonly off: readonly DeploymentKey[];
+  /** Of which these are all, as `NAMESPACE/APPLICATION`. */
+  readonly project: string;
+}
+
+export function readCompose(
+  files: readonly ComposeFile[],
+  options: ComposeOptions,
+  surroundings: Surroundings,
+): Outcome<Composed, readonly Fault[]> {
+  const report = new Report(options);
+  const project = readProject(files, options, surroundings, report);
+  const missing = new Map<string, MissingPath>();
+  const namespace = options.namespace ?? labelOf(project?.name ?? "");
+  const specs =
+    project === undefined ? [] : deploymentsOf({ project, surroundings, report, missing }, namespace);
+  const off = [...(project?.known ?? [])]
+    .filter((service) => project?.services.has(service) === false)
+    .map((service) => ({ namespace, name: labelOf(service) }));
+  const routed = [...(project?.services ?? [])].flatMap(([service, { value }]) =>
+    value.kind === "map" && !saysHosts(value) ? `${namespace}/${labelOf(service)}` : [],
+  );
+  return report.faults.length === 0
+    ? ok({
+        specs: specs.map((spec) => awaitedJobOf(spec, specs) ?? spec),
+        beforeJobs: specs.filter((spec) => awaitedJobOf(spec, specs) !== undefined),
+        routed,
+        notes: report.notes,
+        missing: [...missing.values()],
+        off,
+        project: `${namespace}/${labelOf(project?.name ?? "")}`,
+      })
+    : refused(report.faults);
+}
+
+function deploymentsOf(context: ServiceContext, namespace: string): readonly DeploymentSpec[] {
+  const { project, report } = context;
+  checkNetworks(project, report);
+  checkVolumes(project, namespace, report);
+  const names = namesOf(project, report);
+  const aliases = aliasesOf(project, names, report);
+  const reach = reachOfServices(project, { names, namespace }, report);
+  const hosts = hostsOfServices(project, report);
+  const specs = new Map<string, DeploymentSpec>();
+  const needs = new Map<string, readonly Need[]>();
+  for (const [service, { key, value }] of project.services) {
+    const name = names.get(service) ?? service;
+    if (value.kind !== "map") {
+      if (value.kind === "nothing")
+        report.refuse(key, `${service} says nothing: a service is a map with an image`);
+      continue;
+    }
+    const draft = draftOf(name, value, context);
+    const before = needsOf(service, value, project, report);
+    needs.set(service, before);
+    draft.setMap(
+      "after",
+      new Map(
+        before.map(({ service: other, milestone, from }) => [
+          names.get(other) ?? other,
+          { value: milestone, from },
+        ]),
+      ),
+    );
+    setPrograms(value, draft);
+    draft.setList("hosts", hosts.get(service) ?? []);
+    checkContainerName(value, report);
+    draft.setList("aliases", aliases.get(service) ?? []);
+    const { allow = [], apart } = reach.get(service) ?? {};
+    draft.setList("allow", allow);
+    if (apart !== undefined) draft.set("private", "true", apart);
+    const spec = specOf(draft.document(), namespace);
+    // Several projects may share a namespace that is given by `-n`.
+    if (spec.ok)
+      specs.set(service, {
+        ...withStartFirst(spec.value, value, report),
+        application: labelOf(project.name),
+      });
+    else draft.tell(spec.error, report);
+  }
+  checkOrder(specs, needs, report);
+  checkPublished(specs, project, report);
+  return inOrder(needs).flatMap((service) => specs.get(service) ?? []);
+}
+
+/** Told at the first service of a circle. */
+function checkOrder(
+  specs: ReadonlyMap<string, DeploymentSpec>,
+  needs: ReadonlyMap<string, readonly Need[]>,
+  report: Report,
+): void {
+  const services = new Map([...specs].map(([service, spec]) => [deploymentName(spec), service]));
+  const placeOfNeed = (waiting: DeploymentName, awaited: DeploymentName): FilePlace => {
+    const own = needs.get(services.get(waiting) ?? "") ?? [];
+    const need = own.find(({ service }) => service === services.get(awaited));
+    return need === undefined ? {} : placeOf(need.from.at);
+  };
+  for (const fault of orderFaults([...specs.values()], placeOfNeed)) report.refuse(fault, fault.message);
+}
+
+function namesOf({ services }: Project, report: Report): ReadonlyMap<string, string> {
+  const names = new Map<string, string>();
+  for (const [service, { key }] of services) {
+    const name = labelOf(service);
+    const other = [...names].find(([, taken]) => taken === name)?.[0];
+    if (other !== undefined)
+      report.refuse(key, `${service} and ${other} have one name here, ${name}: rename one of them`);
+    names.set(service, name);
+  }
+  return names;
+}
+
+function checkContainerName(service: MapTree, report: Report): void {
+  const name = memberOf(service, "container_name");
+  const replicas =
+    textOf(memberOf(memberOf(service, "deploy"), "replicas")) ?? textOf(memberOf(service, "scale"));
+  if (name !== undefined && Number(replicas ?? "1") > 1)
+    report.refuse(
+      name.at,
+      `one name cannot be that of ${replicas ?? ""} containers: leave container_name out`,
+    );
+}
+
+/** Those that others need first; where they need each other, as the files have them. */
+function inOrder(needs: ReadonlyMap<string, readonly Need[]>): readonly string[] {
+  const ordered = new Set<string>();
+  const met = new Set<string>();
+  const visit = (service: string): void => {
+    if (met.has(service)) return;
+    met.add(service);
+    for (const need of needs.get(service) ?? []) visit(need.service);
+    ordered.add(service);
+  };
+  for (const service of needs.keys()) visit(service);
+  return [...ordered];
+}

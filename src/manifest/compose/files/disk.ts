@@ -1,0 +1,71 @@
+/** The machine that a Compose file is read on, as it is. */
+import { readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
+import { dirname, join, relative, resolve } from "node:path";
+import { ok, refused } from "../../../model/outcome.ts";
+import type { Surroundings } from "./surroundings.ts";
+
+/** Far over what any such file may have. */
+const fileBytesMax = 8 * 1024 * 1024;
+/** More than a program is configured by. */
+const filesMax = 64;
+
+/** Links are followed as far as there is something; `path` is absolute. */
+export function isBelow(path: string, folder: string): boolean {
+  try {
+    return !/^\.\.(\/|$)/.test(relative(realpathSync(folder), realpathSync(path)));
+  } catch {
+    return path !== dirname(path) && isBelow(dirname(path), folder);
+  }
+}
+
+export const outsideWords = "lies outside of the files that are applied";
+
+/** With `within`, nothing outside of that folder is read or seen. */
+export function surroundingsOf(env: Surroundings["env"], folder = ".", within?: string): Surroundings {
+  const isHidden = (path: string): boolean => within !== undefined && !isBelow(path, within);
+  return {
+    env,
+    folder: resolve(folder),
+    architecture: process.arch === "x64" ? "amd64" : process.arch,
+    read(path) {
+      if (isHidden(path)) return refused({ isMissing: false, message: outsideWords });
+      try {
+        const stat = statSync(path);
+        // What is no file may have no end.
+        if (!stat.isFile())
+          return refused({ isMissing: false, message: stat.isDirectory() ? "is a folder" : "is no file" });
+        if (stat.size > fileBytesMax) return refused({ isMissing: false, message: "is larger than 8 MiB" });
+        return ok(readFileSync(path));
+      } catch (error) {
+        const code = error instanceof Error && "code" in error ? String(error.code) : "";
+        if (code === "ENOENT" || code === "ENOTDIR")
+          return refused({ isMissing: true, message: "is not there" });
+        return refused({ isMissing: false, message: `cannot be read${code === "" ? "" : `: ${code}`}` });
+      }
+    },
+    look(path) {
+      if (isHidden(path)) return undefined;
+      try {
+        const stat = statSync(path);
+        return { isFile: stat.isFile(), mode: stat.mode & 0o777 };
+      } catch {
+        return undefined;
+      }
+    },
+    filesBelow(path) {
+      if (isHidden(path)) return undefined;
+      const files: string[] = [];
+      const enter = (below: string): boolean =>
+        readdirSync(join(path, below), { withFileTypes: true }).every((entry) => {
+          const name = join(below, entry.name);
+          if (entry.isDirectory()) return enter(name);
+          return statSync(join(path, name)).isFile() && files.push(name) <= filesMax;
+        });
+      try {
+        return enter("") ? files.toSorted() : undefined;
+      } catch {
+        return undefined;
+      }
+    },
+  };
+}

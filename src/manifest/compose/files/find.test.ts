@@ -1,0 +1,48 @@
+import { expect, test } from "bun:test";
+import { ok, refused } from "../../../model/outcome.ts";
+import { findFiles } from "./find.ts";
+import type { Surroundings } from "./surroundings.ts";
+
+function found(
+  folder: string,
+  files: Readonly<Record<string, string>>,
+  env: Surroundings["env"] = {},
+): readonly string[] {
+  return findFiles({
+    ...{ env, folder, architecture: "amd64" },
+    read(path) {
+      const text = files[path];
+      return text === undefined
+        ? refused({ isMissing: true, message: "is not there" })
+        : ok(new TextEncoder().encode(text));
+    },
+    look: (path) => (files[path] === undefined ? undefined : { isFile: true, mode: 0o644 }),
+    filesBelow: () => undefined,
+  });
+}
+
+test("the first of the usual names, with the override beside it", () => {
+  const files = { "/srv/shop/docker-compose.yml": "", "/srv/shop/compose.yaml": "" };
+  expect(found("/srv/shop", files)).toEqual(["compose.yaml"]);
+  const override = "/srv/shop/docker-compose.override.yaml";
+  expect(found("/srv/shop", { ...files, [override]: "" })).toEqual([
+    "compose.yaml",
+    "docker-compose.override.yaml",
+  ]);
+});
+
+test("from a folder inside the project, those of the nearest one around it", () => {
+  const files = {
+    "/srv/compose.yaml": "",
+    "/srv/shop/compose.yml": "",
+    "/srv/shop/compose.override.yml": "",
+  };
+  expect(found("/srv/shop/web/src", files)).toEqual(["../../compose.yml", "../../compose.override.yml"]);
+  expect(found("/home", files)).toEqual([]);
+});
+
+test("COMPOSE_FILE names them, in the shell or in .env", () => {
+  const files = { "/srv/.env": "COMPOSE_FILE=a.yaml:b.yaml\n", "/srv/compose.yaml": "" };
+  expect(found("/srv", files)).toEqual(["a.yaml", "b.yaml"]);
+  expect(found("/srv", files, { COMPOSE_FILE: "c.yaml" })).toEqual(["c.yaml"]);
+});

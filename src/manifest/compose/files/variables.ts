@@ -1,0 +1,115 @@
+/** `$NAME` and `${NAME...}` in a text, replaced as Compose does it. */
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Lookup, Variable } from "./tree.ts";
+
+export interface FilledText {
+  readonly text: string;
+  /** What was put in. */
+  readonly values: readonly Variable[];
+  /** Names that had no value and no word for that case. */
+  readonly unset: readonly string[];
+}
+
+/** UTF-16 units of one text with everything filled in: variables that name each other grow fast. */
+export const filledLengthMax = 256 * 1024;
+const depthMax = 16;
+
+const named = /^[A-Za-z_][A-Za-z0-9_]*/;
+
+/** The error is a sentence that shows no value. */
+export function fillVariables(text: string, lookup: Lookup): Outcome<FilledText, string> {
+  if (!text.includes("$")) return ok({ text, values: [], unset: [] });
+  const filler = new Filler(lookup);
+  const filled = filler.fill(text, 0);
+  return filled.ok ? ok({ text: filled.value, values: filler.values, unset: filler.unset }) : filled;
+}
+
+class Filler {
+  readonly values: Variable[] = [];
+  readonly unset: string[] = [];
+  readonly #lookup: Lookup;
+
+  constructor(lookup: Lookup) {
+    this.#lookup = lookup;
+  }
+
+  fill(text: string, depth: number): Outcome<string, string> {
+    if (depth > depthMax) return refused(`variables stand in each other more than ${depthMax} deep`);
+    let filled = "";
+    let at = 0;
+    while (at < text.length) {
+      const dollar = text.indexOf("$", at);
+      if (dollar < 0) break;
+      filled += text.slice(at, dollar);
+      const next = text[dollar + 1];
+      if (next === "$") {
+        filled += "$";
+        at = dollar + 2;
+        continue;
+      }
+      if (next === "{") {
+        const end = endOfBraces(text, dollar + 1);
+        if (end === undefined) return refused("${ has no } behind it; a dollar sign itself is $$");
+        const value = this.#braced(text.slice(dollar + 2, end), depth);
+        if (!value.ok) return value;
+        filled += value.value;
+        at = end + 1;
+      } else {
+        const name = named.exec(text.slice(dollar + 1, dollar + 257))?.[0] ?? "";
+        // A dollar sign before anything else means itself.
+        filled += name === "" ? "$" : this.#valueOf(name);
+        at = dollar + 1 + name.length;
+      }
+      if (filled.length > filledLengthMax)
+        return refused(
+          `with its variables filled in, it is longer than ${filledLengthMax / 1024} Ki characters`,
+        );
+    }
+    return ok(filled + text.slice(at));
+  }
+
+  /** What stands between `${` and `}`. */
+  #braced(inside: string, depth: number): Outcome<string, string> {
+    const name = named.exec(inside)?.[0] ?? "";
+    const [operator = "", colon = "", sign = ""] = /^(:?)([-?+])/.exec(inside.slice(name.length)) ?? [];
+    if (name === "" || (operator === "" && name !== inside))
+      return refused(
+        `\${${shortened(inside)}} is no variable: forms are \${NAME}, \${NAME:-default}, \${NAME:?message} and \${NAME:+value}`,
+      );
+    const word = inside.slice(name.length + operator.length);
+    const value = this.#lookup(name);
+    const isThere = value !== undefined && (colon === "" || value !== "");
+    if (sign === "+") return isThere ? this.fill(word, depth + 1) : ok("");
+    if (isThere || sign === "") return ok(this.#valueOf(name));
+    if (sign === "-") return this.fill(word, depth + 1);
+    const why = value === undefined ? "is not set" : "is empty";
+    return refused(`the variable ${name} ${why}${word === "" ? "" : `: ${word}`}`);
+  }
+
+  #valueOf(name: string): string {
+    const value = this.#lookup(name);
+    if (value === undefined) this.unset.push(name);
+    else this.values.push({ name, value });
+    return value ?? "";
+  }
+}
+
+/** The brace that closes the one at `open`. Each `{` counts, as in `${A:-{}}`; where some stay open, the last `}` of the line does. */
+function endOfBraces(text: string, open: number): number | undefined {
+  let depth = 0;
+  for (let at = open; at < text.length; at += 1) {
+    const char = text[at];
+    if (char === "{") depth += 1;
+    else if (char === "}") {
+      depth -= 1;
+      if (depth === 0) return at;
+    }
+  }
+  const endOfLine = text.indexOf("\n", open);
+  const last = text.lastIndexOf("}", endOfLine < 0 ? text.length : endOfLine);
+  return last > open ? last : undefined;
+}
+
+function shortened(text: string): string {
+  return text.length > 40 ? `${text.slice(0, 40)}...` : text;
+}

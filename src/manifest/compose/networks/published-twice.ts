@@ -1,0 +1,30 @@
+/** A published port is there on every machine, and leads to one service: of two in one file the second would never get a place. */
+import { areOne, placeOf, placeWords, type PortPlace } from "../../../model/network/port-place.ts";
+import { anyPort, type DeploymentSpec } from "../../../model/spec.ts";
+import { portsOf } from "../../../model/template.ts";
+import type { Project } from "../files/project.ts";
+import type { Report } from "../files/report.ts";
+import { memberOf } from "../files/tree.ts";
+
+export function checkPublished(
+  specs: ReadonlyMap<string, DeploymentSpec>,
+  { services }: Project,
+  report: Report,
+): void {
+  const taken: { readonly service: string; readonly place: PortPlace }[] = [];
+  for (const [service, { replicas, template }] of specs) {
+    const own = portsOf(template)
+      .filter(({ published }) => replicas > 0 && published !== undefined && published !== anyPort)
+      .map(placeOf);
+    for (const place of own) {
+      const other = taken.find((one) => areOne(one.place, place));
+      const ports = memberOf(services.get(service)?.value, "ports");
+      if (other !== undefined && ports !== undefined)
+        report.refuse(
+          ports.at,
+          `port ${placeWords(place)} is published by ${other.service} already: publish another one`,
+        );
+    }
+    taken.push(...own.map((place) => ({ service, place })));
+  }
+}

@@ -1,0 +1,113 @@
+/** Who reaches whom by the networks of a project: services reach those with whom they share one, and no others. */
+import type { Made } from "../services/draft.ts";
+import { expectFlag, expectKeys } from "../files/expect.ts";
+import { labelOf } from "../../../model/label.ts";
+import type { Project } from "../files/project.ts";
+import type { Report } from "../files/report.ts";
+import { memberOf, textOf, type Tree } from "../files/tree.ts";
+
+export interface ServiceReach {
+  readonly allow: readonly Made[];
+  /** What keeps it apart from others of the project; undefined: all of them reach it. */
+  readonly apart: Tree | undefined;
+}
+
+interface Member {
+  readonly service: string;
+  /** By the names that Docker has for them. */
+  readonly networks: ReadonlySet<string>;
+  readonly from: Tree;
+}
+
+/** By service; `names` are those of deployments. */
+export function reachOfServices(
+  project: Project,
+  { names, namespace }: { readonly names: ReadonlyMap<string, string>; readonly namespace: string },
+  report: Report,
+): ReadonlyMap<string, ServiceReach> {
+  const members = membersOf(project, report);
+  const outsiders = outsidersOf(project, members, { namespace, report });
+  return new Map(
+    members.map((member) => {
+      const { service, networks, from } = member;
+      const others = members.filter((other) => other !== member);
+      const near = others.filter((other) => !other.networks.isDisjointFrom(networks));
+      const isApart = near.length < others.length;
+      const callers = isApart
+        ? near.map((other) => `${namespace}/${names.get(other.service) ?? other.service}`)
+        : [];
+      const shared = [...networks].flatMap((network) => outsiders.get(network) ?? []);
+      const allow = [...callers, ...shared.map((outside) => `${outside}/*`)];
+      return [service, { allow: allow.map((value) => ({ value, from })), apart: isApart ? from : undefined }];
+    }),
+  );
+}
+
+/** Those that have a network of their own. */
+function membersOf(project: Project, report: Report): readonly Member[] {
+  return [...project.services].flatMap(([service, { value }]): readonly Member[] => {
+    if (!/^(|bridge)$/.test(textOf(memberOf(value, "network_mode")) ?? "")) return [];
+    const written = memberOf(value, "networks");
+    const keys = [...expectKeys(written, "networks", report).keys()];
+    const networks = new Set(
+      (keys.length === 0 ? ["default"] : keys).map((key) => networkOf(key, project, report).name),
+    );
+    return [{ service, networks, from: written ?? value }];
+  });
+}
+
+/** Docker knows a network by this name, whichever keys of which projects stand for it. `external` is where the file says that it exists. */
+function networkOf(
+  key: string,
+  project: Project,
+  report: Report,
+): { readonly name: string; readonly external: Tree | undefined } {
+  const declared = memberOf(memberOf(project.tree, "networks"), key);
+  const external = memberOf(declared, "external");
+  const isExternal = external?.kind === "map" || expectFlag(external, report) === true;
+  const given = textOf(memberOf(declared, "name")) ?? textOf(memberOf(external, "name")) ?? "";
+  return {
+    name: given || (isExternal ? key : `${project.name}_${key}`),
+    external: isExternal ? external : undefined,
+  };
+}
+
+/**
+ * By its name, the namespace behind each network that exists already. Docker calls a network `PROJECT_default` where the file of
+ * that project gives it no name.
+ */
+function outsidersOf(
+  project: Project,
+  members: readonly Member[],
+  { namespace, report }: { readonly namespace: string; readonly report: Report },
+): ReadonlyMap<string, string> {
+  const outsiders = new Map<string, string>();
+  for (const [key, { value }] of expectKeys(memberOf(project.tree, "networks"), "networks", report)) {
+    const { name, external } = networkOf(key, project, report);
+    const on = members.filter(({ networks }) => networks.has(name));
+    const outside = labelOf(name.replace(/_default$/, ""));
+    if (on.length === 0 || outside === "") continue;
+    const apart = on.filter((member) =>
+      members.some((other) => other.networks.isDisjointFrom(member.networks)),
+    );
+    if (external === undefined) {
+      if (name !== `${project.name}_${key}` && outside !== namespace)
+        report.note(
+          (memberOf(value, "name") ?? value).at,
+          `a network's name lets no other project in here: one that joins ${name} reaches these services when it is applied with -n ${namespace}`,
+        );
+    } else if (outside !== namespace) {
+      outsiders.set(name, outside);
+      report.note(
+        external.at,
+        `other projects on the network ${name} come in from the namespace ${outside} (apply -n ${outside}) by SERVICE.${namespace}; their services are SERVICE.${outside} here, and answer once they allow ${namespace}/*, or both are applied with the same -n`,
+      );
+    } else if (apart.length > 0)
+      // Otherwise whoever gives all of them one namespace has what Docker has.
+      report.note(
+        external.at,
+        `other projects on the network ${name} do not reach ${apart.map(({ service }) => service).join(", ")}: who is kept apart from some of the namespace lets in services of this file only`,
+      );
+  }
+  return outsiders;
+}

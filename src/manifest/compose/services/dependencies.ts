@@ -1,0 +1,99 @@
+/** `depends_on` and `links`: the order in which services begin. */
+import type { Milestone } from "../../../model/order.ts";
+import { expectFlag, expectKeys, expectMap, expectText, expectTexts } from "../files/expect.ts";
+import { readinessOf } from "./health.ts";
+import type { Project } from "../files/project.ts";
+import { Report } from "../files/report.ts";
+import { memberOf, textOf, type MapTree, type Origin, type Tree } from "../files/tree.ts";
+
+export interface Need {
+  readonly service: string;
+  /** What it has to have come to. */
+  readonly milestone: Milestone;
+  readonly from: Tree;
+}
+
+/** Services that this one begins after, where they are a part of the project; each once. */
+export function needsOf(name: string, service: MapTree, project: Project, report: Report): readonly Need[] {
+  const needs = new Map<string, Need>();
+  for (const need of [
+    ...conditionsOf(memberOf(service, "depends_on"), project, report),
+    ...linksOf(memberOf(service, "links"), report),
+  ])
+    // What has a condition counts over a mere link.
+    if (isThere(need, name, project, report) && !needs.has(need.service)) needs.set(need.service, need);
+  return [...needs.values()];
+}
+
+function conditionsOf(tree: Tree | undefined, project: Project, report: Report): readonly Need[] {
+  return [...expectKeys(tree, "services", report)].map(([service, { key, value }]): Need => {
+    if (value.kind === "text")
+      report.refuse(value.at, `expected a map, such as ${service}: { condition: service_started }`);
+    const map =
+      value.kind === "text" ? undefined : expectMap(value, ["condition", "required", "restart"], report);
+    const condition = expectText(memberOf(map, "condition"), "a condition", report);
+    const other = project.services.get(service)?.value;
+    let milestone: Milestone = "running";
+    if (condition?.value === "service_healthy") {
+      milestone = "ready";
+      if (other?.kind === "map") checkHealth(service, other, condition, report);
+    } else if (condition?.value === "service_completed_successfully") milestone = "ended";
+    else if (condition !== undefined && condition.value !== "service_started")
+      report.refuse(
+        condition.at,
+        "known are service_started, service_healthy and service_completed_successfully",
+      );
+    const restart = memberOf(map, "restart");
+    if (restart !== undefined && expectFlag(restart, report) === true)
+      report.note(
+        restart.at,
+        `when ${service} is restarted or changed later, what depends on it runs on: its name leads to the new one`,
+      );
+    return { service, milestone, from: map ?? { ...value, at: key } };
+  });
+}
+
+/** What is wrong with a check is told where it stands. */
+function checkHealth(name: string, service: MapTree, condition: Tree, report: Report): void {
+  const unheard = new Report();
+  const readiness = readinessOf(service, unheard);
+  if (readiness?.value === "image")
+    report.note(
+      condition.at,
+      `${name} has no healthcheck in this file: its image's own counts, and without one it is healthy as soon as it runs`,
+    );
+  else if (readiness === undefined && unheard.faults.length === 0)
+    report.refuse(
+      condition.at,
+      `the healthcheck of ${name} is switched off: write one, or service_started here`,
+    );
+}
+
+function linksOf(tree: Tree | undefined, report: Report): readonly Need[] {
+  return expectTexts(tree, "services", report).map((text): Need => {
+    const [service = ""] = text.value.split(":");
+    return { service, milestone: "running", from: text };
+  });
+}
+
+function isThere(
+  { service, from }: Need,
+  name: string,
+  { services, known, tree }: Project,
+  report: Report,
+): boolean {
+  const at: Origin = from.at;
+  if (service === name) report.refuse(at, "a service cannot depend on itself");
+  else if (services.has(service)) return true;
+  else {
+    const dependency = memberOf(memberOf(memberOf(memberOf(tree, "services"), name), "depends_on"), service);
+    if (textOf(memberOf(dependency, "required")) === "false") return false;
+    report.refuse(
+      at,
+      known.has(service)
+        ? `${service} is switched off by its profiles: switch it on with --profile`
+        : `there is no service ${service}`,
+    );
+  }
+  return false;
+}

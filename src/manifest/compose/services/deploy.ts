@@ -1,0 +1,191 @@
+/** How many of a service run, with what, and when they are started again: `deploy` and the keys that say the same. */
+import { pidsDefault } from "../../../model/template.ts";
+import { describe } from "../../check.ts";
+import type { Written } from "../../schemas/text-schemas.ts";
+import { writtenSize } from "../amounts.ts";
+import type { Draft, Made } from "./draft.ts";
+import { expectMap, expectNamed, expectText } from "../files/expect.ts";
+import { setPlacement } from "./placement.ts";
+import type { Report } from "../files/report.ts";
+import { memberOf, textOf, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
+import { setUpdate } from "./update.ts";
+
+const deployKeys = [
+  ...["endpoint_mode", "labels", "mode", "placement", "replicas", "resources"],
+  ...["restart_policy", "rollback_config", "update_config"],
+];
+
+/** Most processes that the kernel has. */
+const pidsUnlimited = "4194304";
+export const pidsWords = `without pids_limit a container has ${pidsDefault} processes and threads at most, where Docker sets no limit: pids_limit: -1 lifts it`;
+/** With Docker a limit alone holds nothing back for the service, and limits may add up to more than the machine has. */
+const reservesNothing = "0";
+
+export function setDeploy(service: MapTree, draft: Draft, report: Report): void {
+  const deploy = expectMap(memberOf(service, "deploy"), deployKeys, report);
+  setUpdate(deploy, draft, report);
+  const endpoint = expectText(memberOf(deploy, "endpoint_mode"), "a mode", report);
+  if (endpoint !== undefined && endpoint.value !== "vip")
+    report.refuse(
+      endpoint.at,
+      "a service's name always stands for one address: leave endpoint_mode out, or ask for replicas.NAME",
+    );
+  setPlacement(deploy, draft, report);
+  setReplicas(service, deploy, draft, report);
+  setScale(service, draft, report);
+  setResources(service, memberOf(deploy, "resources"), draft, report);
+}
+
+export function labelsOf(service: MapTree, report: Report): ReadonlyMap<string, Made> {
+  const labels = new Map<string, Made>();
+  for (const tree of [memberOf(memberOf(service, "deploy"), "labels"), memberOf(service, "labels")])
+    for (const [name, text, from] of expectNamed(tree, report))
+      labels.set(name, { value: text?.value ?? "", from });
+  return labels;
+}
+
+function setReplicas(service: MapTree, deploy: MapTree | undefined, draft: Draft, report: Report): void {
+  const scale = expectText(memberOf(service, "scale"), "a whole number", report);
+  const replicas = expectText(memberOf(deploy, "replicas"), "a whole number", report) ?? scale;
+  if (replicas === undefined) return;
+  if (scale !== undefined && scale.value !== replicas.value)
+    report.refuse(scale.at, "scale and deploy.replicas say different numbers: leave one of them out");
+  draft.set("replicas", replicas.value, replicas);
+}
+
+/** Compose's own `scale` is a number, and Docker passes over keys with `x-`. */
+function setScale(service: MapTree, draft: Draft, report: Report): void {
+  const keys = ["min", "max", "cpu"];
+  const scale = expectMap(memberOf(service, "x-muster-scale"), keys, report);
+  if (scale === undefined) return;
+  const members = keys.flatMap((key) => {
+    const text = expectText(memberOf(scale, key), key === "cpu" ? "a percentage" : "a whole number", report);
+    return text === undefined ? [] : [[key, { value: text.value, from: text }] as const];
+  });
+  draft.set("scale", {}, scale);
+  draft.setMap("scale", new Map(members));
+}
+
+export interface Restart {
+  /** `never`, `on-failure` or `always`. */
+  readonly policy: string;
+  readonly from: Tree;
+  readonly limit?: { readonly value: string; readonly from: Tree };
+}
+
+export function setRestart({ policy, from, limit }: Restart, draft: Draft): void {
+  draft.set("restart", policy, from);
+  if (limit !== undefined) draft.set("restartLimit", limit.value, limit.from);
+}
+
+/**
+ * Docker's default is `no`, where a machine that is lost takes everything along. Here others go on, and what says nothing
+ * of it is started there; what has ended well still does not run again.
+ */
+export function restartOf(service: MapTree, report: Report): Restart {
+  const policy = expectMap(
+    memberOf(memberOf(service, "deploy"), "restart_policy"),
+    ["condition", "delay", "max_attempts", "window"],
+    report,
+  );
+  const restart = expectText(memberOf(service, "restart"), "a policy", report);
+  // With Compose and with Swarm the policy counts over it.
+  const own = textOf(memberOf(policy, "condition")) === undefined ? restart : undefined;
+  for (const key of ["delay", "window"]) {
+    const entry = policy?.entries.get(key);
+    if (entry !== undefined)
+      report.note(entry.key, `a program is started again with growing pauses: ${key} says nothing here`);
+  }
+  const text = own ?? expectText(memberOf(policy, "condition"), "a condition", report);
+  const [word = "", count] = text?.value.toLowerCase().split(/:(?=\d+$)/) ?? [];
+  const value = text === undefined ? (policy === undefined ? "on-failure" : "always") : restarts.get(word);
+  if (value === undefined || (count !== undefined && word !== "on-failure"))
+    report.refuse(
+      text?.at ?? service.at,
+      own === undefined
+        ? "known are none, on-failure and any"
+        : "known are no, always, unless-stopped and on-failure, which may have a limit such as on-failure:5",
+    );
+  const result = { policy: value ?? "on-failure", from: text ?? policy ?? service };
+  const attempts = expectText(memberOf(policy, "max_attempts"), "a number", report);
+  const limit = attempts?.value ?? count;
+  // 0 is no limit with Docker.
+  if (limit === undefined || limit === "0" || value === "never") return result;
+  return { ...result, limit: { value: limit, from: attempts ?? text ?? service } };
+}
+
+const restarts: ReadonlyMap<string, string> = new Map([
+  ["no", "never"],
+  ["false", "never"],
+  ["none", "never"],
+  ["always", "always"],
+  ["unless-stopped", "always"],
+  ["any", "always"],
+  ["on-failure", "on-failure"],
+]);
+
+function setResources(service: MapTree, tree: Tree | undefined, draft: Draft, report: Report): void {
+  const resources = expectMap(tree, ["limits", "reservations"], report);
+  const limits = expectMap(memberOf(resources, "limits"), ["cpus", "memory", "pids"], report);
+  const reservations = expectMap(
+    memberOf(resources, "reservations"),
+    ["cpus", "memory", "devices", "generic_resources"],
+    report,
+  );
+  const word = (map: MapTree | undefined, key: string): TextTree | undefined =>
+    expectText(memberOf(map, key), "an amount", report);
+  const made = new Map<string, Made>();
+  const add = (name: string, value: Written | undefined, from: Tree | undefined): void => {
+    if (value !== undefined && from !== undefined) made.set(name, { value, from });
+  };
+  const amount = (text: TextTree | undefined): string | undefined =>
+    text === undefined ? undefined : sizeOf(text, report);
+  const cpus = word(limits, "cpus") ?? word(service, "cpus");
+  add("cpu", cpus?.value, cpus);
+  const reservedCpus = word(reservations, "cpus");
+  add("cpuReservation", reservedCpus?.value ?? reservesNothing, reservedCpus ?? cpus);
+  const memory = word(limits, "memory") ?? word(service, "mem_limit");
+  add("memory", amount(memory), memory);
+  const reservedMemory = word(reservations, "memory") ?? word(service, "mem_reservation");
+  add(
+    "memoryReservation",
+    reservedMemory === undefined ? reservesNothing : amount(reservedMemory),
+    reservedMemory ?? memory,
+  );
+  const pids = word(limits, "pids") ?? word(service, "pids_limit");
+  add("pids", pids === undefined || /^(0|-1)$/.test(pids.value) ? pidsUnlimited : pids.value, pids);
+  draft.setMap("resources", made);
+  tellSwap(service, memory, report);
+  if (pids === undefined) tellProcesses(memberOf(memberOf(service, "ulimits"), "nproc"), report);
+  for (const name of ["devices", "generic_resources"]) {
+    const entry = reservations?.entries.get(name);
+    if (entry !== undefined)
+      report.refuse(entry.key, "devices of the machine cannot be reserved: leave them out");
+  }
+}
+
+/** Docker gives a container as much swap as its limit of memory, where `memswap_limit`, which counts both, says nothing else. */
+function tellSwap(service: MapTree, memory: TextTree | undefined, report: Report): void {
+  const both = expectText(memberOf(service, "memswap_limit"), "an amount", report);
+  const limit = writtenSize(memory?.value ?? "0");
+  if (memory === undefined || !limit.ok || limit.value === "0") return;
+  const total = writtenSize(both?.value ?? "0");
+  if (!total.ok || total.value !== limit.value)
+    report.note(
+      (both ?? memory).at,
+      "a container with a limit of memory gets no swap here, where Docker adds some: the limit has to hold all of it",
+    );
+}
+
+/** Who raises `nproc` counts on Docker, which has no other limit. */
+function tellProcesses(nproc: Tree | undefined, report: Report): void {
+  const most = Number(textOf(memberOf(nproc, "hard") ?? nproc));
+  if (nproc !== undefined && (most < 0 || most > pidsDefault)) report.note(nproc.at, pidsWords);
+}
+
+function sizeOf(text: TextTree, report: Report): string | undefined {
+  const size = writtenSize(text.value);
+  if (size.ok) return size.value;
+  report.refuse(text.at, `${describe(text.value)} ${size.error}`);
+  return undefined;
+}

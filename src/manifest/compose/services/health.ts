@@ -1,0 +1,76 @@
+/** `healthcheck` as a readiness probe: who is not well gets no connections, and is not restarted, as with Docker. */
+import { probeOf } from "../../../model/container/health-check.ts";
+import { describe } from "../../check.ts";
+import { writtenProbe } from "../../schemas/probe-schema.ts";
+import { spanMsOf } from "../amounts.ts";
+import type { Made } from "./draft.ts";
+import { expectFlag, expectMap, expectText, expectTexts } from "../files/expect.ts";
+import type { Report } from "../files/report.ts";
+import { memberOf, writtenText, type MapTree, type Tree } from "../files/tree.ts";
+
+const healthKeys = ["test", "interval", "timeout", "retries", "start_period", "start_interval", "disable"];
+
+/** `service` is that of the check: one that says nothing of its health leaves that to its image. */
+export function readinessOf(service: MapTree, report: Report): Made | undefined {
+  const ofImage = { value: "image", from: service };
+  const map = expectMap(memberOf(service, "healthcheck"), healthKeys, report);
+  if (map === undefined) return ofImage;
+  if (expectFlag(memberOf(map, "disable"), report) === true) return undefined;
+  const test = memberOf(map, "test");
+  if (test === undefined || test.kind === "nothing") {
+    const [first] = [...map.entries].filter(([key]) => key !== "test" && key !== "disable");
+    if (first === undefined) return ofImage;
+    report.note(
+      first[1].key,
+      "an image's own health check is asked as often as the image says: write test, too",
+    );
+    return ofImage;
+  }
+  const command = commandOf(test, report);
+  if (command === undefined) return undefined;
+  const intervalMs = spanOf(map, "interval", report);
+  const timeoutMs = spanOf(map, "timeout", report);
+  const retries = retriesOf(map, report);
+  // Nothing follows from them, but they have to be right.
+  spanOf(map, "start_period", report);
+  spanOf(map, "start_interval", report);
+  const probe = probeOf({
+    command,
+    ...(intervalMs === undefined ? {} : { intervalMs }),
+    ...(timeoutMs === undefined ? {} : { timeoutMs }),
+  });
+  const value = { ...writtenProbe(probe), ...(retries === "0" ? {} : { failureThreshold: retries }) };
+  return { value, from: map };
+}
+
+/** Undefined: there is none. */
+function commandOf(test: Tree, report: Report): readonly string[] | undefined {
+  if (test.kind === "text") return ["/bin/sh", "-c", test.value];
+  const [kind, ...words] = expectTexts(test, "texts", report).map(({ value }) => value);
+  if (kind === "NONE") return undefined;
+  if (kind === "CMD" && words.length > 0) return words;
+  // More words than one are arguments to the shell's text, as with Docker.
+  if (kind === "CMD-SHELL" && words.length > 0) return ["/bin/sh", "-c", ...words];
+  report.refuse(
+    test.at,
+    "expected a text, or a list that begins with CMD, CMD-SHELL or NONE and names the command",
+  );
+  return undefined;
+}
+
+/** As `spanOf`. */
+function retriesOf(map: MapTree, report: Report): string {
+  const text = expectText(memberOf(map, "retries"), "a whole number", report);
+  if (text === undefined || /^\d+$/.test(text.value)) return text?.value ?? "0";
+  report.refuse(text.at, `${describe(writtenText(text))} is not a whole number`);
+  return "0";
+}
+
+/** 0 and nothing stand for the default. */
+function spanOf(map: MapTree, key: string, report: Report): number | undefined {
+  const text = expectText(memberOf(map, key), "a span of time such as 30s", report);
+  if (text === undefined) return undefined;
+  const span = spanMsOf(text.value);
+  if (!span.ok) report.refuse(text.at, `${describe(text.value)} ${span.error}`);
+  return span.ok && span.value > 0 ? span.value : undefined;
+}

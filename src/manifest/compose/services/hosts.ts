@@ -1,0 +1,68 @@
+/** `x-hosts` of a service is the field `hosts`. A service without it gets the hosts that its labels give Traefik. */
+import { itemOfText } from "../../../model/entrance/site-values.ts";
+import { entranceProgram } from "../../../model/entrance/site.ts";
+import { programName } from "../../../model/programs.ts";
+import type { Project } from "../files/project.ts";
+import { expectList } from "../files/expect.ts";
+import { Report } from "../files/report.ts";
+import { memberOf, textOf, type MapTree, type Tree } from "../files/tree.ts";
+import { portsOf } from "../networks/port-lists.ts";
+import { hostsOfLabels } from "../traefik/routers.ts";
+import type { Made } from "./draft.ts";
+import { writtenOf } from "./programs.ts";
+
+/** By service. */
+export function hostsOfServices(project: Project, report: Report): ReadonlyMap<string, readonly Made[]> {
+  const services = new Map(
+    [...project.services].flatMap(([name, { value: tree }]) =>
+      tree.kind === "map"
+        ? [[name, { tree, ports: tcpPortsOf(tree), hasHosts: saysHosts(tree) }] as const]
+        : [],
+    ),
+  );
+  const hosts = new Map(hostsOfLabels(services, report));
+  for (const [name, { tree, ports }] of services) {
+    const items = expectList(memberOf(tree, "x-hosts"), "hosts", report, { orText: true });
+    const lacking = ports.length > 1 ? items.find((item) => !saysTarget(item)) : undefined;
+    if (lacking !== undefined)
+      report.refuse(
+        lacking.at,
+        `${name} has the ports ${ports.join(", ")}: say which one is meant, as in {host: NAME, port: ${ports[0] ?? ""}}`,
+      );
+    else if (items.length > 0)
+      hosts.set(
+        name,
+        items.map((from) => ({ value: withPort(from, ports), from })),
+      );
+  }
+  return hosts;
+}
+
+export function saysHosts(service: MapTree): boolean {
+  const programs = memberOf(service, "x-programs");
+  const names = programs?.kind === "map" ? [...programs.entries.keys()] : [];
+  return service.entries.has("x-hosts") || names.map(programName).includes(entranceProgram);
+}
+
+/** Of `ports` and `expose`. Their faults are told where the service is read. */
+function tcpPortsOf(service: MapTree): readonly string[] {
+  const tcpOf = (tree: Tree | undefined): readonly string[] =>
+    portsOf(tree, new Report()).flatMap(({ value }) =>
+      typeof value === "object" && Reflect.get(value, "protocol") === "tcp"
+        ? [String(Reflect.get(value, "container"))]
+        : [],
+    );
+  return [...new Set(["ports", "expose"].flatMap((key) => tcpOf(memberOf(service, key))))];
+}
+
+function saysTarget(item: Tree): boolean {
+  return memberOf(item, "port") !== undefined || memberOf(item, "redirectTo") !== undefined;
+}
+
+/** A spec has no `expose`, so the item names the port. */
+function withPort(item: Tree, [port]: readonly string[]): Made["value"] {
+  const text = textOf(item);
+  if (port === undefined || saysTarget(item) || (text === undefined && item.kind !== "map"))
+    return writtenOf(item);
+  return Object.assign({ port }, text === undefined ? writtenOf(item) : itemOfText(text.trim()));
+}

@@ -1,0 +1,105 @@
+/** One service as a deployment. */
+import { ofRegistry } from "../../../model/images/own-image.ts";
+import { describe } from "../../check.ts";
+import { notedKeys, refusedKeys } from "../../not-supported.ts";
+import { writtenSpan } from "../amounts.ts";
+import { imageOf } from "./build-advice.ts";
+import { labelsOf, restartOf, setDeploy, setRestart } from "./deploy.ts";
+import { Draft } from "./draft.ts";
+import { expectText } from "../files/expect.ts";
+import { readinessOf } from "./health.ts";
+import { isJob, setJob } from "./job.ts";
+import { setKernel } from "./kernel-settings.ts";
+import { setLogs } from "./logging.ts";
+import { mountsOf } from "../volumes/mount-lists.ts";
+import { checkPlatform } from "./platform.ts";
+import { setPlainKeys } from "./plain-keys.ts";
+import { setNetwork } from "../networks/network-mode.ts";
+import { setOwnName } from "../networks/own-name.ts";
+import { setPrivileges } from "./privileges.ts";
+import { setProgram } from "./program.ts";
+import type { Report } from "../files/report.ts";
+import type { ServiceContext } from "./service-context.ts";
+import { setSharing } from "../networks/sharing.ts";
+import { storedFilesOf } from "../volumes/stored-files.ts";
+import { memberOf, type MapTree, type Tree } from "../files/tree.ts";
+import { unnamedData } from "../volumes/unnamed-data.ts";
+import { variablesOf } from "./variables-of-service.ts";
+
+/** `name` is that of the deployment. */
+export function draftOf(name: string, service: MapTree, context: ServiceContext): Draft {
+  const { project, report } = context;
+  for (const [key, { key: at, value }] of service.entries) {
+    if (saysNothing(value, key)) continue;
+    const message = refusedKeys[key];
+    if (message !== undefined) report.refuse(at, `${key} is not supported: ${message}`);
+    const note = notedKeys[key];
+    if (note !== undefined) report.note(at, note);
+  }
+  const draft = new Draft(service);
+  draft.set("name", name, service);
+  const image = imageOf(name, service, project.name, report);
+  // Without one there is a fault already, and one is enough.
+  draft.set("image", ofRegistry(image?.value ?? "none"), image ?? service);
+  setProgram(service, draft, report);
+  setPlainKeys(service, draft, report);
+  setStopTimeout(service, draft, report);
+  setPull(service, draft, report);
+  setKernel(service, draft, report);
+  setPrivileges(service, draft, report);
+  checkPlatform(memberOf(service, "platform"), context);
+  setDeploy(service, draft, report);
+  const restart = restartOf(service, report);
+  if (isJob(service)) setJob(service, restart, draft, report);
+  else setRestart(restart, draft);
+  draft.setMap("labels", labelsOf(service, report));
+  draft.setMap("env", variablesOf(service, context));
+  setNetwork(service, project, draft, report);
+  setSharing(service, draft, report);
+  const { mounts, files } = mountsOf(service, context);
+  // A job uses a database's image for its client. A volume would tie the job to one machine.
+  draft.setList("mounts", [...mounts, ...(isJob(service) ? [] : unnamedData(image, mounts))]);
+  draft.setList("files", [...storedFilesOf(service, context), ...files]);
+  const readiness = readinessOf(service, report);
+  if (readiness !== undefined) draft.setMap("probes", new Map([["readiness", readiness]]));
+  setOwnName(name, service, draft, report);
+  setLogs(memberOf(service, "logging"), draft, report);
+  return draft;
+}
+
+const soAnyway: Readonly<Record<string, string>> = {
+  cgroup: "private",
+  isolation: "default",
+  userns_mode: "host",
+};
+
+/** `oom_kill_disable: false` and the like are so anyway. */
+function saysNothing(value: Tree, key: string): boolean {
+  if (value.kind === "text")
+    return /^(|false|no|0)$/i.test(value.value) ? key !== "mem_swappiness" : soAnyway[key] === value.value;
+  if (value.kind === "list") return value.items.length === 0;
+  return value.kind === "nothing" || value.entries.size === 0;
+}
+
+function setStopTimeout(service: MapTree, draft: Draft, report: Report): void {
+  const grace = expectText(memberOf(service, "stop_grace_period"), "a span of time", report);
+  const span = grace === undefined ? undefined : writtenSpan(grace.value);
+  if (grace !== undefined && span?.ok === true) draft.set("stopTimeout", span.value, grace);
+  else if (grace !== undefined && span?.ok === false)
+    report.refuse(grace.at, `${describe(grace.value)} ${span.error}`);
+}
+
+function setPull(service: MapTree, draft: Draft, report: Report): void {
+  const pull = expectText(memberOf(service, "pull_policy"), "a policy", report);
+  if (pull === undefined || pull.value === "") return;
+  // What is not built here is said of `build`.
+  if (/^(missing|if_not_present|build)$/.test(pull.value)) draft.set("pull", "missing", pull);
+  else if (/^(always|never)$/.test(pull.value)) draft.set("pull", pull.value, pull);
+  else if (/^(daily|weekly|every_.+)$/.test(pull.value)) {
+    draft.set("pull", "always", pull);
+    report.note(
+      pull.at,
+      "the registry is asked for a newer image at each apply and restart, however long ago the last was",
+    );
+  } else report.refuse(pull.at, "known are missing, always, never, daily, weekly and every_12h");
+}

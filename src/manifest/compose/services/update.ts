@@ -1,0 +1,88 @@
+/** How a new version of a service comes out: `update_config`, as Swarm reads it. */
+import { replicasMax, type DeploymentSpec } from "../../../model/spec.ts";
+import { allVolumeMountsOf } from "../../../model/template.ts";
+import { describe } from "../../check.ts";
+import { formatSpan } from "../../quantity.ts";
+import { canonicalUpdate, orderConflict } from "../../schemas/update-schema.ts";
+import { spanMsOf } from "../amounts.ts";
+import type { Draft, Made } from "./draft.ts";
+import { expectMap, expectText } from "../files/expect.ts";
+import type { Report } from "../files/report.ts";
+import { memberOf, type MapTree, type TextTree } from "../files/tree.ts";
+
+const keys = ["parallelism", "delay", "failure_action", "monitor", "max_failure_ratio", "order"];
+
+export function setUpdate(deploy: MapTree | undefined, draft: Draft, report: Report): void {
+  const back = deploy?.entries.get("rollback_config");
+  expectMap(memberOf(deploy, "rollback_config"), keys, report);
+  if (back !== undefined) report.note(back.key, "the way back takes as many at a time as update_config says");
+  const config = expectMap(memberOf(deploy, "update_config"), keys, report);
+  const made = new Map<string, Made>();
+  const parallelism = expectText(memberOf(config, "parallelism"), "a whole number", report);
+  // All at a time.
+  if (parallelism !== undefined)
+    made.set("parallel", {
+      value: parallelism.value === "0" ? `${replicasMax}` : parallelism.value,
+      from: parallelism,
+    });
+  // What is waited for between two of them is the time that each new one is watched.
+  const spans = [
+    spanOf(expectText(memberOf(config, "delay"), "a span of time", report), report),
+    spanOf(expectText(memberOf(config, "monitor"), "a span of time", report), report),
+  ].flatMap((span) => span ?? []);
+  const [longest] = spans.toSorted((a, b) => b.spanMs - a.spanMs);
+  if (longest !== undefined && longest.spanMs > 0)
+    made.set("watch", { value: formatSpan(longest.spanMs), from: longest.from });
+  setOrder(expectText(memberOf(config, "order"), "an order", report), made, report);
+  setFailureAction(expectText(memberOf(config, "failure_action"), "an action", report), made, report);
+  const ratio = config?.entries.get("max_failure_ratio");
+  if (ratio !== undefined) report.note(ratio.key, "a version has failed when one of its replicas has");
+  draft.setMap("update", made);
+}
+
+function spanOf(
+  text: TextTree | undefined,
+  report: Report,
+): { readonly spanMs: number; readonly from: TextTree } | undefined {
+  if (text === undefined) return undefined;
+  const span = spanMsOf(text.value);
+  if (span.ok) return { spanMs: span.value, from: text };
+  report.refuse(text.at, `${describe(text.value)} ${span.error}`);
+  return undefined;
+}
+
+function setOrder(order: TextTree | undefined, made: Map<string, Made>, report: Report): void {
+  if (order === undefined) return;
+  if (order.value === "stop-first") made.set("order", { value: order.value, from: order });
+  // Whether the other one can be is known of the whole deployment only: `withStartFirst`.
+  else if (order.value !== "start-first") report.refuse(order.at, "known are start-first and stop-first");
+}
+
+function setFailureAction(action: TextTree | undefined, made: Map<string, Made>, report: Report): void {
+  if (action === undefined || action.value === "rollback") return;
+  if (action.value === "pause") made.set("onFailure", { value: action.value, from: action });
+  else if (action.value === "continue")
+    report.note(action.at, "a version that fails is taken back, and does not go on to further replicas");
+  else report.refuse(action.at, "known are rollback, pause and continue");
+}
+
+/**
+ * With `order: start-first` where the service asks for it and it can be; else a note says why not.
+ *
+ * `docker compose` passes the order over, and files give one order to all their services: a database that runs alone must not
+ * come to run twice on its data by that.
+ */
+export function withStartFirst(spec: DeploymentSpec, service: MapTree, report: Report): DeploymentSpec {
+  const order = memberOf(memberOf(memberOf(service, "deploy"), "update_config"), "order");
+  if (order?.kind !== "text" || order.value !== "start-first" || spec.job !== undefined) return spec;
+  const asked = { ...spec, ...canonicalUpdate({ ...spec.update, order: order.value }) };
+  const written = allVolumeMountsOf(spec.template).find(({ readOnly }) => !readOnly);
+  const why =
+    orderConflict(asked, spec.template) ??
+    (written === undefined || spec.replicas > 1
+      ? undefined
+      : `cannot be start-first: it is alone in writing to ${written.volume}, as a database must be; where two may, write replicas: 2, or a manifest with this order`);
+  if (why === undefined) return asked;
+  report.note(order.at, `the old replica of ${spec.name} stops first, for its order ${why}`);
+  return spec;
+}

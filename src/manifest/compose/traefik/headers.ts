@@ -1,0 +1,77 @@
+/** Traefik's middleware `headers`, as far as it sets fixed ones. */
+import { siteValues } from "../../../model/entrance/site-values.ts";
+import { isTrue, type Difference, type Part } from "./labels.ts";
+
+/** By the option: its header, and the value where the option is a flag. Of two with one header the later counts. */
+const options: Readonly<Record<string, readonly [header: string, value?: string]>> = {
+  framedeny: ["X-Frame-Options", "DENY"],
+  customframeoptionsvalue: ["X-Frame-Options"],
+  contenttypenosniff: ["X-Content-Type-Options", "nosniff"],
+  browserxssfilter: ["X-XSS-Protection", "1; mode=block"],
+  custombrowserxssvalue: ["X-XSS-Protection"],
+  contentsecuritypolicy: ["Content-Security-Policy"],
+  contentsecuritypolicyreportonly: ["Content-Security-Policy-Report-Only"],
+  referrerpolicy: ["Referrer-Policy"],
+  permissionspolicy: ["Permissions-Policy"],
+  featurepolicy: ["Feature-Policy"],
+};
+
+export const convertedHeaders = new RegExp(
+  `^headers\\.(?:custom(?:request|response)headers\\.|stsseconds=\\d+$|(?:${Object.keys(options).join("|")}|stsincludesubdomains|stspreload|forcestsheader|sslredirect|allowedhosts)=)`,
+);
+
+type Headers = Readonly<Record<string, string>>;
+
+/** A request passes the middlewares in their order, an answer in the reverse; the last one to set a header wins. */
+export function headersOf(middlewares: readonly Part[]): {
+  readonly request: Headers;
+  readonly response: Headers;
+  readonly differences: readonly Difference[];
+} {
+  const differences: Difference[] = [];
+  const valid = ({ name, from }: Part, lines: readonly Line[], isRequest: boolean): readonly Line[] =>
+    lines.flatMap(([header, value]): readonly Line[] => {
+      const checked = siteValues.headers({ [header]: value });
+      if (checked.ok) return [[header, value]];
+      // The service may trust a request header, so the client's own value must not pass in its place.
+      const isRemoved = isRequest && siteValues.headers({ [header]: "" }).ok;
+      const message = `a header of the middleware ${name} is ${isRemoved ? "removed" : "not set"}: ${checked.error}`;
+      differences.push({ from, message });
+      return isRemoved ? [[header, ""]] : [];
+    });
+  const lastOfEach = (lines: readonly Line[]): Headers =>
+    Object.fromEntries(new Map(lines.map((line) => [line[0].toLowerCase(), line])).values());
+  return {
+    request: lastOfEach(
+      middlewares.flatMap((one) => valid(one, custom(one, "headers.customrequestheaders."), true)),
+    ),
+    response: lastOfEach(
+      middlewares
+        .toReversed()
+        .flatMap((one) =>
+          valid(one, [...secure(one), ...custom(one, "headers.customresponseheaders.")], false),
+        ),
+    ),
+    differences,
+  };
+}
+
+type Line = readonly [name: string, value: string];
+
+function custom({ labels }: Part, start: string): readonly Line[] {
+  return [...labels]
+    .filter(([key]) => key.startsWith(start))
+    .map(([, { key, value }]) => [key.slice(start.length), value]);
+}
+
+function secure({ labels }: Part): readonly Line[] {
+  const given = (option: string): string => labels.get(`headers.${option}`)?.value ?? "";
+  const lines = Object.entries(options).flatMap(([option, [header, fixed]]): readonly Line[] =>
+    (fixed === undefined ? given(option) !== "" : isTrue(given(option)))
+      ? [[header, fixed ?? given(option)]]
+      : [],
+  );
+  if (!/^0*[1-9]\d*$/.test(given("stsseconds"))) return lines;
+  const more = `${isTrue(given("stsincludesubdomains")) ? "; includeSubDomains" : ""}${isTrue(given("stspreload")) ? "; preload" : ""}`;
+  return [...lines, ["Strict-Transport-Security", `max-age=${given("stsseconds")}${more}`]];
+}

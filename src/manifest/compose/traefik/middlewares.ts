@@ -1,0 +1,190 @@
+/** Traefik's middlewares as fields of a host. options.ts says which of their options count. */
+import { siteValues } from "../../../model/entrance/site-values.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Written } from "../../schemas/text-schemas.ts";
+import { spanMsOf } from "../amounts.ts";
+import { headersOf } from "./headers.ts";
+import { differencesIn, isTrue, itemsOf, ownName, unknownIn } from "./labels.ts";
+import type { Difference, Label, Obstacle, Part } from "./labels.ts";
+import { middlewareOptions } from "./options.ts";
+import { mayHidePath, redirectOf } from "./rewrites.ts";
+import type { Match } from "./rule.ts";
+
+export type Fields = { readonly [field: string]: Written | undefined };
+
+/** Fields of a host, and how the host then differs from Traefik's router. */
+export interface Conversion {
+  readonly fields: Fields;
+  readonly differences: readonly Difference[];
+}
+
+const guardKinds = /^(?:basicauth|chain|ipallowlist|ipwhitelist|redirectregex|replacepathregex)$/;
+const chainedMax = 64;
+const regexLengthMax = 1024;
+
+export function kindOf({ labels }: Part): string {
+  return [...labels.keys()][0]?.split(".")[0] ?? "";
+}
+
+function valueOf(middleware: Part, key: string): string | undefined {
+  return middleware.labels.get(`${kindOf(middleware)}.${key}`)?.value;
+}
+
+/** Returns whether the middleware may keep somebody from the service. */
+export function isGuard(middleware: Part): boolean {
+  if (middleware.labels.has("headers.allowedhosts")) return true;
+  const regex = valueOf(middleware, "regex");
+  if (!/^(?:redirect|replacepath)regex$/.test(kindOf(middleware))) return guardKinds.test(kindOf(middleware));
+  return (
+    (regex ?? "").length > regexLengthMax ||
+    mayHidePath(regex ?? "", valueOf(middleware, "replacement") ?? "")
+  );
+}
+
+/** Returns the middlewares that `label` names, with chains expanded. `defined` are of all services, by name: Traefik shares them. */
+export function middlewaresOf(
+  label: Label | undefined,
+  defined: (name: string) => readonly Part[],
+): Outcome<readonly Part[], Obstacle> {
+  if (label === undefined) return ok([]);
+  const { from } = label;
+  const waiting = [...itemsOf(label.value)];
+  const found: Part[] = [];
+  for (let count = 0, name = waiting.shift(); name !== undefined; count += 1, name = waiting.shift()) {
+    const [first, ...others] = defined(ownName(name));
+    if (count > chainedMax) return refused({ from, why: "its middlewares have no end" });
+    if (first === undefined)
+      return refused({ from, why: `the middleware ${name} is not in the labels of this project` });
+    if (others.some((other) => textOf(other) !== textOf(first)))
+      return refused({ from, why: `the middleware ${name} is defined in two ways` });
+    const kind = kindOf(first);
+    if ([...first.labels.keys()].some((key) => key.split(".")[0] !== kind))
+      return refused({ from, why: `the middleware ${name} has options of two kinds` });
+    const unknown = unknownIn(
+      first,
+      middlewareOptions.get(kind) ?? {},
+      guardKinds.test(kind) ? /^/ : undefined,
+    );
+    if (unknown !== undefined) return refused(unknown);
+    if (kind === "chain") waiting.unshift(...itemsOf(first.labels.get("chain.middlewares")?.value));
+    else if (!found.includes(first)) found.push(first);
+  }
+  return ok(found);
+}
+
+function textOf({ labels }: Part): string {
+  return JSON.stringify([...labels].map(([key, { value }]) => `${key}=${value}`).toSorted());
+}
+
+/** Converts the middlewares for one host and path of a router. */
+export function convertMiddlewares(
+  middlewares: readonly Part[],
+  match: Match,
+): Outcome<Conversion, Obstacle> {
+  const all: Record<string, Written | undefined> = {};
+  const headers = headersOf(middlewares.filter((one) => kindOf(one) === "headers"));
+  const differences = [...headers.differences];
+  let request: Fields = {};
+  for (const middleware of middlewares) {
+    const { from, name } = middleware;
+    const one = convertOne(middleware, match);
+    if (!one.ok) return refused({ from, why: `the middleware ${name} ${one.error}` });
+    const { fields: { requestHeaders, ...fields } = {}, remark } = one.value;
+    if (Object.keys(fields).some((field) => field in all)) {
+      const second = `the middleware ${name} is the second of its kind`;
+      if ("users" in fields || "addresses" in fields) return refused({ from, why: second });
+      differences.push({ from, message: `${second}, and is ignored` });
+      continue;
+    }
+    Object.assign(all, fields);
+    request = Object.assign({}, request, requestHeaders);
+    if (remark !== undefined) differences.push({ from, message: `the middleware ${name} ${remark}` });
+    differences.push(...differencesIn(middleware, middlewareOptions.get(kindOf(middleware)) ?? {}));
+  }
+  const unlessEmpty = (map: Fields) => (Object.keys(map).length === 0 ? undefined : map);
+  const requestHeaders = unlessEmpty({ ...request, ...headers.request });
+  return ok({ fields: { ...all, headers: unlessEmpty(headers.response), requestHeaders }, differences });
+}
+
+/** `remark` and the error are phrases that follow the middleware's name. */
+type Converted = Outcome<{ readonly fields?: Fields; readonly remark?: string }, string>;
+
+function convertOne(middleware: Part, { host = "", prefix }: Match): Converted {
+  const value = (key: string): string | undefined => valueOf(middleware, key);
+  switch (kindOf(middleware)) {
+    case "basicauth":
+      return passwordsOf(itemsOf(value("users")), value("headerfield"), isTrue(value("removeheader")));
+    case "ipallowlist":
+    case "ipwhitelist":
+      return ok({ fields: { addresses: itemsOf(value("sourcerange")) } });
+    case "buffering": {
+      const maxBody = value("maxrequestbodybytes") ?? "";
+      if (!/^\d+$/.test(maxBody) || !siteValues.maxBody(maxBody).ok) return ok({});
+      const remark = "becomes maxBody: a body of 8 KiB or more then needs a Content-Length, or gets 411";
+      return ok({ fields: { maxBody }, remark });
+    }
+    case "headers": {
+      const allowed = itemsOf(value("allowedhosts")?.toLowerCase());
+      return allowed.length === 0 || allowed.includes(host) ? ok({}) : refused(`does not allow ${host}`);
+    }
+    case "ratelimit":
+      return rateOf(Number(value("average") ?? 0), Number(value("burst") ?? 1), value("period") ?? "1s");
+    case "redirectregex": {
+      const fields = redirectOf(host, value("regex") ?? "", value("replacement") ?? "");
+      if (fields === undefined)
+        return ignoredRewrite(middleware, "reach the service, and are not redirected");
+      const isTemporary = fields.redirectTo !== undefined && !isTrue(value("permanent"));
+      return ok({ fields, ...(isTemporary ? { remark: "becomes a permanent redirect (308)" } : {}) });
+    }
+    case "replacepathregex":
+      return ignoredRewrite(middleware, "reach the service with their own path");
+    case "stripprefix": {
+      const first = itemsOf(value("prefixes")).find(
+        (one) => one.startsWith(prefix) || prefix.startsWith(one),
+      );
+      if (first === undefined) return ok({});
+      if (first.replace(/\/$/, "") === prefix.replace(/\/$/, ""))
+        return ok({ fields: { stripPath: "true" } });
+      return ok({
+        remark:
+          "is ignored: the ingress strips only the rule's own prefix, so the service gets the whole path",
+      });
+    }
+    default:
+      return ok({});
+  }
+}
+
+function ignoredRewrite(middleware: Part, consequence: string): Converted {
+  return isGuard(middleware)
+    ? refused("may hide a path, and the ingress has no regular expressions")
+    : ok({ remark: `is ignored: the requests that it matches ${consequence}` });
+}
+
+/** The service trusts the header `userField`, so a client must never be able to set it. */
+function passwordsOf(
+  users: readonly string[],
+  userField: string | undefined,
+  hidesPassword: boolean,
+): Converted {
+  const hidden = hidesPassword ? { Authorization: "" } : {};
+  if (userField === undefined || userField === "") return ok({ fields: { users, requestHeaders: hidden } });
+  const user = users.length === 1 ? (users[0]?.split(":")[0] ?? "") : "";
+  const fields = { users, requestHeaders: { ...hidden, [userField]: user } };
+  return ok({
+    fields,
+    ...(user === "" ? { remark: `passes no user name on: ${userField} is removed` } : {}),
+  });
+}
+
+/** The ingress counts within a span, so the span is as long as a burst needs. */
+function rateOf(average: number, burst: number, period: string): Converted {
+  if (average === 0) return ok({});
+  const span = spanMsOf(/^\d+$/.test(period) ? `${period}s` : period);
+  const spanMs = span.ok ? span.value : Number.NaN;
+  const periods = Math.ceil(Math.max(1, burst / average, 1000 / spanMs));
+  const rateLimit = `${average * periods}/${(spanMs * periods) / 1000}s`;
+  return siteValues.rateLimit(rateLimit).ok
+    ? ok({ fields: { rateLimit } })
+    : ok({ remark: "is ignored: the ingress counts whole requests within 1s to 24h" });
+}

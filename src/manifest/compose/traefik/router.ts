@@ -1,0 +1,206 @@
+/** One router of Traefik as items of `hosts`, unless it has an option that may keep somebody out and cannot be converted. */
+import { somePort, faultWords, httpsPort, readSites } from "../../../model/entrance/site.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import { makesUser } from "../../schemas/hosts-schema.ts";
+import type { EntryPoint, Traefik } from "./entry-points.ts";
+import { differencesIn, isFalse, isTrue, itemsOf, ownName, unknownIn } from "./labels.ts";
+import type { Difference, Obstacle, Part, TraefikLabels } from "./labels.ts";
+import { convertMiddlewares, isGuard, middlewaresOf, type Conversion, type Fields } from "./middlewares.ts";
+import { serviceOptions, type Options } from "./options.ts";
+import { readRule, type Match } from "./rule.ts";
+
+export interface Router {
+  /** Of the Compose file. */
+  readonly service: string;
+  readonly part: Part;
+  /** The requests that it takes from the public, or more. */
+  readonly matches: readonly Match[];
+  /** Of two routers that take a request, Traefik chooses the higher. */
+  readonly priority: number;
+  /** It may keep somebody out. */
+  readonly isGuarded: boolean;
+  /** It takes no requests by HTTPS. */
+  readonly isPlainOnly: boolean;
+  readonly hasTls: boolean;
+  /** One for each match. An item without `port` and `redirectTo` gets its port from the image. */
+  readonly items: Outcome<readonly Fields[], Obstacle>;
+  readonly differences: readonly Difference[];
+}
+
+export interface RouterContext {
+  readonly service: string;
+  readonly labels: TraefikLabels;
+  /** TCP ports of `ports` and `expose`. */
+  readonly ports: readonly string[];
+  /** Of all services, by `LAYER NAME`. */
+  readonly middlewares: ReadonlyMap<string, readonly Part[]>;
+  readonly traefik: Traefik;
+}
+
+const ofAll = String.raw`(?:rule|rulesyntax|entrypoints|middlewares|service|tls|tls\.certresolver)=|priority=-?\d*$|tls\.domains[[.]|tls\.options=default(?:@file)?$|observability\.`;
+const routerOptions: Readonly<Record<"http" | "tcp", Options>> = {
+  http: { converted: new RegExp(`^(?:${ofAll})`) },
+  tcp: { converted: new RegExp(`^(?:${ofAll}|tls\\.passthrough=)`) },
+};
+/** An unset variable in one of these may have removed a guard. */
+const vitalOptions = /^(?:rule|entrypoints|middlewares|service|priority|tls\.options|tls\.passthrough)=/;
+/** Labels of Traefik 1 that guard nothing. Files that were migrated often still have them. */
+const harmlessStray =
+  /^traefik\.(?:port$|protocol$|weight$|domain$|backend(?:$|\.)|frontend\.(?:rule$|priority$|passhostheader$))/i;
+
+const silenceWords = {
+  http: "Traefik waits for a response without limit. Here a request gets 504 after 60 s of silence, and an idle WebSocket ends after 1 h: x-hosts with a timeout raises both",
+  tcp: "Traefik keeps an idle TCP connection without limit. Here it ends after 1 h: x-hosts with a timeout raises that",
+};
+
+/** Undefined: it only sends plain HTTP on to HTTPS, as the entrance does anyway. */
+export function routerOf(part: Part, context: RouterContext): Router | undefined {
+  const { layer, labels } = part;
+  const value = (key: string): string | undefined => labels.get(key)?.value;
+  const at = (key: string, why: string): Obstacle => ({ from: labels.get(key)?.from ?? part.from, why });
+  const text = value("rule") ?? "";
+  const priority = Number(value("priority")) || text.length;
+  const base = { service: context.service, part, priority };
+  const unreached = (obstacle: Obstacle): Router => ({
+    ...base,
+    matches: [],
+    isGuarded: false,
+    isPlainOnly: false,
+    hasTls: false,
+    differences: [],
+    items: refused(obstacle),
+  });
+  if (layer === "udp") return unreached(at("", "UDP has no names: publish the port"));
+
+  const named = itemsOf(value("entrypoints")?.toLowerCase());
+  const all = context.traefik.entryPoints(named);
+  const entries = all.filter(({ port }) =>
+    layer === "tcp" ? port !== undefined : port === 80 || port === httpsPort,
+  );
+  if (entries.length === 0)
+    return unreached(
+      at(
+        "entrypoints",
+        `its entrypoint ${all.map(({ name }) => name).join(", ")} is not known to be open to everybody${layer === "tcp" ? "" : " on port 80 or 443"}`,
+      ),
+    );
+
+  const middlewares = middlewaresOf(
+    labels.get("middlewares"),
+    (name) => context.middlewares.get(`${layer} ${name}`) ?? [],
+  );
+  const hasTls = [...labels.keys()].some((key) => key.startsWith("tls")) && !isFalse(value("tls"));
+  const isPlainOnly = layer === "http" && entries.every(({ port }) => port === 80);
+  const sendsOn =
+    middlewares.ok &&
+    middlewares.value.some(
+      (one) =>
+        one.labels.get("redirectscheme.scheme")?.value.toLowerCase() === "https" ||
+        isTrue(one.labels.get("headers.sslredirect")?.value),
+    );
+  const plain = entries.filter(({ port, redirects }) => port === 80 && !redirects);
+  if (isPlainOnly && (sendsOn || plain.length === 0)) return undefined;
+  // Without `tls` and without entrypoints it has only ever seen plain HTTP.
+  if (layer === "http" && sendsOn && !hasTls && named.length === 0) return undefined;
+
+  const rule = readRule(text, layer);
+  const stray = context.labels.strays.find(({ key }) => !harmlessStray.test(key));
+  const services = servicesOf(part, context);
+  const serviceGuard = services.flatMap((one) => one.labels.get("middlewares") ?? [])[0];
+  const guardedEntry = entries.find(({ isGuarded }) => isGuarded);
+  const doubt =
+    unknownIn(part, routerOptions[layer], vitalOptions) ??
+    (serviceGuard && { from: serviceGuard.from, why: "its service has middlewares of its own" }) ??
+    (stray && { from: stray.from, why: `the label ${stray.key} is not understood, or stands twice` }) ??
+    (guardedEntry &&
+      at("entrypoints", `the entrypoint ${guardedEntry.name} has middlewares or TLS options of its own`));
+  const differences: Difference[] = [];
+  const items = (): Router["items"] => {
+    if (doubt !== undefined) return refused(doubt);
+    if (rule.unknown !== undefined)
+      return refused(at("rule", text === "" ? "it has no rule" : `its rule has ${rule.unknown}`));
+    if (!middlewares.ok) return middlewares;
+    if (layer === "tcp" && !isTrue(value("tls.passthrough")))
+      return refused(
+        at("rule", "the entrance passes TCP on only with tls.passthrough; else publish the port"),
+      );
+    const target = targetOf(part, services, context);
+    const isPlain = !hasTls && !sendsOn && plain.length > 0;
+    const ways = layer === "tcp" ? passedOn(entries) : [isPlain ? { redirect: "false" } : {}];
+    const found: Fields[] = [];
+    for (const match of rule.matches) {
+      const converted = convertMiddlewares(middlewares.value, match);
+      if (!converted.ok) return converted;
+      const { fields } = converted.value;
+      const { redirectTo, users, addresses, headers, rateLimit } = fields;
+      if (redirectTo === undefined && !target.ok) return target;
+      const leads = redirectTo === undefined && target.ok;
+      const rest = leads
+        ? { ...target.value.fields, ...fields }
+        : { redirectTo, users, addresses, headers, rateLimit };
+      differences.push(...converted.value.differences);
+      if (leads)
+        differences.push(...target.value.differences, { from: part.from, message: silenceWords[layer] });
+      found.push(...ways.map((way) => ({ host: match.host, path: pathOf(match), ...way, ...rest })));
+    }
+    const [fault] = found.flatMap((item) => readSites([JSON.parse(JSON.stringify(item))], somePort).faults);
+    if (fault === undefined) return ok(found);
+    const words = faultWords({ ...fault, at: fault.at.slice(1) });
+    return refused(fault.at[1] === "users" ? at("middlewares", `${words}; ${makesUser}`) : at("rule", words));
+  };
+  const isGuarded = doubt !== undefined || !middlewares.ok || middlewares.value.some(isGuard);
+  return { ...base, matches: rule.matches, isGuarded, isPlainOnly, hasTls, items: items(), differences };
+}
+
+/** Traefik's prefixes know no segments: `/admin` takes `/admin.php`. */
+function pathOf({ prefix }: Match): string | undefined {
+  if (prefix === "/") return undefined;
+  return prefix.endsWith("/") ? prefix.slice(0, -1) : `${prefix}*`;
+}
+
+function passedOn(entries: readonly EntryPoint[]): readonly Fields[] {
+  const ports = new Set(
+    entries.map(({ port }) => port).filter((port) => port !== 80 || entries.length === 1),
+  );
+  return [...ports].map((port) => ({ protocol: "tls", listen: port === httpsPort ? undefined : `${port}` }));
+}
+
+/** Returns the services of Traefik that the router may mean. */
+function servicesOf({ layer, labels }: Part, { labels: { services } }: RouterContext): readonly Part[] {
+  const named = labels.get("service");
+  return services.filter(
+    (one) => one.layer === layer && (named === undefined || one.name === ownName(named.value)),
+  );
+}
+
+function targetOf(
+  { layer, labels, from, name }: Part,
+  own: readonly Part[],
+  { ports }: RouterContext,
+): Outcome<Conversion, Obstacle> {
+  const named = labels.get("service");
+  const [service, second] = own;
+  if (named !== undefined && service === undefined)
+    return refused({ from: named.from, why: `the service ${named.value} is not in the labels beside it` });
+  if (second !== undefined) return refused({ from, why: "it names none of the several services beside it" });
+  const options = serviceOptions[layer === "tcp" ? "tcp" : "http"];
+  const unknown = service && unknownIn(service, options, /^loadbalancer\.server\./);
+  if (unknown !== undefined) return refused(unknown);
+  const value = (key: string): string | undefined => service?.labels.get(`loadbalancer.${key}`)?.value;
+  // Traefik takes the lowest port, too.
+  const port = value("server.port") ?? ports.toSorted((a, b) => Number(a) - Number(b))[0];
+  const differences = service === undefined ? [] : [...differencesIn(service, options)];
+  if (value("server.port") === undefined && ports.length > 1)
+    differences.push({ from, message: `the router ${name} names no port, and gets the lowest one, ${port}` });
+  const isSticky = [...(service?.labels ?? [])].some(
+    ([key, label]) => key.includes(".sticky") && !(/\.(?:sticky|cookie)$/.test(key) && isFalse(label.value)),
+  );
+  const [scheme, version] = [value("server.scheme")?.toLowerCase(), value("proxyprotocol.version")];
+  const fields = {
+    port,
+    ...(scheme === undefined || scheme === "http" ? {} : { protocol: scheme }),
+    ...(isSticky ? { sticky: "true" } : {}),
+    ...(version === undefined ? {} : { proxyProtocol: `v${version}` }),
+  };
+  return ok({ fields, differences });
+}

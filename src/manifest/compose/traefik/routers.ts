@@ -1,0 +1,186 @@
+/**
+ * The routers of a project together. The entrance chooses the longest path and Traefik the highest priority, and a router that is left
+ * out hands its requests to a wider one: either way a request could pass by its password, so more routers are left out then.
+ */
+import { somePort, faultWords, readSites, sitesMax } from "../../../model/entrance/site.ts";
+import { refused } from "../../../model/outcome.ts";
+import { programsBytesMax } from "../../../model/programs.ts";
+import type { Report } from "../files/report.ts";
+import type { MapTree } from "../files/tree.ts";
+import type { Made } from "../services/draft.ts";
+import { traefikOf } from "./entry-points.ts";
+import { traefikLabelsOf } from "./labels.ts";
+import type { Fields } from "./middlewares.ts";
+import { routerOf, type Router } from "./router.ts";
+import { common, covers, type Match } from "./rule.ts";
+
+export interface LabelledService {
+  readonly tree: MapTree;
+  readonly ports: readonly string[];
+  /** It says its hosts itself: its routers do not count, its middlewares do. */
+  readonly hasHosts: boolean;
+}
+
+/** Of one service: one for HTTP and one for HTTPS for each of its hosts. Routers are compared in pairs. */
+const routersMax = 2 * sitesMax;
+
+/** By service. Nothing is refused: labels are free text, and the file was applicable without an entrance. */
+export function hostsOfLabels(
+  services: ReadonlyMap<string, LabelledService>,
+  report: Report,
+): ReadonlyMap<string, readonly Made[]> {
+  const traefik = traefikOf([...services.values()].map(({ tree }) => tree));
+  const enabled = [...services]
+    .map(([service, one]) => ({ service, ...one, labels: traefikLabelsOf(one.tree, report) }))
+    .filter(({ labels }) => labels.isEnabled ?? !traefik.needsEnabling);
+  const middlewares = Map.groupBy(
+    enabled.flatMap(({ labels }) => labels.middlewares),
+    ({ layer, name }) => `${layer} ${name}`,
+  );
+  const read = enabled.flatMap(({ service, labels, ports, hasHosts }) => {
+    if (hasHosts) return [];
+    const surplus = labels.routers[routersMax];
+    if (surplus !== undefined) {
+      report.note(surplus.from.at, `all routers of ${service} are left out: it has more than ${routersMax}`);
+      return [];
+    }
+    const [stray] = labels.strays;
+    if (stray !== undefined && labels.routers.length === 0)
+      report.note(
+        stray.from.at,
+        `only routers of Traefik 2 and 3 become hosts: x-hosts gives ${service} a name`,
+      );
+    return labels.routers.flatMap(
+      (part) => routerOf(part, { service, labels, ports, middlewares, traefik }) ?? [],
+    );
+  });
+  const rivalsOf = rivalIndex(read);
+  const hosts = new Map<string, readonly Made[]>();
+  for (const [service, all] of Map.groupBy(read, (router) => router.service)) {
+    const own = withoutExposing(all.map((router) => leftOut(router, rivalWords(router, rivalsOf(router)))));
+    const items = joined(own);
+    const json = JSON.stringify(items.map(({ value }) => value));
+    const [fault] = readSites(JSON.parse(json), somePort).faults;
+    // Room for the program's name.
+    const why =
+      json.length > programsBytesMax - 64
+        ? "its hosts are too large together"
+        : fault && faultWords({ ...fault, at: [] });
+    if (why === undefined) hosts.set(service, items);
+    for (const router of own) tell(leftOut(router, why), report);
+  }
+  return hosts;
+}
+
+/** Returns a function that finds the routers whose hosts may overlap with those of a router, in their order. */
+function rivalIndex(all: readonly Router[]): (router: Router) => readonly Router[] {
+  const isWide = ({ matches }: Router): boolean => matches.some(({ host }) => host?.startsWith("*") ?? true);
+  const places = new Map(all.map((router, index) => [router, index]));
+  const wide = all.filter(isWide);
+  const byHost = Map.groupBy(
+    all.flatMap((router) => router.matches.map(({ host }) => ({ host, router }))),
+    ({ host }) => host,
+  );
+  return (router) => {
+    if (isWide(router)) return all;
+    const named = router.matches.flatMap(({ host }) => byHost.get(host) ?? []).map((one) => one.router);
+    return [...new Set([...named, ...wide])].toSorted((a, b) => (places.get(a) ?? 0) - (places.get(b) ?? 0));
+  };
+}
+
+function tell({ service, part, items, differences }: Router, report: Report): void {
+  if (items.ok) for (const { from, message } of differences) report.note(from.at, message);
+  else
+    report.note(
+      items.error.from.at,
+      `the router ${part.name} of ${service} is left out: ${items.error.why}. x-hosts says hosts in place of labels`,
+    );
+}
+
+function leftOut(router: Router, why: string | undefined): Router {
+  return why === undefined || !router.items.ok
+    ? router
+    : { ...router, items: refused({ from: router.part.from, why }) };
+}
+
+function meet(a: Router, b: Router, how: (ofA: Match, ofB: Match) => boolean): boolean {
+  return (
+    a !== b &&
+    a.part.layer === b.part.layer &&
+    a.matches.some((one) => b.matches.some((other) => how(one, other)))
+  );
+}
+
+/** But for `redirect`: a router for HTTP and one for HTTPS make one site. */
+function keyOf({ redirect: _redirect, ...item }: Fields): string {
+  return JSON.stringify(item);
+}
+
+const placeOf = ({ host, path, listen }: Fields): string => JSON.stringify([host, path, listen]);
+const itemsOf = ({ items }: Router): readonly Fields[] => (items.ok ? items.value : []);
+
+/** Of the router that Traefik would choose where the entrance would choose this one. */
+function rivalWords(router: Router, all: readonly Router[]): string | undefined {
+  for (const other of all) {
+    if (!meet(router, other, (own, theirs) => common(own, theirs) !== undefined)) continue;
+    const differs = (item: Fields): boolean =>
+      itemsOf(other).some(
+        (one) =>
+          placeOf(one) === placeOf(item) && (keyOf(one) !== keyOf(item) || other.service !== router.service),
+      );
+    if (itemsOf(router).some(differs) && !prevails(router, other))
+      return `the router ${other.part.name} says something else of the same host and path`;
+    const isBelow = (own: Match, wide: Match): boolean =>
+      wide.host !== undefined &&
+      common(own, wide) !== undefined &&
+      !covers(own, wide) &&
+      (covers(wide, own) || !own.host?.startsWith("*"));
+    const mayMatter = other.isGuarded && (router.isPlainOnly || !other.isPlainOnly);
+    if (mayMatter && other.priority >= router.priority && meet(router, other, isBelow))
+      return `Traefik prefers the router ${other.part.name}, which guards the same requests`;
+  }
+  return undefined;
+}
+
+/** Returns whether `router` keeps a host and path about which it differs from `other`. The router for HTTPS does. */
+function prevails(router: Router, other: Router): boolean {
+  if (router.isPlainOnly !== other.isPlainOnly) return other.isPlainOnly;
+  if (router.isGuarded || other.isGuarded) return false;
+  if (router.hasTls !== other.hasTls) return router.hasTls;
+  if (router.priority !== other.priority) return router.priority > other.priority;
+  return router.service === other.service && router.part.name < other.part.name;
+}
+
+/** Until no router serves what a guarded one of its service took before that was left out. */
+function withoutExposing(routers: readonly Router[]): readonly Router[] {
+  const closed = routers.filter(({ items, isGuarded }) => !items.ok && isGuarded);
+  const next = routers.map((router) => {
+    const exposed = closed.find((other) => {
+      const wins = (own: Match, lost: Match): boolean =>
+        lost.host !== undefined &&
+        covers(lost, own) &&
+        !covers(own, lost) &&
+        router.priority > other.priority;
+      return (
+        other.service === router.service &&
+        meet(router, other, (own, lost) => common(own, lost) !== undefined && !wins(own, lost))
+      );
+    });
+    return leftOut(
+      router,
+      exposed && `it would serve what the router ${exposed.part.name} guards, which is left out`,
+    );
+  });
+  return next.every((router, index) => router === routers[index]) ? routers : withoutExposing(next);
+}
+
+function joined(routers: readonly Router[]): readonly Made[] {
+  const items = new Map<string, Made>();
+  for (const router of routers)
+    for (const item of itemsOf(router)) {
+      if (items.has(keyOf(item)) && item["redirect"] === undefined) continue;
+      const value = Object.fromEntries(Object.entries(item).filter(([, member]) => member !== undefined));
+      items.set(keyOf(item), { value, from: router.part.from });
+    }
+  return [...items.values()];
+}

@@ -1,0 +1,96 @@
+/** A router's rule, in the syntax of Traefik 2 and 3, as the hosts and paths that it takes. */
+import { parseHost } from "../../../model/entrance/site-values.ts";
+
+export interface Match {
+  /** Undefined: any. */
+  readonly host?: string;
+  /** What paths begin with, letter by letter. */
+  readonly prefix: string;
+}
+
+export interface Rule {
+  /** With `unknown`: these and maybe fewer. */
+  readonly matches: readonly Match[];
+  /** Words for the first part that a site cannot say. */
+  readonly unknown?: string;
+}
+
+const anything: readonly Match[] = [{ prefix: "/" }];
+const tokensMax = 1024;
+const matchesMax = 128;
+
+export function readRule(text: string, layer: "http" | "tcp"): Rule {
+  const tokens = (text.match(/`[^`]*`|"[^"\\]*"|&&|\|\||\w+|\S/g) ?? []).toReversed();
+  let unknown: string | undefined;
+  let isBroken = tokens.length > tokensMax;
+  const take = (token: string): boolean => tokens.at(-1) === token && tokens.pop() !== undefined;
+  const expect = (token: string): void => void (isBroken ||= !take(token));
+  const widened = (what: string, matches = anything): readonly Match[] => {
+    unknown ??= what;
+    return matches;
+  };
+  const matcher = (name: string, value: string): readonly Match[] => {
+    const kind = name.toLowerCase();
+    if (kind === (layer === "tcp" ? "hostsni" : "host")) {
+      const host = parseHost(value);
+      return host.ok ? [{ host: host.value, prefix: "/" }] : widened(`${name} without one whole host name`);
+    }
+    if (layer === "tcp" || !/^path(?:prefix)?$/.test(kind) || !/^\/[^{*]*$/.test(value)) return widened(name);
+    return kind === "path"
+      ? widened("Path, which takes one path alone", [{ prefix: value }])
+      : [{ prefix: value }];
+  };
+  const term = (): readonly Match[] => {
+    if (isBroken) return anything;
+    if (take("!")) return (term(), widened("!"));
+    if (take("(")) {
+      const inner = either();
+      expect(")");
+      return inner;
+    }
+    const name = tokens.pop() ?? "";
+    const values: string[] = [];
+    expect("(");
+    do values.push(tokens.pop() ?? "");
+    while (take(","));
+    expect(")");
+    isBroken ||= !/^\w+$/.test(name) || values.some((value) => !/^[`"][^]*[`"]$/.test(value));
+    return values.flatMap((value) => matcher(name, value.slice(1, -1)));
+  };
+  const both = (): readonly Match[] => {
+    let matches = term();
+    while (!isBroken && take("&&")) {
+      const others = term();
+      matches = matches.flatMap((a) => others.flatMap((b) => common(a, b) ?? []));
+      isBroken ||= matches.length > matchesMax;
+    }
+    return matches;
+  };
+  const either = (): readonly Match[] => {
+    const matches = [...both()];
+    while (take("||")) matches.push(...both());
+    return matches;
+  };
+  const matches = either();
+  if (isBroken || tokens.length > 0 || matches.length > matchesMax)
+    return { matches: anything, unknown: "a form that cannot be read" };
+  if (matches.length === 0) unknown ??= "conditions that no request meets";
+  if (matches.some(({ host }) => host === undefined)) unknown ??= "no host";
+  return { matches, ...(unknown === undefined ? {} : { unknown }) };
+}
+
+/** Whether `wide` takes every request that `narrow` takes. */
+export function covers(wide: Match, narrow: Match): boolean {
+  return coversHost(wide.host, narrow.host) && narrow.prefix.startsWith(wide.prefix);
+}
+
+function coversHost(wide: string | undefined, narrow: string | undefined): boolean {
+  return wide === undefined || wide === narrow || wide === narrow?.replace(/^[^.]+/, "*");
+}
+
+/** The requests that both take; undefined: none. */
+export function common(a: Match, b: Match): Match | undefined {
+  const named = coversHost(a.host, b.host) ? b : coversHost(b.host, a.host) ? a : undefined;
+  const longer = b.prefix.startsWith(a.prefix) ? b : a.prefix.startsWith(b.prefix) ? a : undefined;
+  return named && longer && { ...named, prefix: longer.prefix };
+}

@@ -1,0 +1,360 @@
+/** What is wrong with fields that are right one by one. Paths are those of manifests and of resolved specs alike. */
+import { isHealthCheck } from "../model/container/health-check.ts";
+import { devicePartsOf } from "../model/container/device.ts";
+import { areOne, placeOf, type PortPlace } from "../model/network/port-place.ts";
+import { bytesOfContent, isBase64 } from "../model/container/file-content.ts";
+import { isSealed, secretBytesMax } from "../model/container/secret-file.ts";
+import {
+  anyPort,
+  type ContainerResources,
+  type ContainerTemplate,
+  type FileSpec,
+  type Mount,
+  type PortSpec,
+  type ReplicaTemplate,
+} from "../model/spec.ts";
+import {
+  asksFor,
+  needsImages,
+  noImageName,
+  reservationOf,
+  sharedOf,
+  treeNeedsOf,
+} from "../model/template.ts";
+import { isPlaceFor, isSystemPath } from "../model/container/system-paths.ts";
+import { isWithin } from "../model/container/tree-path.ts";
+import { exactBytes, formatCpu } from "./quantity.ts";
+import { containerSharingConflicts, sharingConflicts } from "./sharing-conflicts.ts";
+import { allRows, containerRows } from "./tables/spec-fields.ts";
+import { socketDirectoryInside, socketName } from "../model/rights/program.ts";
+import { oneOffConflicts } from "./schemas/one-off-schema.ts";
+
+export interface Conflict {
+  readonly path: readonly (string | number)[];
+  readonly message: string;
+}
+
+type Path = Conflict["path"];
+
+/** `at` says where a container's fields stand: at the top in the short form. */
+export function conflictsOf(
+  template: ReplicaTemplate,
+  at: (list: "containers" | "initContainers", index: number) => Path,
+): readonly Conflict[] {
+  const conflicts: Conflict[] = [];
+  const names = new Map<string, Path>();
+  const ports: { readonly port: PortSpec; readonly container: number; readonly path: Path }[] = [];
+  for (const list of ["initContainers", "containers"] as const)
+    template[list].forEach((container, index) => {
+      const path = at(list, index);
+      const first = names.get(container.name);
+      if (first !== undefined)
+        conflicts.push({ path: [...path, "name"], message: `is the name of ${words(first)}, too` });
+      names.set(container.name, first ?? path);
+      const own = [
+        ...containerConflicts(container, template.stopTimeoutMs),
+        ...(needsImages(template) ? [] : programConflicts(container)),
+        ...(template.extraHosts === undefined ? [] : hostsConflicts(container)),
+        ...(template.api === undefined ? [] : socketConflicts(container)),
+        ...containerSharingConflicts(container, template),
+      ];
+      for (const conflict of own) conflicts.push({ ...conflict, path: [...path, ...conflict.path] });
+      if (list === "containers")
+        container.ports.forEach((port, at) =>
+          ports.push({ port, container: index, path: [...path, "ports", at] }),
+        );
+      else conflicts.push(...initConflicts(container, path));
+    });
+  const needs = needsImages(template) ? [] : treeNeedsOf(sharedOf(template));
+  return [
+    ...conflicts,
+    ...needs.map(treeConflict),
+    ...sidecarConflicts(template, at("containers", 0)),
+    ...sysctlConflicts(template),
+    ...sharingConflicts(template),
+    ...oneOffConflicts(template),
+    ...portConflicts(ports),
+  ];
+}
+
+/** What a program of the machine cannot have: it sees the machine's own files. */
+function programConflicts(container: ContainerTemplate): readonly Conflict[] {
+  const conflicts: Conflict[] = [];
+  if (container.image !== noImageName)
+    conflicts.push({ path: ["image"], message: `the runtime process takes none: write ${noImageName}` });
+  if ((container.entrypoint ?? container.command ?? []).length === 0)
+    conflicts.push({ path: ["command"], message: "command is missing: it names the program" });
+  if (container.probes.asksImage === true)
+    conflicts.push({ path: ["probes"], message: "the runtime process has no image that could be asked" });
+  return [...conflicts, ...treeNeedsOf({ ...container, ...container.resources }).map(treeConflict)];
+}
+
+/** The first container stands for the replica in `logs`, `exec` and a job's output. */
+function sidecarConflicts({ containers: [first] }: ReplicaTemplate, path: Path): readonly Conflict[] {
+  const message =
+    "the first container cannot be a sidecar: list the main program first; sidecars still start before it";
+  return first?.sidecar === true ? [{ path: [...path, "sidecar"], message }] : [];
+}
+
+function socketConflicts({ mounts, files }: ContainerTemplate): readonly Conflict[] {
+  const taken = [socketDirectoryInside, `${socketDirectoryInside}/${socketName}`];
+  const message = `the socket of api is mounted there: choose another place than ${socketDirectoryInside}`;
+  return [
+    ...mounts.flatMap(({ target }, at) => (taken.includes(target) ? { path: ["mounts", at], message } : [])),
+    ...files.flatMap(({ path }, at) => (taken.includes(path) ? { path: ["files", at], message } : [])),
+  ];
+}
+
+function treeConflict({ key, words }: ReturnType<typeof treeNeedsOf>[number]): Conflict {
+  return {
+    // The limit of disk has no row of its own.
+    path: [allRows.find((row) => row.key === key)?.name ?? "resources"],
+    message: `the runtime process cannot give ${words}: it runs programs in the machine's own file tree`,
+  };
+}
+
+/** The kernel lets users of a user namespace set nothing of IPC, and the runtime is one of them by then. */
+function sysctlConflicts({ sysctls = {}, initContainers, containers }: ReplicaTemplate): readonly Conflict[] {
+  if (![...initContainers, ...containers].some(({ userNamespace }) => userNamespace)) return [];
+  return Object.keys(sysctls)
+    .filter((name) => !name.startsWith("net."))
+    .map((name) => ({ path: ["sysctls", name], message: `${name} cannot be set beside userNamespace` }));
+}
+
+/** Of two that say what /etc/hosts is, one would be left out. */
+function hostsConflicts({ files, mounts }: ContainerTemplate): readonly Conflict[] {
+  const message = "takes the place of /etc/hosts, and so of extraHosts: say it in one of the two";
+  return [
+    ...files.flatMap(({ path }, at) =>
+      path === "/etc/hosts" ? [{ path: ["files", at, "path"], message }] : [],
+    ),
+    ...mounts.flatMap(({ target }, at) =>
+      target === "/etc/hosts" ? [{ path: ["mounts", at], message }] : [],
+    ),
+  ];
+}
+
+/** What only a container that goes on running can have. */
+function initConflicts(container: ContainerTemplate, path: Path): readonly Conflict[] {
+  return containerRows
+    .filter(({ key, notOfInit }) => notOfInit === true && asksFor(container, key))
+    .map(({ name }) => ({ path: [...path, name], message: `an init container has no ${name}` }));
+}
+
+function portConflicts(
+  ports: readonly { readonly port: PortSpec; readonly container: number; readonly path: Path }[],
+): readonly Conflict[] {
+  const conflicts: Conflict[] = [];
+  const published: { readonly place: PortPlace; readonly path: Path }[] = [];
+  const inside = new Map<string, { readonly container: number; readonly path: Path }>();
+  const seen = new Set<string>();
+  for (const { port, container, path } of ports) {
+    const own = `${port.container}/${port.protocol}`;
+    const holder = inside.get(own);
+    if (holder === undefined) inside.set(own, { container, path });
+    else if (holder.container !== container) {
+      conflicts.push({
+        path,
+        message: `${own} is that of ${words(holder.path)}: the containers of a replica share one network`,
+      });
+      continue;
+    } else if (seen.has(`${own} ${port.published ?? ""} ${port.address ?? ""}`)) {
+      conflicts.push({ path, message: `stands here a second time, first as ${words(holder.path)}` });
+      continue;
+    }
+    seen.add(`${own} ${port.published ?? ""} ${port.address ?? ""}`);
+    conflicts.push(...placeConflicts(port).map((message) => ({ path, message })));
+    if (port.published === undefined || port.published === anyPort) continue;
+    const place = placeOf(port);
+    const first = published.find((other) => areOne(other.place, place));
+    if (first === undefined) published.push({ place, path });
+    else conflicts.push({ path, message: `publishes the same port as ${words(first.path)}` });
+  }
+  return conflicts;
+}
+
+function placeConflicts({ published, local, address, direct }: PortSpec): readonly string[] {
+  if (direct === true && published === undefined)
+    return ["is direct without being published: say by which port"];
+  if (direct === true && published === anyPort)
+    return ["is direct anyway, as a port that the node chooses is: leave direct out"];
+  if (published === undefined && local === true)
+    return ["is local without being published: say by which port"];
+  if (address === undefined) return [];
+  if (published === undefined) return ["has an address without being published: say by which port"];
+  if (local === true) return ["is local and on another address: write two ports for that"];
+  return published === anyPort
+    ? ["has an address and no number: the node that chooses a port may be one without the address"]
+    : [];
+}
+
+/** What the container mounts in such a one is seen on the machine. */
+function sharedConflicts({ mounts, files, userNamespace }: ContainerTemplate): readonly Conflict[] {
+  return mounts.flatMap((mount, index): readonly Conflict[] => {
+    if (mount.kind !== "bind" || mount.propagation !== "shared") return [];
+    const path = ["mounts", index];
+    if (userNamespace) return [{ path, message: "cannot be shared beside userNamespace: make it slave" }];
+    const targets = [...mounts.map(({ target }) => target), ...files.map((file) => file.path)];
+    const inner = targets.find((target) => target !== mount.target && isWithin(target, mount.target));
+    return inner === undefined
+      ? []
+      : [{ path, message: `is shared, and ${inner} lies in it: the machine would have that there, too` }];
+  });
+}
+
+function containerConflicts(container: ContainerTemplate, stopTimeoutMs: number): readonly Conflict[] {
+  const conflicts: Conflict[] = [
+    ...sharedConflicts(container),
+    ...reservationConflicts(container.resources),
+    ...mountConflicts(container.mounts, container.resources.memoryBytes),
+    ...fileConflicts(container.files, container.mounts),
+    ...contentConflicts(container.files),
+    ...deviceConflicts(container),
+    ...privilegeConflicts(container),
+  ];
+  if (container.preStop !== undefined && stopTimeoutMs === 0)
+    conflicts.push({ path: ["preStop"], message: "has no time: the stop timeout is 0" });
+  const both = container.capabilities.add.findIndex((name) => container.capabilities.drop.includes(name));
+  if (both >= 0)
+    conflicts.push({
+      path: ["capabilities", "add", both],
+      message: `${container.capabilities.add[both] ?? ""} is dropped, too`,
+    });
+  const { asksImage, ...probes } = container.probes;
+  if (asksImage === true && probes.readiness !== undefined)
+    conflicts.push({ path: ["probes"], message: "asks the image, and has a readiness probe: one is meant" });
+  for (const [name, probe] of Object.entries(probes)) {
+    if (probe.timeoutMs > probe.periodMs && !isHealthCheck(name, probe))
+      conflicts.push({
+        path: ["probes", name],
+        message: "its timeout is longer than its period: the next question would come before the answer",
+      });
+    if (name !== "readiness" && probe.successThreshold !== 1)
+      conflicts.push({
+        path: ["probes", name],
+        message: "its successThreshold must be 1: only readiness has something to come back from",
+      });
+  }
+  return conflicts;
+}
+
+/** A limit below what is reserved would leave the rest of it to nobody. */
+function reservationConflicts(resources: ContainerResources): readonly Conflict[] {
+  const { cpuMillis, memoryBytes } = resources;
+  const reserved = reservationOf(resources);
+  const messages = [
+    cpuMillis > 0 && reserved.cpuMillis > cpuMillis
+      ? `reserves more CPU (${formatCpu(reserved.cpuMillis)}) than its limit (${formatCpu(cpuMillis)})`
+      : "",
+    memoryBytes > 0 && reserved.memoryBytes > memoryBytes
+      ? `reserves more memory (${exactBytes(reserved.memoryBytes)}) than its limit (${exactBytes(memoryBytes)})`
+      : "",
+  ];
+  return messages.flatMap((message) => (message === "" ? [] : [{ path: ["resources"], message }]));
+}
+
+function mountConflicts(mounts: readonly Mount[], memoryBytes: number): readonly Conflict[] {
+  return mounts.flatMap((mount, index): readonly Conflict[] => {
+    const path = ["mounts", index];
+    if (mount.kind === "tmpfs" && memoryBytes > 0 && mount.sizeBytes > memoryBytes)
+      return [{ path, message: "is larger than the memory of its container, which it counts towards" }];
+    const { target } = mount;
+    if (mount.kind === "bind" ? !isPlaceFor(mount.source, target) : isSystemPath(target))
+      return [{ path, message: `has the target ${target}, which is the system's own` }];
+    const other = mounts.findIndex((one) => one.target === target);
+    return other < index ? [{ path, message: `has the target of mounts[${other}]` }] : [];
+  });
+}
+
+/** What would take away, or give once more, what a privileged container has. */
+function privilegeConflicts(container: ContainerTemplate): readonly Conflict[] {
+  if (container.privileged !== true) return [];
+  const { add, drop } = container.capabilities;
+  const beside = [
+    container.userNamespace ? "userNamespace" : "",
+    add.length + drop.length > 0 ? "capabilities" : "",
+  ].filter((name) => name !== "");
+  return beside.map((name) => ({
+    path: [name],
+    message: "cannot stand beside privileged, which gives all that root of the machine has",
+  }));
+}
+
+function deviceConflicts({ devices = [], userNamespace }: ContainerTemplate): readonly Conflict[] {
+  if (userNamespace && devices.length > 0)
+    return [{ path: ["devices"], message: "cannot be had beside userNamespace, whose users own no devices" }];
+  const targets = devices.map((device) => devicePartsOf(device).target);
+  return targets.flatMap((target, at) => {
+    const first = targets.indexOf(target);
+    return first === at || devices[first] === devices[at]
+      ? []
+      : [{ path: ["devices", at], message: `has the target of devices[${first}]` }];
+  });
+}
+
+function fileConflicts(files: readonly FileSpec[], mounts: readonly Mount[]): readonly Conflict[] {
+  return files.flatMap((file, index): readonly Conflict[] => {
+    const path = ["files", index, "path"];
+    const mount = mounts.find(({ target }) => isWithin(target, file.path));
+    if (mount !== undefined)
+      return [
+        {
+          path,
+          message:
+            mount.target === file.path
+              ? `is the target of the mount ${mount.target}`
+              : `is a directory of the mount ${mount.target}`,
+        },
+      ];
+    const other = files.findIndex(
+      (one, at) => isWithin(file.path, one.path) && (one.path !== file.path || at < index),
+    );
+    if (other < 0) return [];
+    const same = files[other]?.path === file.path;
+    return [
+      { path, message: same ? `is that of files[${other}]` : `lies inside files[${other}], which is a file` },
+    ];
+  });
+}
+
+function contentConflicts(files: readonly FileSpec[]): readonly Conflict[] {
+  return files.flatMap((file, index): readonly Conflict[] => {
+    const { content, binary, secret, from, reload } = file;
+    const path = ["files", index, "content"];
+    if (from === undefined && reload !== undefined)
+      return [{ path: ["files", index, "reload"], message: "only a file with from is reloaded" }];
+    if (from !== undefined && content !== undefined) return [{ path, message: "cannot stand beside from" }];
+    if (from !== undefined && binary === true)
+      return [
+        {
+          path: ["files", index, "binary"],
+          message: "cannot stand beside from: the config says whether it is binary",
+        },
+      ];
+    if (from !== undefined)
+      return secret === true
+        ? [
+            {
+              path: ["files", index, "secret"],
+              message: "cannot stand beside from: a file from a secret is secret anyway",
+            },
+          ]
+        : [];
+    if (content === undefined && secret !== true)
+      return [{ path, message: "content is missing: only a secret file keeps what it had" }];
+    if (secret !== true && isSealed(content ?? ""))
+      return [{ path, message: "is sealed, and only a secret file is opened: add secret: true" }];
+    if (content === undefined || isSealed(content)) return [];
+    if (binary === true && !isBase64(content))
+      return [{ path, message: "is not base64, as binary: true demands" }];
+    const isTooLong = secret === true && bytesOfContent(file).byteLength > secretBytesMax;
+    return isTooLong ? [{ path, message: `is a secret of more than ${secretBytesMax / 1024} KiB` }] : [];
+  });
+}
+
+function words(path: Path): string {
+  return (
+    path.map((key, at) => (typeof key === "number" ? `[${key}]` : at === 0 ? key : `.${key}`)).join("") ||
+    "the container"
+  );
+}

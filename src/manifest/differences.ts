@@ -1,0 +1,153 @@
+/** What is different between two specs, field by field, in the words of manifests. */
+import type { ContainerTemplate, DeploymentSpec, Mount } from "../model/spec.ts";
+import { mainContainerName } from "../model/template.ts";
+import { withoutHashes } from "../model/rights/password-hash.ts";
+import { exactBytes } from "./quantity.ts";
+import { formatPath, type PathKey } from "./field-path.ts";
+import { writtenMode } from "./schemas/mount-schema.ts";
+import { writtenContainer, writtenSpec } from "./tables/spec-fields.ts";
+import type { Written } from "./schemas/text-schemas.ts";
+
+export interface Difference {
+  readonly path: string;
+  /** As it would be written; undefined where there was, or will be, nothing. */
+  readonly before?: string;
+  readonly after?: string;
+  /** Where passwords are: values of variables and headers, and what is in files. */
+  readonly isPrivate?: true;
+}
+
+interface FieldText {
+  readonly text: string;
+  readonly isPrivate: boolean;
+  /** Only that it changes is told. */
+  readonly isSecret?: true;
+}
+
+/** In place of the content of a secret file. */
+export const secretWords = "(secret)";
+
+/** Maps whose values are for the program alone. */
+const privateMaps: ReadonlySet<PathKey | undefined> = new Set(["env", "headers", "requestHeaders"]);
+
+/** In the order of the fields, those of the former spec first. */
+export function differences(before: DeploymentSpec, after: DeploymentSpec): readonly Difference[] {
+  const isShort = hasOnlyMain(before) && hasOnlyMain(after);
+  const old = fieldsOf(before, isShort);
+  const recent = fieldsOf(after, isShort);
+  return [...new Set([...old.keys(), ...recent.keys()])].flatMap((path): readonly Difference[] => {
+    const from = old.get(path);
+    const to = recent.get(path);
+    if (from?.text === to?.text) return [];
+    // What was no secret before is one now, most likely with the same content.
+    const isSecret = from?.isSecret === true || to?.isSecret === true;
+    return [
+      {
+        path,
+        ...(from === undefined ? {} : { before: isSecret ? secretWords : from.text }),
+        ...(to === undefined ? {} : { after: isSecret ? secretWords : to.text }),
+        ...(from?.isPrivate === true || to?.isPrivate === true ? { isPrivate: true } : {}),
+      },
+    ];
+  });
+}
+
+/** Its one container's fields may stand at the top. */
+export function hasOnlyMain({ template }: DeploymentSpec): boolean {
+  const [first, second] = template.containers;
+  return first?.name === mainContainerName && second === undefined && template.initContainers.length === 0;
+}
+
+function fieldsOf(spec: DeploymentSpec, isShort: boolean): ReadonlyMap<string, FieldText> {
+  const fields = new Map<string, FieldText>();
+  const { initContainers: _inits, containers: _containers, hosts, ...replica } = writtenSpec(spec);
+  if (hosts !== undefined && isList(hosts)) addHosts(fields, hosts);
+  // A job may have nothing but defaults.
+  add(
+    fields,
+    ["job"],
+    spec.job === undefined ? undefined : spec.job.schedule === undefined ? "once" : "scheduled",
+  );
+  // A manifest with `scale` has no number, and people want to know what becomes of it.
+  add(fields, [], { ...replica, replicas: `${spec.replicas}` });
+  for (const list of ["initContainers", "containers"] as const) {
+    const containers = spec.template[list];
+    // They start in this order.
+    if (containers.length > 1) add(fields, [list], containers.map(({ name }) => name).join(", "));
+    for (const container of containers)
+      addContainer(fields, isShort ? [] : [list, container.name], container);
+  }
+  return fields;
+}
+
+/** The list of names, and the other fields of each by its name. */
+function addHosts(fields: Map<string, FieldText>, hosts: readonly Written[]): void {
+  const parts = hosts.map((item) => {
+    if (typeof item === "string" || isList(item))
+      return { name: typeof item === "string" ? item : "", others: {} };
+    const { host, path, listen, ...others } = item;
+    const texts = [host, path, listen && ":", listen].filter((text) => typeof text === "string");
+    return { name: texts.join(""), others };
+  });
+  add(fields, ["hosts"], parts.map(({ name }) => name).join(", "));
+  for (const { name, others } of parts) add(fields, ["hosts", name], others);
+}
+
+function addContainer(
+  fields: Map<string, FieldText>,
+  path: readonly PathKey[],
+  container: ContainerTemplate,
+): void {
+  const { name: _name, mounts: _mounts, files: _files, ...rest } = writtenContainer(container);
+  add(fields, path, rest);
+  for (const mount of container.mounts) add(fields, [...path, "mounts", mount.target], mountWords(mount));
+  for (const file of container.files) {
+    const { content = "", secret } = file;
+    add(fields, [...path, "files", file.path], { from: file.from, reload: file.reload });
+    if (file.from === undefined)
+      fields.set(formatPath([...path, "files", file.path, "content"]), {
+        text: content,
+        isPrivate: true,
+        ...(secret === true ? { isSecret: secret } : {}),
+      });
+    // The flag of a secret follows from its content.
+    if (secret !== true) add(fields, [...path, "files", file.path, "binary"], file.binary && "true");
+    add(fields, [...path, "files", file.path, "secret"], secret === true ? "true" : undefined);
+    add(fields, [...path, "files", file.path, "mode"], writtenMode(file.mode));
+    add(fields, [...path, "files", file.path, "owner"], file.owner);
+  }
+}
+
+function mountWords(mount: Mount): string {
+  if (mount.kind === "tmpfs")
+    return mount.sizeBytes === 0 ? "tmpfs" : `tmpfs of ${exactBytes(mount.sizeBytes)}`;
+  const source =
+    mount.kind === "bind"
+      ? mount.source
+      : `${mount.subpath === undefined ? "" : `${mount.subpath} of `}volume ${mount.volume}`;
+  const propagation =
+    mount.kind === "bind" && mount.propagation !== undefined ? `, ${mount.propagation}` : "";
+  return `${source}${mount.readOnly ? ", read-only" : ""}${propagation}`;
+}
+
+/** Lists are one value each: their order means something, or is sorted. */
+function add(
+  fields: Map<string, FieldText>,
+  path: readonly PathKey[],
+  value: Written | undefined,
+  isPrivate = false,
+): void {
+  if (value === undefined) return;
+  const set = (text: string): void =>
+    void fields.set(formatPath(path), { text, isPrivate: isPrivate || withoutHashes(text, "") !== text });
+  if (typeof value === "string") set(value);
+  else if (isList(value)) {
+    if (value.length > 0) set(JSON.stringify(value));
+  } else
+    for (const [key, member] of Object.entries(value))
+      add(fields, [...path, key], member, privateMaps.has(path.at(-1)));
+}
+
+function isList(value: Written): value is readonly Written[] {
+  return Array.isArray(value);
+}

@@ -1,0 +1,57 @@
+/** Templates made at random, of which only what fits together is kept. */
+import type { ContainerTemplate, ReplicaTemplate } from "../model/spec.ts";
+import { scaleConflict, type Scale } from "../model/scale.ts";
+import { conflictsOf } from "./conflicts.ts";
+
+/** Takes away what does not fit, until all does: the last of a list that has a conflict. */
+export function withoutConflicts(generated: ReplicaTemplate): ReplicaTemplate {
+  let clean = generated;
+  for (;;) {
+    const conflict = conflictsOf(clean, (list, index) => [list, index])[0];
+    if (conflict === undefined) return clean;
+    const [list, index, field, item] = conflict.path;
+    if (list === "dns") {
+      const { resolvers: _resolvers, ...others } = clean;
+      clean = others;
+      continue;
+    }
+    if (list === "sharedMemory" || list === "sysctls") {
+      const { sharedMemoryBytes: _bytes, sysctls: _sysctls, ...others } = clean;
+      clean = others;
+      continue;
+    }
+    if (list !== "containers" && list !== "initContainers") throw new Error(conflict.message);
+    const containers = clean[list].map((one, at): ContainerTemplate => {
+      if (at !== index) return one;
+      if (field === "name") return { ...one, name: `${one.name}${list === "containers" ? "c" : "i"}${at}` };
+      if (field === "userNamespace") return { ...one, userNamespace: false };
+      if (field === "capabilities") return { ...one, capabilities: { add: [], drop: [] } };
+      if (field === "resources") {
+        const { reservedCpuMillis: _cpu, reservedMemoryBytes: _memory, ...resources } = one.resources;
+        return { ...one, resources };
+      }
+      if (field === "probes") return { ...one, probes: {} };
+      if (field === "preStop" || field === "init" || field === "sidecar") {
+        const { preStop: _stop, sidecar: _sidecar, init: _init, ...others } = one;
+        return others;
+      }
+      if (field === "devices") {
+        const { devices: _devices, ...others } = one;
+        return others;
+      }
+      if (field === "ports" || field === "mounts" || field === "files")
+        return { ...one, [field]: one[field].filter((_, position) => position !== item) };
+      throw new Error(`${conflict.path.join(".")}: ${conflict.message}`);
+    });
+    clean = { ...clean, [list]: containers };
+  }
+}
+
+/** Where it fits. A manifest with `scale` has no number but 0. */
+export function withScale<Spec extends Parameters<typeof scaleConflict>[0] & { readonly replicas: number }>(
+  spec: Spec,
+  scale: Scale | undefined,
+): Spec {
+  if (scale === undefined || scaleConflict({ ...spec, scale }) !== undefined) return spec;
+  return { ...spec, scale, replicas: spec.replicas % 4 === 0 ? 0 : scale.min };
+}

@@ -1,0 +1,194 @@
+/** A spec as somebody would write it: a manifest in YAML that says what is not so anyway. */
+import * as v from "valibot";
+import { namespaceDefault } from "../model/declaration.ts";
+import type { DeploymentSpec, Mount } from "../model/spec.ts";
+import { mainContainerName } from "../model/template.ts";
+import { tmpfsSource } from "./container-values.ts";
+import { deploymentSchema } from "./schemas/deployment-schema.ts";
+import { hasOnlyMain } from "./differences.ts";
+import { exactBytes } from "./quantity.ts";
+import { everyField, manualOfSpec } from "./manual.ts";
+import { writtenMount } from "./schemas/mount-schema.ts";
+import { writtenSpec } from "./tables/spec-fields.ts";
+import type { Written } from "./schemas/text-schemas.ts";
+import { yamlText } from "./yaml-text.ts";
+
+export type Fields = { readonly [key: string]: Written | undefined };
+
+/** Fields in the order of the reference; `parseManifests` makes the same spec of it. */
+export function shortManifest(spec: DeploymentSpec): Fields {
+  const long = withoutAbsent(withShortMounts(writtenSpec(spec), spec));
+  const short = withoutDefaults(long, "", defaultsOf(least));
+  const {
+    name,
+    namespace,
+    replicas,
+    scale,
+    hosts,
+    aliases,
+    allow,
+    private: isPrivate,
+    application,
+    after,
+    update,
+    place,
+    job,
+    labels,
+    initContainers,
+    containers,
+    ...rest
+  } = short;
+  const [main, second] = mapsIn(containers);
+  const isAlone = main?.["name"] === mainContainerName && second === undefined;
+  const listed = { initContainers, containers: isAlone ? [unnamed(main)] : containers };
+  const what = isAlone && hasOnlyMain(spec) ? unnamed(main) : listed;
+  return withoutAbsent({
+    name,
+    namespace,
+    replicas,
+    scale,
+    hosts,
+    aliases,
+    allow,
+    private: isPrivate,
+    application,
+    after,
+    update,
+    place,
+    labels,
+    ...what,
+    ...rest,
+    job,
+  });
+}
+
+const bare = { name: "a", image: "a" };
+const full = {
+  ...bare,
+  mounts: [{ volume: "a", target: "/a" }],
+  files: [{ path: "/b", content: "a" }],
+};
+
+/** What must be given, with and without each map that has fields to leave out. */
+const least: readonly Fields[] = [
+  { name: "a", containers: [bare] },
+  { name: "a", containers: [bare], initContainers: [{ ...bare, name: "b" }] },
+  {
+    name: "a",
+    containers: [
+      {
+        ...full,
+        probes: {
+          startup: { http: { port: "1" } },
+          readiness: { grpc: { port: "1" } },
+          liveness: { tcp: "1" },
+        },
+      },
+    ],
+  },
+];
+
+/** By the names of a field and the one around it: what holds when it is left out, as JSON. */
+type Defaults = ReadonlyMap<string, string>;
+
+function defaultsOf(manifests: readonly Fields[]): Defaults {
+  const defaults = new Map<string, string>();
+  const add = (value: Written, given: Written | undefined, around: string): void => {
+    if (isList(value)) value.forEach((item, at) => add(item, isList(given) ? given[at] : undefined, around));
+    else if (isMap(value))
+      for (const [key, member] of Object.entries(withoutAbsent(value))) {
+        const inGiven = isMap(given) ? given[key] : undefined;
+        if (inGiven === undefined) defaults.set(`${around}.${key}`, JSON.stringify(member));
+        if (member !== undefined) add(member, inGiven, key);
+      }
+  };
+  const schema = deploymentSchema(namespaceDefault);
+  for (const manifest of manifests) add(writtenSpec(v.parse(schema, manifest)), manifest, "");
+  return defaults;
+}
+
+/** Keys in these are names that a user chose. */
+const namedMaps: ReadonlySet<string> = new Set([
+  "programs",
+  "requestHeaders",
+  "after",
+  "env",
+  "labels",
+  "headers",
+]);
+
+function withoutDefaults(fields: Fields, around: string, defaults: Defaults): Fields {
+  if (namedMaps.has(around)) return fields;
+  const inside = (value: Written, key: string): Written => {
+    if (isList(value)) return value.map((item) => inside(item, key));
+    return isMap(value) ? withoutDefaults(value, key, defaults) : value;
+  };
+  return Object.fromEntries(
+    Object.entries(fields).flatMap(([key, value]) =>
+      value === undefined || JSON.stringify(value) === defaults.get(`${around}.${key}`)
+        ? []
+        : [[key, inside(value, key)]],
+    ),
+  );
+}
+
+/** Fields of which other programs expect a number, or true or false. */
+const countedFields: ReadonlySet<string> = new Set(
+  everyField(manualOfSpec())
+    .filter(({ type }) => /^(whole number|true or false|port|amount of)/i.test(type))
+    .map(({ name }) => name),
+);
+
+export function manifestText(manifest: Fields): string {
+  return yamlText(manifest, (key, around) => !namedMaps.has(around) && countedFields.has(key));
+}
+
+function withShortMounts(fields: Fields, { template }: DeploymentSpec): Fields {
+  const short = (list: "containers" | "initContainers"): readonly Written[] =>
+    template[list].map((container, index) => {
+      const written = mapsIn(fields[list])[index] ?? {};
+      return { ...written, mounts: container.mounts.map(shortMount) };
+    });
+  return { ...fields, initContainers: short("initContainers"), containers: short("containers") };
+}
+
+/** Its short form where that can say it. */
+function shortMount(mount: Mount): Written {
+  const { target } = mount;
+  const isLong =
+    mount.kind === "volume"
+      ? (mount.cache ?? mount.perReplica ?? mount.shared ?? mount.subpath) !== undefined
+      : mount.kind === "bind" && mount.propagation !== undefined;
+  if (isLong || target.includes(":") || (mount.kind === "bind" && mount.source.includes(":")))
+    return writtenMount(mount);
+  if (mount.kind === "tmpfs")
+    return `${tmpfsSource}:${target}${mount.sizeBytes === 0 ? "" : `:${exactBytes(mount.sizeBytes)}`}`;
+  return `${mount.kind === "bind" ? mount.source : mount.volume}:${target}${mount.readOnly ? ":ro" : ""}`;
+}
+
+function unnamed({ name: _name, ...container }: Fields): Fields {
+  return container;
+}
+
+/** Whoever reads it takes a key without a value for one that is not known there. */
+function withoutAbsent(fields: Fields): Fields {
+  const present = (value: Written): Written => {
+    if (isList(value)) return value.map(present);
+    return isMap(value) ? withoutAbsent(value) : value;
+  };
+  return Object.fromEntries(
+    Object.entries(fields).flatMap(([key, value]) => (value === undefined ? [] : [[key, present(value)]])),
+  );
+}
+
+function mapsIn(list: Written | undefined): readonly Fields[] {
+  return isList(list) ? list.filter((item): item is Fields => isMap(item)) : [];
+}
+
+function isList(value: Written | undefined): value is readonly Written[] {
+  return Array.isArray(value);
+}
+
+function isMap(value: Written | undefined): value is Fields {
+  return typeof value === "object" && !Array.isArray(value);
+}

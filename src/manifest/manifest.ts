@@ -1,0 +1,52 @@
+/** A document of a manifest to the spec of a deployment, and the faults of files to one problem. */
+import { refused, type Outcome } from "../model/outcome.ts";
+import type { FilePlace, Problem } from "../model/problem.ts";
+import type { DeploymentSpec } from "../model/spec.ts";
+import { deploymentSchema } from "./schemas/deployment-schema.ts";
+import { checkWhole } from "./faults.ts";
+import { mended } from "./mended.ts";
+import { specBytesMax } from "./fields.ts";
+import type { Fault, SourceDocument } from "./source.ts";
+
+/** Faults that a problem lists before it only counts them. */
+const faultsShownMax = 50;
+
+/** `namespace` is that of a deployment that names none. */
+export function specOf(
+  document: SourceDocument,
+  namespace: string,
+): Outcome<DeploymentSpec, readonly Fault[]> {
+  const spec = checkWhole(deploymentSchema(namespace), document, mended);
+  if (spec.ok && Buffer.byteLength(JSON.stringify(spec.value)) > specBytesMax)
+    return refused([
+      { ...document.place([], "value"), message: `the spec is larger than ${specBytesMax / 1024} KiB` },
+    ]);
+  return spec;
+}
+
+/** `web.yaml:3:5`. */
+export function formatPlace(place: FilePlace): string {
+  return [place.file ?? "-", place.line, place.column].filter((part) => part !== undefined).join(":");
+}
+
+export function manifestProblem(
+  faults: readonly Fault[],
+  next = "correct the places named above; muster explain describes every field",
+): Problem {
+  const files = [...new Set(faults.map((fault) => fault.file).filter((file) => file !== undefined))];
+  const where = files.length === 1 ? ` in ${files[0] ?? ""}` : "";
+  const count = faults.length === 1 ? "1 error" : `${faults.length} errors`;
+  const shown = faults.length > faultsShownMax ? `, the first ${faultsShownMax} of them below` : "";
+  return {
+    code: "invalid-spec",
+    message: `${count}${where}${shown}; nothing was changed`,
+    places: faults.toSorted(byPlace).slice(0, faultsShownMax),
+    next,
+  };
+}
+
+/** By file name, line and column; faults of one place keep their order. */
+function byPlace(a: Fault, b: Fault): number {
+  if (a.file !== b.file) return (a.file ?? "") < (b.file ?? "") ? -1 : 1;
+  return (a.line ?? 0) - (b.line ?? 0) || (a.column ?? 0) - (b.column ?? 0);
+}

@@ -1,0 +1,74 @@
+/** Single values of a replica that have a grammar of their own; errors are phrases without a subject. */
+import { isIPv4, isIPv6 } from "node:net";
+import { ok, refused, type Outcome } from "../model/outcome.ts";
+import { nodeAsHost } from "../model/spec.ts";
+import { describe } from "./check.ts";
+import { deploymentLabelPattern, stopTimeoutMsMax } from "./fields.ts";
+import { parseSpan } from "./quantity.ts";
+import type { NamedTexts } from "./schemas/text-schemas.ts";
+
+/** Most characters of a name (RFC 1035, 2.3.4). */
+const hostLengthMax = 253;
+/** Wider than a host name: what is in use has underscores, too. */
+const hostPattern = /^[a-z0-9_](?:[a-z0-9_-]*[a-z0-9_])?(?:\.[a-z0-9_](?:[a-z0-9_-]*[a-z0-9_])?)*$/;
+
+/** `NAME:ADDRESS`, the same text for all ways to write it; an address may be in brackets, and `=` in place of the colon. */
+export function parseExtraHost(text: string): Outcome<string, string> {
+  const [, written = "", host = ""] = /^([^:=]+)[:=](.+)$/.exec(text) ?? [];
+  if (written === "") return refused("is not of the form NAME:ADDRESS, such as db.example.com:192.0.2.7");
+  const name = written.toLowerCase();
+  if (name.length > hostLengthMax || !hostPattern.test(name))
+    return refused("has a name that is none for a host");
+  const address = canonicalAddress(host);
+  return address === undefined
+    ? refused(`has an address that is neither one such as 192.0.2.7 or 2001:db8::7 nor ${nodeAsHost}`)
+    : ok(`${name}:${address}`);
+}
+
+function canonicalAddress(written: string): string | undefined {
+  const text = written.replace(/^\[(.*)\]$/, "$1");
+  if (text === nodeAsHost || isIPv4(text)) return text;
+  return isIPv6(text) && !text.includes("%") ? new URL(`http://[${text}]`).hostname.slice(1, -1) : undefined;
+}
+
+/** What an IPC namespace has for itself beside `fs.mqueue.` (ipc_namespaces(7)). */
+const ipcSettings: ReadonlySet<string> = new Set([
+  ...["kernel.msgmax", "kernel.msgmnb", "kernel.msgmni", "kernel.sem", "kernel.shmall", "kernel.shmmax"],
+  ...["kernel.shmmni", "kernel.shm_rmid_forced"],
+]);
+
+/** A value of the setting that is named, which has to be one of a replica's own. */
+export function parseSysctl(name: string, text: string): Outcome<string, string> {
+  if (!/^[a-z]+(?:\.[A-Za-z0-9_-]+)+$/.test(name))
+    return refused(`${describe(name)} is no setting of the kernel such as net.core.somaxconn`);
+  if (name === "kernel.hostname") return refused(`${name} is what hostname says`);
+  if (!/^(?:net|fs\.mqueue)\./.test(name) && !ipcSettings.has(name))
+    return refused(`${name} is the whole machine's, not a replica's: set it on the machines`);
+  const value = text.trim().replaceAll(/\s+/g, " ");
+  return value === "" ? refused(`${name} has no value`) : ok(value);
+}
+
+export const sysctlNames: NamedTexts = { what: "setting", pattern: /^/, parse: parseSysctl };
+
+/** `NAME=VALUE`. */
+export function parseSysctlLine(text: string): Outcome<readonly [string, string], string> {
+  const at = text.indexOf("=");
+  if (at < 0) return refused("is not of the form NAME=VALUE, such as net.core.somaxconn=1024");
+  const name = text.slice(0, at);
+  const value = parseSysctl(name, text.slice(at + 1));
+  return value.ok ? ok([name, value.value]) : refused(`does not fit: ${value.error}`);
+}
+
+/** `NAME=value`. */
+export function parseLabelLine(text: string): Outcome<readonly [string, string], string> {
+  const at = text.indexOf("=");
+  if (at < 0) return refused("is not of the form NAME=value");
+  return deploymentLabelPattern.test(text.slice(0, at))
+    ? ok([text.slice(0, at), text.slice(at + 1)])
+    : refused("has a name that is none for a label");
+}
+
+export function parseStopTimeout(text: string): Outcome<number, string> {
+  const span = parseSpan(text);
+  return span.ok && span.value > stopTimeoutMsMax ? refused("is longer than an hour") : span;
+}

@@ -1,0 +1,51 @@
+/** Capabilities as a manifest and flags write them. */
+import * as v from "valibot";
+import type { Capabilities } from "../../model/spec.ts";
+import { uniqueSorted } from "../canonical.ts";
+import { closedObject } from "../check.ts";
+import { parseCapabilityName } from "../container-values.ts";
+import type { Flag, Form } from "../tables/field.ts";
+import { field, listOf, parsedText } from "./text-schemas.ts";
+
+const capabilityList = listOf("a list of capabilities", parsedText("a capability", parseCapabilityName));
+const capabilitiesSchema = closedObject({
+  add: v.optional(
+    field(capabilityList, {
+      type: "list of capabilities",
+      meaning: "Given in addition, with or without `CAP_`; `ALL` means all.",
+      example: "[NET_ADMIN]",
+    }),
+    [],
+  ),
+  drop: v.optional(
+    field(capabilityList, {
+      type: "list of capabilities",
+      meaning: "Taken away, before any is added; `ALL` means all.",
+      example: "[ALL]",
+    }),
+    [],
+  ),
+});
+
+export const capabilitiesForm: Form<Capabilities> = {
+  schema: v.optional(capabilitiesSchema, {}),
+  write: ({ add, drop }) => ({ add, drop }),
+  canonical: ({ add, drop }) => ({ add: uniqueSorted(add), drop: uniqueSorted(drop) }),
+};
+
+export const capabilityFlags: readonly Flag[] = [
+  {
+    usage: "--cap-add <name>",
+    help: "capability to add",
+    member: "add",
+    repeats: "items",
+    check: parseCapabilityName,
+  },
+  {
+    usage: "--cap-drop <name>",
+    help: "capability to drop, or ALL",
+    member: "drop",
+    repeats: "items",
+    check: parseCapabilityName,
+  },
+];

@@ -1,0 +1,220 @@
+/**
+ * Muster's own manifest format, made of the rows in tables/. Scalars arrive as the text the user wrote (see source.ts), so each
+ * field says what its text has to be.
+ */
+import * as v from "valibot";
+import type { ContainerTemplate, ReplicaTemplate } from "../../model/spec.ts";
+import { containerDefaults, mainContainerName } from "../../model/template.ts";
+import { closedObject } from "../check.ts";
+import { conflictsOf, type Conflict } from "../conflicts.ts";
+import { containersMax, parseName } from "../fields.ts";
+import { hostConflicts } from "./hosts-schema.ts";
+import { jobConflicts, restartBesideJob, withRestartOfJob } from "./job-schema.ts";
+import { orderConflicts } from "../order.ts";
+import { placeConflict } from "../place.ts";
+import { containerFields } from "../tables/container-fields.ts";
+import { deploymentFields } from "../tables/deployment-fields.ts";
+import { entriesOf, readFields } from "../tables/field.ts";
+import { replicaFields } from "../tables/replica-fields.ts";
+import { canonicalSpec, containerRows, deploymentRows, replicaRows } from "../tables/spec-fields.ts";
+import { expected, field, issuePath, parsedText } from "./text-schemas.ts";
+import { orderConflict } from "./update-schema.ts";
+import { scaleConflict } from "../../model/scale.ts";
+import { hasNumberBesideScale } from "./scale-schema.ts";
+
+/** What stands at the top of every manifest. */
+export const topEntries = entriesOf([...deploymentRows, ...replicaRows]);
+export const containerEntries = entriesOf(containerRows);
+const initEntries = entriesOf(containerRows.filter(({ notOfInit }) => notOfInit === undefined));
+
+function containersOf<const Entries extends v.ObjectEntries>(entries: Entries) {
+  return v.pipe(
+    v.array(closedObject(entries), expected("a list of containers")),
+    v.maxLength(containersMax, `more than ${containersMax} items`),
+  );
+}
+
+/** Known fields that cannot be here, and why. */
+function refusedEntries(keys: readonly string[], why: (key: string) => string) {
+  return Object.fromEntries(
+    keys.map((key) => [key, v.optional(v.custom<never>(() => false, why(key)))] as const),
+  );
+}
+
+const containerName = parsedText("a name", parseName);
+const nameWords = { type: "name", meaning: "Unique among the containers of a replica.", example: "web" };
+const named = {
+  name: v.optional(field(containerName, { ...nameWords, absent: "`main` for a container that is alone" })),
+};
+
+/** What only a container that goes on running can have, told as such. */
+const notOfInit = refusedEntries(
+  Object.keys(containerEntries).filter((key) => !(key in initEntries)),
+  (key) => `an init container has no ${key}`,
+);
+
+export const longEntries = {
+  containers: field(
+    v.pipe(
+      containersOf({ ...named, ...containerEntries }),
+      v.minLength(1, "expected at least one container"),
+    ),
+    {
+      type: "list of containers",
+      meaning:
+        "The containers of a replica run on one node, and share network, host name and IPC. They start in this order and stop in the reverse. The fields of a single container may stand at the top instead.",
+      example: "[{name: web, image: nginx}, {name: log, image: tail}]",
+    },
+  ),
+  initContainers: v.optional(
+    field(
+      containersOf({
+        name: field(containerName, { ...nameWords, example: "init" }),
+        ...initEntries,
+        ...notOfInit,
+      }),
+      {
+        type: "list of containers",
+        meaning:
+          "Run one after another, each to a successful end, before any of `containers` starts. They have no ports, probes, hook and stop signal.",
+        example: "[{name: init, image: busybox, command: [sleep, 1]}]",
+      },
+    ),
+    [],
+  ),
+};
+
+type At = (list: "containers" | "initContainers", index: number) => Conflict["path"];
+
+type CheckedFields = Readonly<Record<string, unknown>>;
+
+/** What an init container cannot say is as a container has it by default. */
+function containerOf(name: string, fields: CheckedFields): ContainerTemplate {
+  return { ...containerDefaults, name, ...readFields(containerFields, fields) };
+}
+
+/** The same whichever way its containers are written. */
+function specOf(
+  fields: CheckedFields & { readonly initContainers: readonly { readonly name: string }[] },
+  containers: readonly ContainerTemplate[],
+) {
+  const initContainers = fields.initContainers.map((container) => containerOf(container.name, container));
+  const template: ReplicaTemplate = { ...readFields(replicaFields, fields), initContainers, containers };
+  return { ...readFields(deploymentFields, fields), template };
+}
+
+type AddIssue = (info: {
+  readonly message: string;
+  readonly path?: [v.IssuePathItem, ...v.IssuePathItem[]];
+}) => void;
+
+/** Names each conflict at its place in the document. */
+function addConflicts(spec: { readonly template: ReplicaTemplate }, at: At, addIssue: AddIssue): void {
+  for (const { path, message } of conflictsOf(spec.template, at)) {
+    const items = issuePath(spec, path);
+    addIssue({ message, ...(items === undefined ? {} : { path: items }) });
+  }
+}
+
+const shortSchema = v.pipe(
+  closedObject({ ...topEntries, ...containerEntries, initContainers: longEntries.initContainers }),
+  v.transform((fields) => specOf(fields, [containerOf(mainContainerName, fields)])),
+  v.rawCheck(({ dataset, addIssue }) => {
+    const at: At = (list, index) => (list === "initContainers" ? [list, index] : []);
+    if (dataset.typed) addConflicts(dataset.value, at, addIssue);
+  }),
+);
+
+/** Fields that belong into one of the containers once these are listed. */
+const misplaced = refusedEntries(
+  Object.keys(containerEntries),
+  () => "cannot stand beside containers: move it into the container that it is for",
+);
+
+const longSchema = v.pipe(
+  closedObject({ ...topEntries, ...longEntries, ...misplaced }),
+  v.rawTransform(({ dataset, addIssue }) => {
+    const fields = dataset.value;
+    const containers = fields.containers.map((container, index) => {
+      const isAlone = fields.containers.length === 1;
+      if (container.name === undefined && !isAlone) {
+        const path = issuePath(fields, ["containers", index, "name"]);
+        const message = "name is missing: a container that is not alone needs one";
+        addIssue({ message, ...(path === undefined ? {} : { path }) });
+      }
+      return containerOf(container.name ?? mainContainerName, container);
+    });
+    return specOf(fields, containers);
+  }),
+  v.rawCheck(({ dataset, addIssue }) => {
+    if (dataset.typed) addConflicts(dataset.value, (list, index) => [list, index], addIssue);
+  }),
+);
+
+function hasFields(input: unknown, ...names: readonly string[]): boolean {
+  return (
+    typeof input === "object" &&
+    input !== null &&
+    names.every((name) => Reflect.get(input, name) !== undefined)
+  );
+}
+
+function scaleCheck(written: unknown) {
+  return v.rawCheck<ReturnType<typeof specOf>>(({ dataset, addIssue }) => {
+    if (!dataset.typed) return;
+    const [name, message] = hasNumberBesideScale(written)
+      ? ["replicas", "cannot stand beside scale, by which the load decides the number: leave it out"]
+      : ["scale", scaleConflict(dataset.value)];
+    const path = issuePath(dataset.value, [name]);
+    if (message !== undefined) addIssue({ message, ...(path === undefined ? {} : { path }) });
+  });
+}
+
+/** Only what is written tells a restart policy from the default. */
+function jobCheck(written: unknown) {
+  return v.rawCheck<ReturnType<typeof specOf>>(({ dataset, addIssue }) => {
+    if (!dataset.typed) return;
+    const own = hasFields(written, "job", "restart")
+      ? [{ path: ["restart"], message: restartBesideJob }]
+      : [];
+    for (const { path, message } of [...own, ...jobConflicts(dataset.value)]) {
+      const items = issuePath(dataset.value, path);
+      addIssue({ message, ...(items === undefined ? {} : { path: items }) });
+    }
+  });
+}
+
+/** `namespace` is that of a deployment that names none. */
+export const deploymentSchema = (namespace: string) =>
+  v.pipe(
+    v.lazy((input: unknown) =>
+      v.pipe(hasFields(input, "containers") ? longSchema : shortSchema, scaleCheck(input), jobCheck(input)),
+    ),
+    v.rawCheck(({ dataset, addIssue }) => {
+      if (!dataset.typed) return;
+      const { after = {}, name, namespace: own = namespace, place, replicas } = dataset.value;
+      if (place?.everywhere === true && replicas > 1) {
+        const path = issuePath(dataset.value, ["replicas"]);
+        const message = "is a number, and there is one on each machine: leave it out";
+        addIssue({ message, ...(path === undefined ? {} : { path }) });
+      }
+      const unplaceable = place === undefined ? undefined : placeConflict(place, { namespace: own, name });
+      if (unplaceable !== undefined) {
+        const path = issuePath(dataset.value, ["place", "on"]);
+        addIssue({ message: unplaceable, ...(path === undefined ? {} : { path }) });
+      }
+      for (const conflict of orderConflicts(after, { namespace: own, name })) {
+        const path = issuePath(dataset.value, ["after", conflict.name]);
+        addIssue({ message: conflict.message, ...(path === undefined ? {} : { path }) });
+      }
+      for (const { path, message } of hostConflicts(dataset.value)) {
+        const items = issuePath(dataset.value, path);
+        addIssue({ message, ...(items === undefined ? {} : { path: items }) });
+      }
+      const conflict = orderConflict(dataset.value, dataset.value.template);
+      if (conflict === undefined) return;
+      const path = issuePath(dataset.value, ["update", "order"]);
+      addIssue({ message: conflict, ...(path === undefined ? {} : { path }) });
+    }),
+    v.transform((spec) => canonicalSpec({ namespace, ...withRestartOfJob(spec) })),
+  );

@@ -1,0 +1,206 @@
+/** The field `hosts`: short for `programs.entrance`, and in no spec. The entrance's own reader says what its items may be. */
+import * as v from "valibot";
+import { isList, isMap, itemOfText, parseHost } from "../../model/entrance/site-values.ts";
+import { entranceProgram, readSites, sitesMax, somePort, type SiteField } from "../../model/entrance/site.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { programsBytesMax, type Json, type Programs } from "../../model/programs.ts";
+import type { ReplicaTemplate } from "../../model/spec.ts";
+import { portsOf } from "../../model/template.ts";
+import { closedObject } from "../check.ts";
+import type { Conflict } from "../conflicts.ts";
+import { asWritten, programsBody, typed } from "./programs-schema.ts";
+import type { Form } from "../tables/field.ts";
+import { field, listOf, shortOrLong, textOf, type FieldWords, type Written } from "./text-schemas.ts";
+
+const words: Readonly<Record<SiteField, FieldWords>> = {
+  host: {
+    type: "host name",
+    meaning: "The name that visitors ask for. `*.example.org` stands for any one label in that place.",
+    example: "shop.example.org",
+  },
+  path: {
+    type: "path",
+    meaning:
+      "Only requests at or below this path, by whole segments; `/api*` also takes `/api.php`. The longest path wins.",
+    example: "/api",
+    absent: "all paths",
+  },
+  port: {
+    type: "port number",
+    meaning: "The port that the program listens on. It need not be among `ports`.",
+    example: "8080",
+    absent: "the only TCP port of `ports`, or else of the image's `EXPOSE`",
+  },
+  stripPath: {
+    type: "true or false",
+    meaning: "The replica gets the request without `path` at its beginning.",
+    example: "true",
+    absent: "false",
+  },
+  protocol: {
+    type: "http, h2c, https or tls",
+    meaning:
+      "What the replica speaks: `h2c` is HTTP/2 without TLS, as for gRPC. With `tls` the entrance passes connections on by their name, and the replica ends TLS itself.",
+    example: "h2c",
+    absent: "http",
+  },
+  sticky: {
+    type: "true or false",
+    meaning: "A cookie keeps each visitor with one replica.",
+    example: "true",
+    absent: "false",
+  },
+  maxBody: {
+    type: "size",
+    meaning: "A request that announces a larger body is refused.",
+    example: "10Mi",
+    absent: "no limit",
+  },
+  timeout: {
+    type: "span of time",
+    meaning: "How long the replica may be silent, 1s to 24h.",
+    example: "5m",
+    absent: "60s; 1h with `protocol: tls`",
+  },
+  headers: {
+    type: "map of texts",
+    meaning: "Headers that are set in each answer. An empty text takes a header away.",
+    example: "{X-Frame-Options: DENY}",
+  },
+  requestHeaders: {
+    type: "map of texts",
+    meaning: "The same for each request, on its way to the replica.",
+    example: "{X-Script-Name: /api}",
+  },
+  redirect: {
+    type: "true or false",
+    meaning: "Plain HTTP is sent on to HTTPS. With `false` both are served.",
+    example: "false",
+    absent: "true",
+  },
+  redirectTo: {
+    type: "address",
+    meaning: "Visitors are sent there for good, with their path and query, and reach no replica.",
+    example: "example.org",
+  },
+  users: {
+    type: "list of NAME:HASH",
+    meaning:
+      "Visitors need the password of one of these users. `muster entrance password NAME` makes a line. Viewers do not see the hashes.",
+    example: '["ann:$2b$05$TMmNJ6K16l58ms4YbxgA4Ojn2NUbzDC64HVtVlGQQXhxHwOvqL1uC"]',
+    absent: "no password",
+  },
+  addresses: {
+    type: "list of addresses and networks",
+    meaning: "Only visitors from there are let in.",
+    example: "[192.0.2.0/24]",
+    absent: "everybody",
+  },
+  rateLimit: {
+    type: "REQUESTS/SPAN",
+    meaning: "More requests from one address to one machine are refused.",
+    example: "100/s",
+    absent: "no limit",
+  },
+  listen: {
+    type: "port number",
+    meaning: "With `protocol: tls`: the entrance's port.",
+    example: "993",
+    absent: "443",
+  },
+  proxyProtocol: {
+    type: "v1 or v2",
+    meaning:
+      "Each connection to the replica begins with the visitor's address, by the PROXY protocol. `true` is `v2`.",
+    example: "v2",
+    absent: "none",
+  },
+};
+
+const entries = Object.fromEntries(
+  Object.entries(words).map(([name, said]) => {
+    const schema = field(v.unknown(), said);
+    return [name, name === "host" ? schema : v.optional(schema)];
+  }),
+);
+
+/** One writing for each name. */
+function itemOf(written: Json): Json {
+  const item = typeof written === "string" ? itemOfText(written.trim()) : written;
+  if (!isMap(item) || typeof item["host"] !== "string") return item;
+  const host = parseHost(item["host"].trim());
+  return host.ok ? { ...item, host: host.value } : item;
+}
+
+function writtenItem(item: Json): Written | undefined {
+  if (!isMap(item) || typeof item["host"] !== "string" || !Bun.deepEquals(itemOf(item), item))
+    return undefined;
+  if (Object.keys(item).some((key) => !Object.hasOwn(words, key))) return undefined;
+  const text = `${item["host"]}${typeof item["path"] === "string" ? item["path"] : ""}`;
+  const { host, ...others } = item;
+  return Bun.deepEquals(itemOfText(text), item) ? text : asWritten({ host, ...others });
+}
+
+export const hostsForm: Form<readonly Json[] | undefined> = {
+  schema: v.optional(
+    v.pipe(
+      listOf(
+        "a list such as [shop.example.org]",
+        shortOrLong(textOf("a name"), closedObject(entries)),
+        sitesMax,
+      ),
+      v.rawTransform(({ dataset, addIssue }) => {
+        // Bounds it, and puts its keys in order.
+        const checked = v.safeParse(programsBody, { [entranceProgram]: typed(dataset.value) });
+        const items = checked.success ? (checked.output[entranceProgram] ?? []) : [];
+        for (const { message } of checked.issues ?? []) addIssue({ message });
+        return isList(items) && items.length > 0 ? items.map(itemOf) : undefined;
+      }),
+    ),
+    [],
+  ),
+  write: (items) => items.flatMap((item) => [writtenItem(item) ?? []].flat()),
+};
+
+/** For a flag. The port is looked for later. */
+export function checkHost(text: string): Outcome<unknown, string> {
+  const [fault] = readSites([text], somePort).faults;
+  return fault === undefined ? ok(text) : refused(`is no NAME or NAME/PATH: ${fault.message}`);
+}
+
+interface WithHosts {
+  readonly hosts?: readonly Json[];
+  readonly programs?: Programs;
+}
+
+/** As a spec has them. */
+export function hostsInPrograms<Spec extends WithHosts>({ hosts, ...spec }: Spec): Omit<Spec, "hosts"> {
+  return hosts === undefined ? spec : { ...spec, programs: { ...spec.programs, [entranceProgram]: hosts } };
+}
+
+/** The other way round, where `hosts` says exactly the same. */
+export function hostsApart<Spec extends WithHosts>(spec: Spec): Spec {
+  const { [entranceProgram]: hosts = null, ...programs } = spec.programs ?? {};
+  if (!isList(hosts) || hosts.length === 0 || hosts.some((item) => writtenItem(item) === undefined))
+    return spec;
+  return { ...spec, hosts, programs: Object.keys(programs).length === 0 ? undefined : programs };
+}
+
+/** Of `hosts`, and of the long form. */
+export function hostConflicts(spec: WithHosts & { readonly template: ReplicaTemplate }): readonly Conflict[] {
+  const long = spec.programs?.[entranceProgram];
+  const settings = spec.hosts ?? long;
+  if (settings === undefined) return [];
+  if (spec.hosts !== undefined && long !== undefined)
+    return [{ path: ["hosts"], message: "is short for programs.entrance: say it in one of the two" }];
+  if (Buffer.byteLength(JSON.stringify(hostsInPrograms(spec).programs)) > programsBytesMax)
+    return [{ path: ["hosts"], message: `with programs larger than ${programsBytesMax / 1024} KiB as JSON` }];
+  // Without a TCP port, `apply` and `run` ask the image for one.
+  const ports = portsOf(spec.template).filter(({ protocol }) => protocol === "tcp");
+  return readSites(settings, ports.length === 0 ? somePort : ports).faults.map(({ at, message }) => ({
+    path: spec.hosts === undefined ? ["programs", "entrance", ...at] : ["hosts", ...at],
+    message: at.at(-1) === "users" ? `${message}; ${makesUser}` : message,
+  }));
+}
+
+export const makesUser = "muster entrance password NAME makes a line";

@@ -1,0 +1,187 @@
+/** How a manifest and flags write what a container may use, and how much of its output is kept. */
+import * as v from "valibot";
+import type { ContainerResources, LogLimits } from "../../model/spec.ts";
+import { pidsDefault } from "../../model/template.ts";
+import { closedObject } from "../check.ts";
+import { parsePids, parseUlimit } from "../container-values.ts";
+import { logFilesMax, parseLogFiles } from "../fields.ts";
+import { exactBytes, formatCpu, logBytesMin, parseCpu, parseLogBytes, parseMemory } from "../quantity.ts";
+import type { Flag, Form } from "../tables/field.ts";
+import { field, parsedText, type NamedTexts } from "./text-schemas.ts";
+
+const resourcesSchema = v.pipe(
+  closedObject({
+    cpu: v.optional(
+      field(parsedText("an amount of CPU such as 500m", parseCpu), {
+        type: "amount of CPU",
+        meaning: "The limit in cores, also reserved unless `cpuReservation` is set. 0 sets no limit.",
+        example: "500m",
+      }),
+      "0",
+    ),
+    cpuReservation: v.optional(
+      field(parsedText("an amount of CPU such as 100m", parseCpu), {
+        type: "amount of CPU",
+        meaning:
+          "Cores to reserve on the node, at most `cpu` where that is a limit (Kubernetes: requests). Containers share scarce cores in this proportion. 0 reserves nothing.",
+        example: "100m",
+        absent: "as much as `cpu`",
+      }),
+    ),
+    memory: v.optional(
+      field(parsedText("an amount of memory such as 64Mi", parseMemory), {
+        type: "amount of memory",
+        meaning:
+          "The limit in bytes, also reserved unless `memoryReservation` is set. 0 sets no limit; else at least 1Mi.",
+        example: "64Mi",
+      }),
+      "0",
+    ),
+    memoryReservation: v.optional(
+      field(parsedText("an amount of memory such as 32Mi", parseMemory), {
+        type: "amount of memory",
+        meaning:
+          "Bytes to reserve on the node, at most `memory` where that is a limit (Kubernetes: requests). 0 reserves nothing; else at least 1Mi.",
+        example: "32Mi",
+        absent: "as much as `memory`",
+      }),
+    ),
+    pids: v.optional(
+      field(parsedText("a whole number", parsePids), {
+        type: "whole number",
+        meaning: "Most processes and threads at a time.",
+        example: "100",
+      }),
+      "4096",
+    ),
+    disk: v.optional(
+      field(parsedText("an amount of bytes such as 1Gi", parseMemory), {
+        type: "amount of bytes",
+        meaning:
+          "Most bytes in the container's own layer and its logs together (Kubernetes: ephemeral-storage). 0 sets no limit; else at least 1Mi.",
+        example: "1Gi",
+      }),
+      "0",
+    ),
+  }),
+  v.transform(({ cpu, cpuReservation, memory, memoryReservation, pids, disk }) => ({
+    cpuMillis: cpu,
+    memoryBytes: memory,
+    pids,
+    ephemeralBytes: disk,
+    ...(cpuReservation === undefined ? {} : { reservedCpuMillis: cpuReservation }),
+    ...(memoryReservation === undefined ? {} : { reservedMemoryBytes: memoryReservation }),
+  })),
+);
+
+export const resourcesForm: Form<ContainerResources> = {
+  schema: v.optional(resourcesSchema, {}),
+  write: ({ cpuMillis, reservedCpuMillis, memoryBytes, reservedMemoryBytes, pids, ephemeralBytes }) => ({
+    cpu: formatCpu(cpuMillis),
+    cpuReservation: reservedCpuMillis === undefined ? undefined : formatCpu(reservedCpuMillis),
+    memory: exactBytes(memoryBytes),
+    memoryReservation: reservedMemoryBytes === undefined ? undefined : exactBytes(reservedMemoryBytes),
+    pids: `${pids}`,
+    disk: exactBytes(ephemeralBytes),
+  }),
+  canonical: canonicalResources,
+};
+
+/** Who says twice the same number has said one. */
+function canonicalResources({
+  reservedCpuMillis,
+  reservedMemoryBytes,
+  ...limits
+}: ContainerResources): ContainerResources {
+  return {
+    ...limits,
+    ...(reservedCpuMillis === undefined || reservedCpuMillis === limits.cpuMillis
+      ? {}
+      : { reservedCpuMillis }),
+    ...(reservedMemoryBytes === undefined || reservedMemoryBytes === limits.memoryBytes
+      ? {}
+      : { reservedMemoryBytes }),
+  };
+}
+
+const useCpu = "--cpu, an amount such as 500m";
+
+export const resourceFlags: readonly Flag[] = [
+  {
+    usage: "--cpu <amount>",
+    help: "most CPU that it gets, and what is reserved, such as 500m",
+    member: "cpu",
+    check: parseCpu,
+    others: {
+      "-c": useCpu,
+      "--cpus": useCpu,
+      "--cpu-shares": useCpu,
+      "--cpu-period": useCpu,
+      "--cpu-quota": useCpu,
+    },
+  },
+  {
+    usage: "--cpu-reservation <amount>",
+    help: "CPU to reserve, such as 100m (default: as much as --cpu)",
+    member: "cpuReservation",
+    check: parseCpu,
+  },
+  {
+    usage: "--memory <amount>",
+    help: "most memory that it gets, and what is reserved, such as 64Mi",
+    member: "memory",
+    check: parseMemory,
+    others: { "-m": "--memory, an amount such as 512Mi" },
+  },
+  {
+    usage: "--memory-reservation <amount>",
+    help: "memory to reserve, such as 32Mi (default: as much as --memory)",
+    member: "memoryReservation",
+    check: parseMemory,
+  },
+  {
+    usage: "--disk <amount>",
+    help: "most bytes of its own layer and logs, such as 1Gi",
+    member: "disk",
+    check: parseMemory,
+    others: { "--storage-opt": "--disk, an amount such as 1Gi" },
+  },
+  {
+    usage: "--pids <number>",
+    help: "most processes at a time",
+    member: "pids",
+    check: parsePids,
+    default: `${pidsDefault}`,
+    others: { "--pids-limit": "--pids" },
+  },
+];
+
+const logsSchema = v.pipe(
+  closedObject({
+    size: v.optional(
+      field(parsedText("an amount of bytes such as 10Mi", parseLogBytes), {
+        type: "amount of bytes",
+        meaning: `How large a file may grow before the next one is begun; at least ${exactBytes(logBytesMin)}.`,
+        example: "1Mi",
+      }),
+      "10Mi",
+    ),
+    files: v.optional(
+      field(parsedText("a whole number", parseLogFiles), {
+        type: "whole number",
+        meaning: `How many files are kept, the one written to included; ${logFilesMax} at most.`,
+        example: "5",
+      }),
+      "3",
+    ),
+  }),
+  v.transform(({ size, files }) => ({ fileBytes: size, files })),
+);
+
+export const logsForm: Form<LogLimits> = {
+  schema: v.optional(logsSchema, {}),
+  write: ({ fileBytes, files }) => ({ size: exactBytes(fileBytes), files: `${files}` }),
+};
+
+/** Which names there are, the parser says. */
+export const ulimitNames: NamedTexts = { what: "limit", pattern: /^/, parse: parseUlimit };

@@ -1,0 +1,49 @@
+/** `oneOff`: how a manifest writes it, and what cannot stand beside it. */
+import * as v from "valibot";
+import type { OneOff, ReplicaTemplate } from "../../model/spec.ts";
+import { closedObject } from "../check.ts";
+import type { Conflict } from "../conflicts.ts";
+import { parseName, parseReplicas } from "../fields.ts";
+import type { Form } from "../tables/field.ts";
+import { field, parsedText } from "./text-schemas.ts";
+
+const oneOffSchema = closedObject({
+  from: v.exactOptional(
+    field(parsedText("a name", parseName), {
+      type: "name",
+      meaning:
+        "The run counts as this deployment of its namespace: `allow` lets the run in, and the run mounts the deployment's own volumes. A secret file without content is that of the deployment.",
+      example: "wiki",
+    }),
+  ),
+  replica: v.exactOptional(
+    field(parsedText("a whole number", parseReplicas), {
+      type: "whole number",
+      meaning: "The run mounts the data of this replica of `from`.",
+      example: "1",
+      absent: "0",
+    }),
+  ),
+});
+
+export const oneOffForm: Form<OneOff | undefined> = {
+  schema: v.optional(oneOffSchema),
+  write: ({ from, replica }) => ({ from, replica: replica?.toString() }),
+  canonical: ({ replica = 0, ...rest }) => (replica === 0 ? rest : { ...rest, replica }),
+};
+
+export function oneOffConflicts({
+  oneOff,
+  restart,
+  containers,
+  initContainers,
+}: ReplicaTemplate): readonly Conflict[] {
+  if (oneOff === undefined) return [];
+  return [
+    restart !== "never" && "runs once: add restart: never",
+    containers.length + initContainers.length > 1 && "has one container, and no init containers",
+    oneOff.from === undefined &&
+      oneOff.replica !== undefined &&
+      "names a replica: say of which deployment, by from",
+  ].flatMap((message) => (message === false ? [] : { path: ["oneOff"], message }));
+}

@@ -1,0 +1,84 @@
+/** `dns`: how a manifest and flags say whom a replica asks for names. */
+import * as v from "valibot";
+import type { Resolvers } from "../../model/spec.ts";
+import { closedObject } from "../check.ts";
+import { parseDomain, parseResolver, parseResolverOption } from "../resolver-values.ts";
+import type { Flag, Form } from "../tables/field.ts";
+import { field, listOf, parsedText } from "./text-schemas.ts";
+
+/** MAXNS of resolv.conf(5). */
+export const serversMax = 3;
+
+const resolversSchema = v.pipe(
+  closedObject({
+    servers: v.optional(
+      field(listOf("a list such as [192.0.2.53]", parsedText("an address", parseResolver), serversMax), {
+        type: "list of IPv4 or IPv6 addresses",
+        meaning: "The DNS servers for names outside the fleet, asked in this order; three at most.",
+        example: "[192.0.2.53]",
+        absent: "the machine's",
+      }),
+      [],
+    ),
+    search: v.optional(
+      field(listOf("a list such as [example.com]", parsedText("a domain", parseDomain)), {
+        type: "list of domains",
+        meaning: "Search domains for short names, tried after the fleet's. `.` alone means none.",
+        example: "[example.com]",
+        absent: "the machine's",
+      }),
+      [],
+    ),
+    options: v.optional(
+      field(listOf("a list such as [ndots:2]", parsedText("an option", parseResolverOption)), {
+        type: "list of options",
+        meaning: "The options of resolv.conf(5).",
+        example: '["ndots:2", "timeout:1"]',
+        absent: "the machine's",
+      }),
+      [],
+    ),
+  }),
+  v.transform(({ servers, search, options }) => canonicalResolvers({ servers, domains: search, options })),
+);
+
+export const resolversForm: Form<Resolvers | undefined> = {
+  schema: v.optional(resolversSchema),
+  write: ({ servers, domains, options }) => ({ servers, search: domains, options }),
+  canonical: canonicalResolvers,
+};
+
+/** Their order is that in which they are asked. */
+function canonicalResolvers({ servers = [], domains = [], options = [] }: Resolvers): Resolvers | undefined {
+  if (servers.length + domains.length + options.length === 0) return undefined;
+  return {
+    ...(servers.length === 0 ? {} : { servers }),
+    ...(domains.length === 0 ? {} : { domains }),
+    ...(options.length === 0 ? {} : { options }),
+  };
+}
+
+export const resolverFlags: readonly Flag[] = [
+  {
+    usage: "--dns <address>",
+    help: "who is asked for names outside",
+    member: "servers",
+    repeats: "items",
+    translate: parseResolver,
+  },
+  {
+    usage: "--dns-search <domain>",
+    help: "where short names are looked for, after the fleet's",
+    member: "search",
+    repeats: "items",
+    check: parseDomain,
+  },
+  {
+    usage: "--dns-option <option>",
+    help: "of resolv.conf, such as ndots:2",
+    member: "options",
+    repeats: "items",
+    check: parseResolverOption,
+    others: { "--dns-opt": "--dns-option" },
+  },
+];

@@ -1,0 +1,83 @@
+/** `scale`: the number of replicas follows the load, as a manifest and flags write it. */
+import * as v from "valibot";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { cpuPercentMax, type Scale } from "../../model/scale.ts";
+import { closedObject } from "../check.ts";
+import { parseReplicas } from "../fields.ts";
+import type { Flag, Form } from "../tables/field.ts";
+import { field, parsedText } from "./text-schemas.ts";
+
+function parseBound(text: string): Outcome<number, string> {
+  const bound = parseReplicas(text);
+  return bound.ok && bound.value === 0
+    ? refused("is less than 1: without a replica no load is measured, and none would start again")
+    : bound;
+}
+
+/** The sign is required: 0.6 or 600m could mean an amount of CPU. */
+function parsePercent(text: string): Outcome<number, string> {
+  const percent = Number(/^(\d{1,4})%$/.exec(text)?.[1]);
+  return percent >= 1 && percent <= cpuPercentMax
+    ? ok(percent)
+    : refused(`is not a whole percentage from 1% to ${cpuPercentMax}%, such as 60%`);
+}
+
+const bound = parsedText("a whole number", parseBound);
+
+const scaleFields = closedObject({
+  min: v.optional(
+    field(bound, { type: "whole number", meaning: "The fewest replicas, at least 1.", example: "2" }),
+    "1",
+  ),
+  max: field(bound, {
+    type: "whole number",
+    meaning: "The most replicas. A quota counts this number.",
+    example: "10",
+  }),
+  cpu: field(parsedText("a percentage such as 60%", parsePercent), {
+    type: "percentage",
+    meaning:
+      "The wanted mean of the ready replicas over a minute, as a share of the CPU that a replica reserves.",
+    example: "60%",
+  }),
+});
+
+export const scaleForm: Form<Scale | undefined> = {
+  schema: v.optional(
+    v.pipe(
+      scaleFields,
+      v.transform(({ min, max, cpu }): Scale => ({ min, max, cpuPercent: cpu })),
+    ),
+  ),
+  write: ({ min, max, cpuPercent }) => ({ min: `${min}`, max: `${max}`, cpu: `${cpuPercent}%` }),
+};
+
+export const scaleFlags: readonly Flag[] = [
+  {
+    usage: "--scale-min <number>",
+    help: "the fewest replicas, where their number follows the load (default: 1)",
+    member: "min",
+    check: parseBound,
+    conflicts: "replicas",
+  },
+  {
+    usage: "--scale-max <number>",
+    help: "the most replicas, where their number follows the load",
+    member: "max",
+    check: parseBound,
+    conflicts: "replicas",
+  },
+  {
+    usage: "--scale-cpu <percentage>",
+    help: "how much of its reserved CPU a replica shall use on average, such as 60%",
+    member: "cpu",
+    check: parsePercent,
+    conflicts: "replicas",
+  },
+];
+
+/** Of a manifest as it is written, for the schema fills in a number. 0 says that it is stopped. */
+export function hasNumberBesideScale(manifest: unknown): boolean {
+  const given = v.safeParse(v.object({ scale: v.object({}), replicas: v.string() }), manifest);
+  return given.success && Number(given.output.replicas) !== 0;
+}

@@ -1,0 +1,35 @@
+/** Variables of a container as a manifest writes them: texts, and names of configs. */
+import * as v from "valibot";
+import { configNamePattern, configNameWords } from "../../model/config.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import type { ContainerTemplate } from "../../model/spec.ts";
+import { sortedByKey } from "../canonical.ts";
+import type { Form } from "../tables/field.ts";
+import { namedValues, parsedText, variableNames } from "./text-schemas.ts";
+
+export function parseConfigName(text: string): Outcome<string, string> {
+  return configNamePattern.test(text) ? ok(text) : refused(`expected ${configNameWords}`);
+}
+
+export const configName = parsedText("the name of a config or secret", parseConfigName);
+
+const fromSchema = v.strictObject({ from: v.string() });
+
+function parseFrom(value: unknown): Outcome<{ from: string }, string> | undefined {
+  if (typeof value !== "object" || Array.isArray(value)) return undefined;
+  if (!v.is(fromSchema, value)) return refused("expected text or {from: NAME}, found another map");
+  const name = parseConfigName(value.from);
+  return name.ok ? ok({ from: name.value }) : name;
+}
+
+export const variablesForm: Form<ContainerTemplate["env"]> = {
+  schema: v.optional(namedValues(variableNames, parseFrom), {}),
+  write: (env) =>
+    Object.fromEntries(
+      Object.entries(env).map(([name, value]) => [
+        name,
+        typeof value === "string" ? value : { from: value.from },
+      ]),
+    ),
+  canonical: sortedByKey,
+};

@@ -1,0 +1,490 @@
+/** What holds for every spec there can be: all of its forms say the same, and each of them is understood. */
+import { apiScopes } from "../model/rights/program.ts";
+import { describe, expect, test } from "bun:test";
+import fc from "fast-check";
+import * as v from "valibot";
+import { capabilityNames } from "../model/container/capability.ts";
+import { configNamePattern } from "../model/config.ts";
+import { milestones } from "../model/order.ts";
+import type { Place } from "../model/place.ts";
+import { cpuPercentMax, followsLoad } from "../model/scale.ts";
+import { rounds } from "../../test/rounds.ts";
+import type { Probe, ProbeAction } from "../model/container/probe.ts";
+import { sealedPrefix, toldContent, withFiles } from "../model/container/secret-file.ts";
+import { signalNames } from "../model/container/signal.ts";
+import {
+  anyPort,
+  deploymentName,
+  networkModes,
+  ofMachine,
+  type ContainerTemplate,
+  type FileSpec,
+  type DeploymentSpec,
+  type Mount,
+  type PortSpec,
+  type ReplicaTemplate,
+} from "../model/spec.ts";
+import type { UpdatePolicy } from "../model/update.ts";
+import { decode, encode } from "../wire/codec.ts";
+import { templateHashOf } from "../wire/digest.ts";
+import { specSchema as peerSpecSchema } from "../wire/nouns.ts";
+import { templateSchema } from "../wire/template.ts";
+import { specSchema } from "../server/bodies.ts";
+import { differences } from "./differences.ts";
+import { withoutConflicts, withScale } from "./fitting-bench.ts";
+import type { Json } from "../model/programs.ts";
+import { hostConflicts } from "./schemas/hosts-schema.ts";
+import { settings, text } from "./texts-bench.ts";
+import { manifestText, shortManifest } from "./manifest-text.ts";
+import { deploymentsIn } from "../model/declaration.ts";
+import { parseManifests } from "../applying/manifests.ts";
+import { prerequisitesOf } from "./order.ts";
+import { exactBytes, formatSpan, formatCpu, parseCpu, parseMemory, parseSpan } from "./quantity.ts";
+import { canonicalSpec, canonicalTemplate, writtenSpec } from "./tables/spec-fields.ts";
+import { otherWriting } from "./other-writing-bench.ts";
+
+const name = fc.stringMatching(/^[a-z0-9][a-z0-9-]{0,8}[a-z0-9]$/).filter((text) => text !== "tmpfs");
+const port = fc.integer({ min: 1, max: 65_535 });
+const spanMs = fc.oneof(
+  fc.integer({ min: 1, max: 3_600_000 }),
+  fc.constantFrom(1_000, 60_000, 3_600_000, 90_000, 500),
+);
+const bytes = fc.oneof(
+  fc.constant(0),
+  fc.integer({ min: 2 ** 20, max: 2 ** 40 }),
+  fc.integer({ min: 1, max: 4_096 }).map((mebibytes) => mebibytes * 2 ** 20),
+);
+const path = fc
+  .array(fc.stringMatching(/^[a-z0-9_.@ -]{1,6}$/), { minLength: 1, maxLength: 3 })
+  .map((parts) => parts.filter((part) => part !== "." && part !== ".."))
+  .filter((parts) => parts.length > 0 && parts[0] !== "proc")
+  .map((parts) => `/${parts.join("/")}`);
+const names = (pattern: RegExp) =>
+  fc.dictionary(
+    fc.stringMatching(pattern).filter((key) => !["__proto__", "constructor", "prototype"].includes(key)),
+    text,
+    { maxKeys: 4, noNullPrototype: true },
+  );
+
+const action: fc.Arbitrary<ProbeAction> = fc.oneof(
+  fc.record({ kind: fc.constant("exec" as const), command: fc.array(text, { minLength: 1, maxLength: 3 }) }),
+  fc.record({
+    kind: fc.constant("http" as const),
+    port,
+    path: fc.stringMatching(/^\/[!-~]{0,8}$/),
+    scheme: fc.constantFrom("http" as const, "https" as const),
+    headers: names(/^[A-Za-z-]{1,8}$/).map((headers) =>
+      Object.fromEntries(
+        Object.entries(headers).map(([key, value]) => [key, value.replaceAll(/[\r\n]/g, "")]),
+      ),
+    ),
+  }),
+  fc.record({ kind: fc.constant("tcp" as const), port }),
+  fc.record({ kind: fc.constant("grpc" as const), port, service: text }),
+);
+
+const probe = (most: number): fc.Arbitrary<Probe> =>
+  fc
+    .record({
+      action,
+      initialDelayMs: fc.oneof(fc.constant(0), spanMs),
+      periodMs: spanMs,
+      timeoutMs: spanMs,
+      successThreshold: fc.integer({ min: 1, max: most }),
+      failureThreshold: fc.integer({ min: 1, max: 1_000 }),
+    })
+    .map((one) => ({ ...one, timeoutMs: Math.min(one.timeoutMs, one.periodMs) }));
+
+const portSpec: fc.Arbitrary<PortSpec> = fc
+  .record(
+    {
+      container: port,
+      published: fc.oneof(port, fc.constant(anyPort)),
+      local: fc.constant(true as const),
+      address: fc.constantFrom("192.0.2.7", "127.0.0.5", "2001:db8::7"),
+      direct: fc.constant(true as const),
+      protocol: fc.constantFrom("tcp" as const, "udp" as const),
+    },
+    { requiredKeys: ["container", "protocol"] },
+  )
+  .map(({ local, address, direct, ...plain }) => {
+    const rest =
+      direct === undefined || (plain.published ?? anyPort) === anyPort ? plain : { ...plain, direct };
+    if (rest.published === undefined) return rest;
+    if (local === true) return { ...rest, local };
+    return address === undefined || rest.published === anyPort ? rest : { ...rest, address };
+  });
+
+const volume = { kind: fc.constant("volume" as const), volume: name, target: path, readOnly: fc.boolean() };
+const mount: fc.Arbitrary<Mount> = fc.oneof(
+  fc.record({ ...volume, shared: fc.constant(true as const) }),
+  fc.record(
+    {
+      ...volume,
+      cache: fc.constant(true as const),
+      perReplica: fc.constant(true as const),
+      subpath: fc.constantFrom("a", "media/clips"),
+    },
+    { requiredKeys: ["kind", "volume", "target", "readOnly"] },
+  ),
+  fc.record(
+    {
+      kind: fc.constant("bind" as const),
+      source: path,
+      target: path,
+      readOnly: fc.boolean(),
+      propagation: fc.constant("slave" as const),
+    },
+    { requiredKeys: ["kind", "source", "target", "readOnly"] },
+  ),
+  fc.record({ kind: fc.constant("tmpfs" as const), target: path, sizeBytes: bytes }),
+);
+
+/** Also names that YAML would take for something else than a text. */
+const from = fc.oneof(
+  fc.stringMatching(configNamePattern),
+  fc.constantFrom("null", "true", "1.10", "0x1F", "1e3"),
+);
+const program = fc.array(text, { maxLength: 3 });
+const initFields = {
+  name,
+  image: fc.constantFrom("nginx", "nginx:1.27", "127.0.0.1:5000/team/app:1.2"),
+  pull: fc.constantFrom("missing" as const, "always" as const, "never" as const),
+  env: fc
+    .tuple(names(/^[A-Za-z_][A-Za-z0-9_]{0,6}$/), fc.option(from, { freq: 2 }))
+    .map(([texts, one]): ContainerTemplate["env"] =>
+      one === null ? texts : { ...texts, PW: { from: one } },
+    ),
+  resources: fc.record(
+    {
+      cpuMillis: fc.integer({ min: 0, max: 100_000 }),
+      memoryBytes: bytes,
+      pids: fc.integer({ min: 1, max: 4_194_304 }),
+      ephemeralBytes: bytes,
+      reservedCpuMillis: fc.integer({ min: 0, max: 100_000 }),
+      reservedMemoryBytes: bytes,
+    },
+    { requiredKeys: ["cpuMillis", "memoryBytes", "pids", "ephemeralBytes"] },
+  ),
+  capabilities: fc
+    .shuffledSubarray([...capabilityNames, "ALL"], { maxLength: 4 })
+    .map((some) => ({ add: some.slice(0, 2), drop: some.slice(2) })),
+  readOnlyRoot: fc.boolean(),
+  allowNewPrivileges: fc.boolean(),
+  userNamespace: fc.boolean(),
+  mounts: fc.array(mount, { maxLength: 3 }),
+  files: fc.array(
+    fc
+      .record(
+        {
+          path,
+          content: text,
+          mode: fc.integer({ min: 0, max: 0o7777 }),
+          owner: fc.constantFrom("0", "app:web"),
+        },
+        { requiredKeys: ["path", "content", "mode"] },
+      )
+      .chain((file): fc.Arbitrary<FileSpec> =>
+        from.chain((from) =>
+          fc.constantFrom<FileSpec>(
+            file,
+            { ...file, content: sealedPrefix + "a".repeat(128), secret: true },
+            { ...file, content: "/u0A", binary: true },
+            { path: file.path, mode: file.mode, secret: true },
+            { path: file.path, mode: file.mode, from },
+            { path: file.path, mode: file.mode, from, reload: "SIGHUP" },
+          ),
+        ),
+      ),
+    { maxLength: 2 },
+  ),
+  logs: fc.record({
+    fileBytes: fc.integer({ min: 65_536, max: 2 ** 40 }),
+    files: fc.integer({ min: 1, max: 100 }),
+  }),
+};
+const initOptional = {
+  entrypoint: program,
+  command: program,
+  workingDirectory: path,
+  user: fc.constantFrom("0", "1000:1000", "app:web"),
+  init: fc.constant(true as const),
+  privileged: fc.constant(true as const),
+  allSystemCalls: fc.constant(true as const),
+  groups: fc.constantFrom(["44"], ["44", "video"]),
+  devices: fc.constantFrom(["/dev/fuse"], ["/dev/sdb:/dev/disk:r", "/dev/tty1:rw"]),
+  ulimits: fc.dictionary(
+    fc.constantFrom("nofile", "memlock", "core"),
+    fc.constantFrom("0:0", "1024:2048", "7:unlimited", "unlimited:unlimited"),
+    { minKeys: 1, noNullPrototype: true },
+  ),
+};
+const emptyProbes: ContainerTemplate["probes"] = {};
+const init: fc.Arbitrary<ContainerTemplate> = fc.record(
+  { ...initFields, ...initOptional, ports: fc.constant([]), probes: fc.constant(emptyProbes) },
+  {
+    requiredKeys: [
+      "name",
+      "image",
+      "pull",
+      "env",
+      "resources",
+      "capabilities",
+      "readOnlyRoot",
+      "allowNewPrivileges",
+      "userNamespace",
+      "mounts",
+      "files",
+      "logs",
+      "ports",
+      "probes",
+    ],
+  },
+);
+const container: fc.Arbitrary<ContainerTemplate> = fc
+  .tuple(
+    init,
+    fc.array(portSpec, { maxLength: 3 }),
+    fc.oneof(
+      fc.record({ startup: probe(1), readiness: probe(9), liveness: probe(1) }, { requiredKeys: [] }),
+      fc.record({ startup: probe(1), asksImage: fc.constant(true as const) }, { requiredKeys: [] }),
+    ),
+    fc.record(
+      {
+        preStop: action.filter((one) => one.kind === "exec" || one.kind === "http"),
+        stopSignal: fc.constantFrom(...signalNames, "SIGRTMIN+3"),
+        sidecar: fc.constant(true as const),
+        stdin: fc.constant(true as const),
+        terminal: fc.constant(true as const),
+      },
+      { requiredKeys: [] },
+    ),
+  )
+  .map(([fields, ports, probes, stop]) => ({ ...fields, ports, probes, ...stop }));
+
+const template: fc.Arbitrary<ReplicaTemplate> = fc
+  .record(
+    {
+      labels: names(/^[a-z0-9]([a-z0-9./-]{0,6}[a-z0-9])?$/),
+      initContainers: fc.array(init, { maxLength: 2 }),
+      containers: fc.oneof(
+        container.map((only) => [{ ...only, name: "main" }]),
+        fc.array(container, { minLength: 1, maxLength: 3 }),
+      ),
+      restart: fc.constantFrom("always" as const, "on-failure" as const, "never" as const),
+      restartLimit: fc.integer({ min: 1, max: 1_000 }),
+      stopTimeoutMs: spanMs,
+      runtime: fc.constantFrom("runc", "/usr/bin/crun"),
+      hostname: fc.constantFrom("web", "web.example.com"),
+      extraHosts: fc.array(fc.constantFrom("db:192.0.2.7", "db:::1", "my_db.example.com:host-gateway"), {
+        minLength: 1,
+        maxLength: 3,
+      }),
+      sysctls: fc.constantFrom<Readonly<Record<string, string>>[]>(
+        { "net.core.somaxconn": "1024" },
+        { "net.ipv4.ip_local_port_range": "1024 65000", "net.ipv4.tcp_syncookies": "0" },
+      ),
+      sharedMemoryBytes: fc.integer({ min: 4_096, max: 2 ** 40 }),
+      networkMode: fc.constantFrom(...networkModes),
+      resolvers: fc.record(
+        {
+          servers: fc.constantFrom(["192.0.2.53"], ["2001:db8::53", "192.0.2.53"]),
+          domains: fc.constantFrom(["."], ["example.com", "my_lab"]),
+          options: fc.constantFrom(["rotate"], ["ndots:2", "timeout:1"]),
+        },
+        { requiredKeys: [], noNullPrototype: true },
+      ),
+      ...{ pid: fc.constant(ofMachine), ipc: fc.constant(ofMachine), api: fc.constantFrom(...apiScopes) },
+    },
+    { requiredKeys: ["labels", "initContainers", "containers", "restart", "stopTimeoutMs"] },
+  )
+  .map(withoutConflicts)
+  .map(canonicalTemplate);
+
+const caller = fc.tuple(name, fc.oneof(name, fc.constant("*"))).map((parts) => parts.join("/"));
+
+const fullName = fc.tuple(name, name).map((parts) => parts.join("/"));
+const milestone = fc.constantFrom(...milestones);
+
+const spec: fc.Arbitrary<DeploymentSpec> = fc
+  .record(
+    {
+      namespace: name,
+      name,
+      replicas: fc.integer({ min: 0, max: 10_000 }),
+      template,
+      allow: fc.array(caller, { maxLength: 3 }),
+      isPrivate: fc.boolean(),
+      aliases: fc.array(fc.constantFrom("my_db", "db", "db.example.com"), { maxLength: 3 }),
+      application: name,
+      update: fc.constantFrom<UpdatePolicy[]>(
+        { parallel: 3, watchMs: 90_000, order: "stop-first" },
+        { readyWithinMs: 500, onFailure: "pause" },
+      ),
+      place: fc.constantFrom<Place[]>({ on: ["runs!=a/b"] }, { prefer: ["b", "a"], priority: "low" }),
+      guarantee: fc.constant("exclusive" as const),
+      programs: fc.dictionary(fullName, settings, { minKeys: 1, maxKeys: 2, noNullPrototype: true }),
+      hosts: fc.subarray<Json>(
+        [
+          { host: "a.org", port: 80 },
+          { host: "*.a.org", path: "/api*", port: 81, sticky: true, headers: { Server: "", "X-N": 0 } },
+          { host: "www.a.org", redirectTo: "a.org" },
+          { host: "a.org", listen: 993, port: 993, protocol: "tls" },
+        ],
+        { minLength: 1 },
+      ),
+      range: fc
+        .tuple(fc.integer({ min: 1, max: 5_000 }), fc.nat(5_000), fc.integer({ min: 1, max: cpuPercentMax }))
+        .map(([min, more, cpuPercent]) => ({ min, max: min + more, cpuPercent })),
+      others: fc.dictionary(fc.oneof(name, fullName), milestone, { maxKeys: 3 }),
+    },
+    {
+      requiredKeys: ["namespace", "name", "replicas", "template", "allow", "isPrivate", "aliases", "others"],
+    },
+  )
+  .map(({ allow, isPrivate, aliases, others, range: scale, ...fixed }) => {
+    const rest = withScale(fixed, scale);
+    const { after: { [deploymentName(rest)]: _own, ...after } = {} } = prerequisitesOf(
+      others,
+      rest.namespace,
+    );
+    return canonicalSpec({ ...rest, allow, aliases, after, ...(isPrivate ? { private: true } : {}) });
+  });
+
+function parsedOne(manifest: string): DeploymentSpec {
+  const parsed = parseManifests([{ file: "in.json", text: manifest }], "default");
+  if (!parsed.ok) throw new Error(JSON.stringify([parsed.error.places, manifest]));
+  const [only] = deploymentsIn(parsed.value);
+  if (only === undefined) throw new Error("nothing was parsed");
+  return only;
+}
+
+const runs = { numRuns: rounds(50, 1_000) };
+
+describe("every spec", () => {
+  test("comes back from a manifest, a request's body, the wire and its bytes as it was", () => {
+    fc.assert(
+      fc.property(spec, (one) => {
+        expect(parsedOne(JSON.stringify(writtenSpec(one)))).toEqual(one);
+        const body: unknown = JSON.parse(JSON.stringify(one));
+        expect<unknown>(v.parse(specSchema, body)).toEqual(one);
+        expect<unknown>(v.parse(peerSpecSchema, decode(encode(one)))).toEqual(one);
+        expect<unknown>(v.parse(templateSchema, one.template)).toEqual(one.template);
+        expect<unknown>(v.parse(templateSchema, decode(encode(one.template)))).toEqual(one.template);
+      }),
+      runs,
+    );
+  });
+
+  test("comes back from the shortest manifest that says it", () => {
+    fc.assert(
+      fc.property(spec, (one) => {
+        expect(parsedOne(manifestText(shortManifest(one)))).toEqual(one);
+      }),
+      { numRuns: Math.ceil(runs.numRuns / 2) },
+    );
+  });
+
+  test("has no difference to itself, and one to each other", () => {
+    fc.assert(
+      fc.property(spec, spec, (one, other) => {
+        expect(differences(one, one)).toEqual([]);
+        const renamed = { ...other, namespace: one.namespace, name: one.name };
+        const isSame =
+          templateHashOf(one.template) === templateHashOf(renamed.template) &&
+          one.replicas === renamed.replicas;
+        expect(differences(one, renamed).length > 0).toBe(!isSame);
+      }),
+      runs,
+    );
+  });
+});
+
+/** No manifest that is written has a secret that is not sealed. */
+function asTold(one: DeploymentSpec): DeploymentSpec {
+  const template = withFiles(one.template, (file) => {
+    const { content: _content, ...rest } = file;
+    const content = toldContent(file);
+    return content === undefined ? rest : { ...rest, content };
+  });
+  return { ...one, template, ...(followsLoad(one) ? { replicas: one.scale.min } : {}) };
+}
+
+/** A copy with one value, wherever it stands, replaced. */
+function replacedAt(value: unknown, at: { left: number }, other: unknown): unknown {
+  at.left -= 1;
+  if (at.left === 0) return other;
+  if (Array.isArray(value)) return value.map((item) => replacedAt(item, at, other));
+  if (typeof value !== "object" || value === null) return value;
+  return Object.fromEntries(
+    Object.entries(value).map(([key, member]) => [key, replacedAt(member, at, other)]),
+  );
+}
+
+test("what the API takes, peers and manifests take; what it does not, it refuses with a place", () => {
+  const strange = fc.oneof(
+    fc.constantFrom(
+      0,
+      -1,
+      1.5,
+      2 ** 53,
+      "",
+      "..",
+      "/",
+      "/../x",
+      "ALL",
+      "tmpfs",
+      "SIGTERM",
+      "x".repeat(70_000),
+    ),
+    fc.constantFrom(true, false, null, [], {}, [[]], ["a"], { kind: "exec", command: [] }, "\0", "\ud800"),
+    fc.string({ unit: "binary", maxLength: 20 }),
+    fc.integer(),
+    name,
+  );
+  let taken = 0;
+  fc.assert(
+    fc.property(spec, fc.integer({ min: 1, max: 120 }), strange, (one, left, other) => {
+      const body: unknown = replacedAt(JSON.parse(JSON.stringify(one)), { left }, other);
+      const parsed = v.safeParse(specSchema, body);
+      if (!parsed.success) {
+        for (const issue of parsed.issues) expect(issue.message).not.toBe("");
+        return;
+      }
+      taken += 1;
+      const received = decode(encode(parsed.output.template));
+      expect<unknown>(v.parse(templateSchema, received)).toEqual(parsed.output.template);
+      // The agent does not look into what the entrance is told, and manifests do.
+      if (hostConflicts(parsed.output).length > 0) return;
+      expect(parsedOne(JSON.stringify(writtenSpec(parsed.output)))).toEqual(asTold(parsed.output));
+    }),
+    { numRuns: 4 * runs.numRuns },
+  );
+  expect(taken).toBeGreaterThan(0);
+});
+
+test("the same meaning in another writing is the same spec, and has the same hash", () => {
+  fc.assert(
+    fc.property(spec, fc.infiniteStream(fc.boolean()), (one, stream) => {
+      const coins = (): boolean => stream.next().value === true;
+      const other = parsedOne(JSON.stringify(otherWriting(one, coins)));
+      expect(other).toEqual(one);
+      expect(templateHashOf(other.template)).toBe(templateHashOf(one.template));
+    }),
+    runs,
+  );
+});
+
+test("an amount that is written exactly is read as it was", () => {
+  fc.assert(
+    fc.property(fc.integer({ min: 2 ** 20, max: Number.MAX_SAFE_INTEGER }), (count) => {
+      expect(parseMemory(exactBytes(count))).toEqual({ ok: true, value: count });
+    }),
+  );
+  fc.assert(
+    fc.property(fc.integer({ min: 0, max: 999_999_999 }), (count) => {
+      expect(parseSpan(formatSpan(count))).toEqual({ ok: true, value: count });
+      expect(parseCpu(formatCpu(count))).toEqual({ ok: true, value: count });
+    }),
+  );
+});

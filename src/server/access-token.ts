@@ -1,0 +1,46 @@
+/** The secret that a request by TCP carries: such a port has no owner and no mode, as the socket's file has. */
+import { timingSafeEqual } from "node:crypto";
+import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { rootCaller } from "../model/rights/caller.ts";
+import { ProblemError } from "../model/problem.ts";
+import type { WhoCalls } from "./requests.ts";
+
+const tokenPattern = /^[\w-]{43}$/;
+
+/** What the file holds, for its owner alone; made when there is none, or none that is whole. */
+export function accessToken(path: string): string {
+  const known = readToken(path);
+  if (known !== undefined) return known;
+  const token = Buffer.from(crypto.getRandomValues(new Uint8Array(32))).toString("base64url");
+  const aside = `${path}.new`;
+  rmSync(aside, { force: true });
+  writeFileSync(aside, `${token}\n`, { mode: 0o600, flag: "wx" });
+  renameSync(aside, path);
+  return token;
+}
+
+function readToken(path: string): string | undefined {
+  try {
+    const text = readFileSync(path, "utf8").trim();
+    return tokenPattern.test(text) ? text : undefined;
+  } catch (error) {
+    if (error instanceof Error && "code" in error && error.code === "ENOENT") return undefined;
+    throw error;
+  }
+}
+
+/** A request with `Authorization: Bearer TOKEN` is root's, and all others are refused. */
+export function holderOf(token: string): WhoCalls {
+  const digest = (text: string): Buffer => new Bun.CryptoHasher("sha256").update(text).digest();
+  const wanted = digest(token);
+  return (request) => {
+    // The scheme's name may be written in any case (RFC 9110, section 11.1).
+    const shown = /^bearer +(\S+)$/i.exec(request.headers.get("authorization") ?? "")?.[1] ?? "";
+    if (timingSafeEqual(digest(shown), wanted)) return rootCaller;
+    throw new ProblemError({
+      code: "unauthorized",
+      message: "by TCP the API answers only who shows its token",
+      next: "send the header Authorization: Bearer TOKEN; the file api-token in the agent's data directory holds it",
+    });
+  };
+}

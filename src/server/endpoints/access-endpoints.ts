@@ -1,0 +1,49 @@
+/** Who may do what. */
+import * as v from "valibot";
+import { roles } from "../../model/rights/caller.ts";
+import { tokenTtlMsMax, tokenTtlMsMin } from "../../model/rights/token.ts";
+import { closedObject } from "../../manifest/check.ts";
+import { choice, expected } from "../../manifest/schemas/text-schemas.ts";
+import { nameSchema } from "../bodies.ts";
+import { text, whole } from "../body-values.ts";
+import { body, endpoint, json, nothing, query } from "../endpoint.ts";
+import { valueOf } from "../requests.ts";
+
+export const accessEndpoints = [
+  endpoint({
+    method: "GET",
+    path: "/v1/access",
+    needs: "operate",
+    summary: "The people who have access, and those from whom it was taken back",
+    takes: nothing,
+    answer: json("access"),
+    handle: async ({ api }) => ({ access: await api.access.list(), takenBack: api.access.takenBack() }),
+  }),
+  endpoint({
+    method: "POST",
+    path: "/v1/access",
+    needs: "operate",
+    summary:
+      "Gives a person, or the holder of a token, a role in place of the former one; without namespaces, for all of them",
+    takes: body(
+      closedObject({
+        name: text,
+        role: choice(roles),
+        namespaces: v.exactOptional(v.array(nameSchema, expected('a list such as ["shop"]'))),
+        token: v.exactOptional(v.boolean(expected("true or false"))),
+        ttlMs: v.exactOptional(whole(tokenTtlMsMin, tokenTtlMsMax)),
+      }),
+    ),
+    answer: json("accessChange", { status: 201 }),
+    handle: async ({ api, caller, given }) => valueOf(await api.access.add(given, { by: caller.name })),
+  }),
+  endpoint({
+    method: "DELETE",
+    path: "/v1/access",
+    needs: "operate",
+    summary: "Takes back all access of a person",
+    takes: query(closedObject({ name: text })),
+    answer: json("accessChange"),
+    handle: async ({ api, given }) => valueOf(await api.access.remove(given.name)),
+  }),
+] as const;

@@ -1,0 +1,125 @@
+/** Configs and secrets. Their names are not those of deployments, so they stand in the query or the body. */
+import * as v from "valibot";
+import type { ConfigKind } from "../../model/config.ts";
+import { configNameSchema } from "../../wire/template.ts";
+import { closedObject } from "../../manifest/check.ts";
+import { whole } from "../body-values.ts";
+import { body, endpoint, json, nothing, query } from "../endpoint.ts";
+import { writeOptions } from "../idempotent.ts";
+import { valueOf } from "../requests.ts";
+
+const named = { name: configNameSchema };
+const discarding = { discardUnnamed: v.exactOptional(v.boolean("expected true or false")) };
+const setBody = closedObject({
+  ...named,
+  ...discarding,
+  // Its own message: the usual one quotes what it has found.
+  content: v.string("expected text"),
+  binary: v.exactOptional(
+    v.pipe(v.literal(true, "expected true"), v.description("The content is in base64.")),
+  ),
+  again: v.exactOptional(v.boolean("expected true or false")),
+});
+const undoBody = closedObject({
+  ...named,
+  ...discarding,
+  to: v.exactOptional(whole(1, Number.MAX_SAFE_INTEGER)),
+});
+const contentQuery = closedObject({
+  ...named,
+  version: v.exactOptional(v.pipe(v.string(), v.regex(/^[1-9]\d{0,8}$/, "expected the number of a version"))),
+});
+
+function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
+  const path = `/v1/${kind}s/:namespace` as const;
+  return [
+    endpoint({
+      method: "GET",
+      path,
+      needs: "look",
+      summary: `The ${kind}s of a namespace, with the deployments that use them; no contents`,
+      takes: nothing,
+      answer: json("configs"),
+      handle: async ({ api, namespace }) => valueOf(await api.configs.list(kind, namespace)),
+    }),
+    endpoint({
+      method: "PUT",
+      path,
+      needs: "change",
+      summary: `A new version of a ${kind}, which comes out to the deployments that use it`,
+      takes: body(setBody),
+      answer: json("configWrite"),
+      async handle({
+        api,
+        namespace,
+        given: { name, again = false, discardUnnamed = false, ...content },
+        caller,
+        headers,
+        isGivenUp,
+      }) {
+        const options = writeOptions({ caller, headers, isGivenUp });
+        return valueOf(
+          await api.configs.set(
+            { kind, namespace, name },
+            { ...content, again },
+            { ...options, discardUnnamed },
+          ),
+        );
+      },
+    }),
+    endpoint({
+      method: "DELETE",
+      path,
+      needs: "change",
+      summary: `Removes a ${kind} that no deployment uses, with all its versions`,
+      takes: query(closedObject(named)),
+      answer: json("empty"),
+      async handle({ api, namespace, given: { name } }) {
+        valueOf(await api.configs.remove({ kind, namespace, name }));
+        return {};
+      },
+    }),
+    endpoint({
+      method: "GET",
+      path: `${path}/history` as const,
+      needs: "look",
+      summary: `The versions of a ${kind} that are kept, the newest first; no contents`,
+      takes: query(closedObject(named)),
+      answer: json("configHistory"),
+      handle: async ({ api, namespace, given: { name } }) =>
+        valueOf(await api.configs.history({ kind, namespace, name })),
+    }),
+    endpoint({
+      method: "POST",
+      path: `${path}/undo` as const,
+      needs: "change",
+      summary: `A new version of a ${kind} with the content of an earlier one`,
+      takes: body(undoBody),
+      answer: json("configWrite"),
+      handle: async ({ api, namespace, given: { name, to, ...discard }, caller, headers, isGivenUp }) =>
+        valueOf(
+          await api.configs.undo({ kind, namespace, name }, to, {
+            ...writeOptions({ caller, headers, isGivenUp }),
+            ...discard,
+          }),
+        ),
+    }),
+  ] as const;
+}
+
+export const configEndpoints = [
+  ...endpointsOf("secret"),
+  ...endpointsOf("config"),
+  endpoint({
+    method: "GET",
+    path: "/v1/configs/:namespace/content",
+    needs: "reveal",
+    summary: "The content of a config",
+    takes: query(contentQuery),
+    answer: json("configContent"),
+    handle: async ({ api, namespace, given: { name, version } }) =>
+      valueOf(
+        await api.configs.content({ namespace, name }, version === undefined ? undefined : Number(version)),
+      ),
+  }),
+] as const;

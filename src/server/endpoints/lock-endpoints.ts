@@ -1,0 +1,63 @@
+/** Locks of a store. */
+import * as v from "valibot";
+import { lockHolderPattern, lockNamePattern, lockNameWords } from "../../model/lock.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { closedObject } from "../../manifest/check.ts";
+import { expected } from "../../manifest/schemas/text-schemas.ts";
+import { queryFlag } from "../bodies.ts";
+import { endpoint, json, lines, query } from "../endpoint.ts";
+import { valueOf } from "../requests.ts";
+
+const path = "/v1/stores/:namespace/:name/locks/:lock";
+const fence = v.pipe(
+  v.string(),
+  v.regex(/^\d{1,16}$/, expected("a fence")),
+  v.transform(Number),
+  v.safeInteger(),
+);
+const holder = v.pipe(v.string(), v.regex(lockHolderPattern, expected("the holder of a line")));
+
+export const lockEndpoints = [
+  endpoint({
+    method: "GET",
+    path,
+    needs: "change",
+    summary: "Wait for a lock, and hold it for as long as the answer is read",
+    takes: query(closedObject({ keep: v.exactOptional(queryFlag), confirm: v.exactOptional(queryFlag) })),
+    answer: lines("lockLine"),
+    async handle({ api, key, params, given, caller, signal }) {
+      const { keep = false, confirm = false } = given;
+      const request = { lock: lockOf(params), by: caller.name, keep, confirm, signal };
+      return valueOf(await api.stores.lock(key, request));
+    },
+  }),
+  endpoint({
+    method: "POST",
+    path,
+    needs: "change",
+    summary: "Confirm that the holder of a lock still runs",
+    takes: query(closedObject({ holder })),
+    answer: json("lockConfirmed"),
+    handle: async ({ api, key, params, given }) =>
+      valueOf(await api.stores.confirmLock(key, lockOf(params), given.holder)),
+  }),
+  endpoint({
+    method: "DELETE",
+    path,
+    needs: "change",
+    summary: "Hand over the lock that is held with this fence",
+    takes: query(closedObject({ fence })),
+    answer: json("unlocked"),
+    handle: async ({ api, key, params, given }) =>
+      valueOf(await api.stores.unlock(key, { lock: lockOf(params), fence: given.fence })),
+  }),
+] as const;
+
+function lockOf({ lock = "" }: Readonly<Record<string, string>>): string {
+  if (lockNamePattern.test(lock)) return lock;
+  throw new ProblemError({
+    code: "invalid-request",
+    message: `${JSON.stringify(lock.slice(0, 200))} names no lock`,
+    next: `a name has ${lockNameWords}`,
+  });
+}

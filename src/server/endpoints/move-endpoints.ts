@@ -1,0 +1,72 @@
+/** Data that moves between machines. A move goes on without its caller, who asks how far it is. */
+import * as v from "valibot";
+import { byField } from "../../model/event.ts";
+import { rootCaller, type Caller } from "../../model/rights/caller.ts";
+import { replicasMax } from "../../model/spec.ts";
+import { nameSchema, nodeText } from "../bodies.ts";
+import { closedObject } from "../../manifest/check.ts";
+import { whole } from "../body-values.ts";
+import { body, endpoint, json, query } from "../endpoint.ts";
+import { valueOf } from "../requests.ts";
+
+const nodeId = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/, "expected a node's id"));
+
+const moveBody = v.pipe(
+  closedObject({
+    namespace: nameSchema,
+    name: v.exactOptional(nameSchema),
+    replica: v.exactOptional(whole(0, 2 * replicasMax)),
+    volume: v.exactOptional(nameSchema),
+    from: v.exactOptional(nodeId),
+    to: v.exactOptional(nodeText),
+    withinMs: v.exactOptional(whole(1, Number.MAX_SAFE_INTEGER)),
+    discardUnnamed: v.exactOptional(v.boolean("expected true or false")),
+  }),
+  v.check(
+    ({ name, volume }) => (name === undefined) !== (volume === undefined),
+    "expected either name or volume",
+  ),
+  v.check(
+    ({ name, replica }) => name !== undefined || replica === undefined,
+    "expected replica only beside name",
+  ),
+);
+
+function askerOf({ name }: Caller): { readonly by?: string } {
+  return byField(name === rootCaller.name ? undefined : name);
+}
+
+export const moveEndpoints = [
+  endpoint({
+    method: "POST",
+    path: "/v1/volumes/moves",
+    needs: "change",
+    summary: "Begins to move a deployment's data, or a shared volume, to another machine",
+    takes: body(moveBody),
+    answer: json("move"),
+    handle: async ({ api, caller, given }) => valueOf(await api.moves.begin(given, askerOf(caller))),
+  }),
+  endpoint({
+    method: "GET",
+    path: "/v1/volumes/moves",
+    needs: "look",
+    summary: "Moves that go on, and the last ones that are over",
+    takes: query(closedObject({ from: v.exactOptional(nodeId) })),
+    answer: json("moves"),
+    handle: ({ api, given }) => api.moves.list(given.from),
+  }),
+  endpoint({
+    method: "DELETE",
+    path: "/v1/volumes/moves",
+    needs: "change",
+    summary: "Gives up a move that is not decided yet",
+    takes: query(
+      closedObject({
+        from: nodeId,
+        id: v.pipe(v.string(), v.regex(/^[0-9a-f]{16}$/, "expected a move's id")),
+      }),
+    ),
+    answer: json("move"),
+    handle: async ({ api, caller, given }) => valueOf(await api.moves.cancel(given, askerOf(caller))),
+  }),
+] as const;

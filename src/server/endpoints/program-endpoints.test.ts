@@ -1,0 +1,84 @@
+import { afterAll, expect, test } from "bun:test";
+import { personAt } from "../../../test/callers.ts";
+import { createMemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
+import { problemTtlMs } from "../../model/reported-problems.ts";
+import { rootCaller } from "../../model/rights/caller.ts";
+import { programCaller } from "../../model/rights/program.ts";
+
+const node = await createMemoryNode();
+const root = personAt(node, rootCaller);
+const viewer = personAt(node, { name: "ann", role: "viewer", namespaces: ["default"] });
+const program = personAt(node, programCaller({ deployment: "default/web", replica: 0, api: "self" }));
+afterAll(async () => {
+  await Promise.all([root, viewer, program].map((person) => person.close()));
+  await node.close();
+});
+
+const manifest = "name: web\nimage: web\n---\nname: other\nimage: web";
+
+test("ps and inspect show a program's problems as plain text, and apply --wait still succeeds", async () => {
+  await root.muster("apply -f - --wait", manifest);
+  const problems = [
+    { id: "mail", message: "mail is\nrefused\u001b[31m\u0007", next: "renew the key" },
+    { id: "queue", message: "the queue is full" },
+  ];
+  expect(await program.client.reportProblems({ problems, ttlMs: problemTtlMs.max })).toEqual({
+    isShown: true,
+  });
+  const ps = async (): Promise<string> => (await viewer.muster("ps")).out;
+  await waitFor("the problem", async () => (await ps()).includes("problem"));
+  expect(await ps()).toMatch(/other .* ok\n.*web .* problem: mail is refused, and 1 more\n$/);
+  const { out } = await viewer.muster("inspect web");
+  expect(out).toMatch(
+    /problem: mail is refused\nnext:? +renew the key\n.*the queue is full\nnext:? +muster logs/,
+  );
+  expect((await root.muster("apply -f - --wait", manifest)).code).toBe(0);
+
+  await program.client.reportProblems({ problems: [] });
+  await waitFor("its end", async () => !(await ps()).includes("problem"));
+});
+
+test("only a replica can report", async () => {
+  for (const { client } of [root, viewer])
+    await expect(client.reportProblems({ problems: [] })).rejects.toThrow(
+      "only a replica can report its problems",
+    );
+});
+
+const one = { id: "a", message: "b" };
+test.each([
+  ["more than 16 problems", Array.from({ length: 17 }, (_, at) => ({ ...one, id: `${at}` }))],
+  ["two problems have the same id", [one, one]],
+  ["longer than 500 characters", [{ ...one, message: "x".repeat(501) }]],
+  ["not empty", [{ ...one, message: "\u0007" }]],
+])("a list is refused with: %s", async (message, problems) => {
+  const refusal = await program.client.reportProblems({ problems }).catch((error: unknown) => error);
+  expect(JSON.stringify(refusal)).toContain(message);
+});
+
+test("a program's gauges appear in the metrics of its namespace's viewers, and invalid ones are refused", async () => {
+  const stranger = personAt(node, { name: "bob", role: "viewer", namespaces: ["other"] });
+  const gauge = { name: "queue_length", labels: { queue: 'a"b' }, value: 7 };
+  await program.client.reportGauges([gauge]);
+  const series =
+    'muster_program_queue_length{queue="a\\"b",namespace="default",deployment="web",replica="0"} 7\n';
+  const scrape = async ({ socketPath }: { readonly socketPath: string }) =>
+    (await fetch("http://muster/metrics", { unix: socketPath })).text();
+  expect(await scrape(viewer)).toContain(series);
+  expect(await scrape(stranger).finally(() => stranger.close())).not.toContain(
+    "muster_program_queue_length{",
+  );
+  const invalid = [
+    [gauge, gauge],
+    [{ ...gauge, name: "a b" }],
+    [{ ...gauge, labels: { namespace: "other" } }],
+    [{ ...gauge, labels: { queue: "a\nb" } }],
+  ];
+  for (const gauges of invalid)
+    await expect(program.client.reportGauges(gauges)).rejects.toMatchObject({
+      problem: { code: "invalid-request" },
+    });
+  await expect(root.client.reportGauges([])).rejects.toThrow("only a replica can report its gauges");
+  expect(await scrape(viewer)).toContain(series);
+});

@@ -1,0 +1,135 @@
+/** Requests in which a program speaks about itself. */
+import * as v from "valibot";
+import { ProblemError } from "../../model/problem.ts";
+import { problemLimits, problemTtlMs } from "../../model/reported-problems.ts";
+import type { Caller } from "../../model/rights/caller.ts";
+import type { ProgramReplica } from "../../model/rights/program.ts";
+import { harmless } from "../../model/unseen.ts";
+import {
+  gaugeLimits,
+  gaugeNamePattern,
+  reservedGaugeLabels,
+  type Gauge,
+} from "../../model/usage/program-gauge.ts";
+import { closedObject } from "../../manifest/check.ts";
+import { expected } from "../../manifest/schemas/text-schemas.ts";
+import { whole } from "../body-values.ts";
+import { body, endpoint, json } from "../endpoint.ts";
+
+function line(lengthMax: number) {
+  return v.pipe(
+    v.string(expected("text")),
+    v.maxLength(lengthMax, `longer than ${lengthMax} characters`),
+    v.check((text) => toLine(text) !== "", "expected text that is not empty"),
+  );
+}
+
+/** Control characters are replaced and not refused: a message often quotes the output of another program. */
+function toLine(text: string): string {
+  return harmless(text).trim();
+}
+
+const problemsBody = closedObject({
+  problems: v.pipe(
+    v.array(
+      closedObject({
+        id: line(problemLimits.id),
+        message: line(problemLimits.message),
+        next: v.exactOptional(line(problemLimits.next)),
+      }),
+      expected("a list of problems"),
+    ),
+    v.maxLength(problemLimits.count, `more than ${problemLimits.count} problems`),
+    v.check(
+      (problems) => new Set(problems.map(({ id }) => toLine(id))).size === problems.length,
+      "two problems have the same id",
+    ),
+  ),
+  ttlMs: v.exactOptional(whole(problemTtlMs.min, problemTtlMs.max)),
+});
+
+const gaugeName = v.pipe(
+  v.string(expected("a name")),
+  v.regex(gaugeNamePattern, expected("up to 64 lower-case letters, digits and underscores")),
+);
+
+const gaugeLabels = v.pipe(
+  v.record(
+    v.pipe(
+      gaugeName,
+      v.check((name) => !reservedGaugeLabels.includes(name), "the agent sets this label"),
+    ),
+    v.pipe(
+      line(gaugeLimits.labelValue),
+      v.check((text) => text === harmless(text), "expected one line of text"),
+    ),
+    expected("a map of labels"),
+  ),
+  v.maxEntries(gaugeLimits.labels, `more than ${gaugeLimits.labels} labels`),
+);
+
+const seriesOf = ({ name, labels = {} }: Gauge): string =>
+  JSON.stringify([name, Object.entries(labels).toSorted(([a], [b]) => (a < b ? -1 : 1))]);
+
+const gaugesBody = closedObject({
+  gauges: v.pipe(
+    v.array(
+      closedObject({
+        name: gaugeName,
+        labels: v.exactOptional(gaugeLabels),
+        value: v.pipe(v.number(expected("a number")), v.finite(expected("a finite number"))),
+      }),
+      expected("a list of gauges"),
+    ),
+    v.maxLength(gaugeLimits.count, `more than ${gaugeLimits.count} gauges`),
+    v.check(
+      (gauges) => new Set(gauges.map(seriesOf)).size === gauges.length,
+      "two gauges have the same name and labels",
+    ),
+  ),
+});
+
+function replicaOf({ name, program }: Caller, what: string): ProgramReplica {
+  if (program !== undefined) return program;
+  throw new ProblemError({
+    code: "invalid-request",
+    message: `only a replica can report its ${what}, and the caller is ${name}`,
+    next: "send the request to $MUSTER_SOCKET from a replica of a deployment that has the field api",
+  });
+}
+
+export const programEndpoints = [
+  endpoint({
+    method: "PUT",
+    path: "/v1/self/problems",
+    needs: "look",
+    summary: "Replaces the problems that the calling replica reports about itself",
+    takes: body(problemsBody),
+    answer: json("problemReceipt"),
+    handle: ({ api, caller, given: { problems, ttlMs = problemTtlMs.default } }) => {
+      const program = replicaOf(caller, "problems");
+      const lines = problems.map(({ id, message, next }) => ({
+        id: toLine(id),
+        message: toLine(message),
+        ...(next === undefined ? {} : { next: toLine(next) }),
+      }));
+      // The same problems in another order are no change.
+      return api.problems.report(program, {
+        problems: lines.toSorted((a, b) => (a.id < b.id ? -1 : 1)),
+        ttlMs,
+      });
+    },
+  }),
+  endpoint({
+    method: "PUT",
+    path: "/v1/self/gauges",
+    needs: "look",
+    summary: "Replaces the gauges of the calling replica in its agent's metrics",
+    takes: body(gaugesBody),
+    answer: json("gaugeReceipt"),
+    handle({ api, caller, given }) {
+      api.gauges.report(replicaOf(caller, "gauges"), given.gauges);
+      return {};
+    },
+  }),
+] as const;

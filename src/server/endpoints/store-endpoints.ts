@@ -1,0 +1,191 @@
+/** Stores and their values. */
+import { parseHolding } from "../../model/lock.ts";
+import * as v from "valibot";
+import { ProblemError } from "../../model/problem.ts";
+import {
+  valueBytesMax,
+  valueKeyLengthMax,
+  valueKeyPattern,
+  valueKeyWords,
+  valueTooLarge,
+  type ReadValue,
+  type ValueConditions,
+  type ValueWritten,
+} from "../../model/store.ts";
+import { closedObject } from "../../manifest/check.ts";
+import { expected } from "../../manifest/schemas/text-schemas.ts";
+import { checked, queryFlag, nameSchema } from "../bodies.ts";
+import {
+  body,
+  endpoint,
+  json,
+  nothing,
+  query,
+  type Answer,
+  type HeaderDoc,
+  type Taken,
+} from "../endpoint.ts";
+import { idempotent, writeOptions } from "../idempotent.ts";
+import { bytesOfBody, queryOf, valueOf } from "../requests.ts";
+
+const bytesType = "application/octet-stream";
+const keySchema = v.pipe(v.string(), v.regex(valueKeyPattern, expected(valueKeyWords)));
+const prefixSchema = v.pipe(v.string(), v.maxLength(valueKeyLengthMax, expected("the start of a key")));
+const stale = v.exactOptional(queryFlag);
+const putQuery = closedObject({ secret: v.exactOptional(queryFlag) });
+
+const content: Taken<
+  "content",
+  { readonly query: { readonly secret?: boolean }; readonly content: Uint8Array }
+> = {
+  kind: "content",
+  query: putQuery,
+  body: bytesType,
+  read: async (request) => ({
+    query: checked(putQuery, queryOf(request), "query"),
+    content: await bytesOfBody(request, valueBytesMax, valueTooLarge()),
+  }),
+};
+
+const valueAnswer: Answer<ReadValue> = {
+  doc: { kind: "bytes", type: bytesType },
+  respond: ({ bytes, version, secret, isStale }) =>
+    new Response(bytes, {
+      headers: {
+        "content-type": bytesType,
+        etag: `"${version}"`,
+        ...(secret ? { "muster-secret": "true" } : {}),
+        ...(isStale ? { "muster-stale": "true" } : {}),
+      },
+    }),
+};
+
+const writeHeaders: readonly HeaderDoc[] = [
+  idempotent,
+  { name: "If-Match", description: 'A version, as "51": refused as changed unless the value has it.' },
+  { name: "If-None-Match", description: "*: refused as changed if the value exists." },
+  {
+    name: "If-Held",
+    description: "LOCK=FENCE: refused as changed unless that lock of the store is held with that fence.",
+  },
+];
+
+function conditionsOf(headers: Headers): ValueConditions {
+  const held = headers.get("if-held");
+  if (held === null) return versionConditionsOf(headers);
+  const ifHeld = parseHolding(held);
+  if (ifHeld !== undefined) return { ...versionConditionsOf(headers), ifHeld };
+  throw new ProblemError({
+    code: "invalid-request",
+    message: "If-Held must be one lock and its fence, such as order=593",
+  });
+}
+
+function versionConditionsOf(headers: Headers): ValueConditions {
+  const [match, noneMatch] = [headers.get("if-match"), headers.get("if-none-match")];
+  const refuse = (message: string): never => {
+    throw new ProblemError({ code: "invalid-request", message });
+  };
+  if (match !== null && noneMatch !== null) refuse("If-Match and If-None-Match cannot both hold");
+  if (noneMatch !== null) return noneMatch === "*" ? { ifAbsent: true } : refuse("If-None-Match must be *");
+  if (match === null) return {};
+  // A shell takes the quotes away from who forgets to escape them.
+  const version = /^("?)(\d{1,15})\1$/.exec(match)?.[2];
+  return version === undefined
+    ? refuse('If-Match must be one version, such as "51"')
+    : { ifVersion: Number(version) };
+}
+
+function keyIn({ params }: { readonly params: Readonly<Record<string, string>> }): string {
+  return checked(keySchema, params.key, "key in the path");
+}
+
+export const storeEndpoints = [
+  endpoint({
+    method: "GET",
+    path: "/v1/stores",
+    needs: "look",
+    summary: "The stores of a namespace, or of all",
+    takes: query(closedObject({ namespace: v.exactOptional(nameSchema) })),
+    answer: json("stores"),
+    handle: async ({ api, given }) => ({ stores: await api.stores.list(given.namespace) }),
+  }),
+  endpoint({
+    method: "DELETE",
+    path: "/v1/stores/:namespace/:name",
+    needs: "change",
+    summary: "Ends a store with all that it has",
+    takes: nothing,
+    headers: [idempotent],
+    answer: json("storeDeleted"),
+    handle: async (call) => valueOf(await call.api.stores.delete(call.key, writeOptions(call))),
+  }),
+  endpoint({
+    method: "GET",
+    path: "/v1/stores/:namespace/:name/backup",
+    needs: "operate",
+    summary: "All values of a store at one moment, the secret ones sealed",
+    takes: query(closedObject({ stale })),
+    answer: json("savedStore"),
+    handle: async ({ api, key, given }) => valueOf(await api.stores.saved(key, given)),
+  }),
+  endpoint({
+    method: "POST",
+    path: "/v1/stores/:namespace/:name/recovery",
+    needs: "change",
+    summary: "Founds a store anew from what is left, when most of its voters are lost",
+    takes: body(
+      closedObject({
+        lostAreOff: v.exactOptional(v.boolean(expected("true or false"))),
+        evenEmpty: v.exactOptional(v.boolean(expected("true or false"))),
+      }),
+    ),
+    answer: json("store"),
+    handle: async ({ api, key, given }) => valueOf(await api.stores.recover(key, given)),
+  }),
+  endpoint({
+    method: "GET",
+    path: "/v1/stores/:namespace/:name/values",
+    needs: "look",
+    summary: "Keys, versions and sizes of a store's values",
+    takes: query(closedObject({ prefix: v.exactOptional(prefixSchema), stale })),
+    answer: json("values"),
+    handle: async ({ api, key, given }) => valueOf(await api.stores.values(key, given)),
+  }),
+  endpoint({
+    method: "GET",
+    path: "/v1/stores/:namespace/:name/values/:key",
+    needs: "reveal",
+    summary: "The bytes of a value; ETag has its version",
+    takes: query(closedObject({ stale })),
+    answer: valueAnswer,
+    handle: async (call) => valueOf(await call.api.stores.get(call.key, keyIn(call), call.given)),
+  }),
+  endpoint({
+    method: "PUT",
+    path: "/v1/stores/:namespace/:name/values/:key",
+    needs: "change",
+    summary: "Sets a value; the first write founds the store",
+    takes: content,
+    headers: writeHeaders,
+    answer: json("valueWritten", { headers: ({ version }: ValueWritten) => ({ etag: `"${version}"` }) }),
+    async handle(call) {
+      const { api, key, given, headers } = call;
+      const value = { key: keyIn(call), bytes: given.content, secret: given.query.secret === true };
+      return valueOf(await api.stores.put(key, value, conditionsOf(headers), writeOptions(call)));
+    },
+  }),
+  endpoint({
+    method: "DELETE",
+    path: "/v1/stores/:namespace/:name/values/:key",
+    needs: "change",
+    summary: "Removes a value",
+    takes: nothing,
+    headers: writeHeaders,
+    answer: json("valueWritten"),
+    handle: async (call) =>
+      valueOf(
+        await call.api.stores.remove(call.key, keyIn(call), conditionsOf(call.headers), writeOptions(call)),
+      ),
+  }),
+] as const;

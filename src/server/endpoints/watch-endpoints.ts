@@ -1,0 +1,172 @@
+/** One stream of all that changes. */
+import { ProblemError } from "../../model/problem.ts";
+import { programName } from "../../model/programs.ts";
+import { hasRole, type Caller } from "../../model/rights/caller.ts";
+import * as v from "valibot";
+import { watchKinds, type WatchLine, type WatchRequest } from "../../model/watch.ts";
+import type { NodeApi } from "../../node/node-api.ts";
+import type { Checked, FieldsOf } from "../../wire/template.ts";
+import { closedObject } from "../../manifest/check.ts";
+import { fullNamePattern } from "../../manifest/order.ts";
+import { expected } from "../../manifest/schemas/text-schemas.ts";
+import { nameSchema, queryCount } from "../bodies.ts";
+import { whole } from "../body-values.ts";
+import { body, endpoint, json, lines, query } from "../endpoint.ts";
+import { valueOf } from "../requests.ts";
+
+/** Of each kind. The node keeps each name, and asks the directory about those that it does not know. */
+const haveNamesMax = 25_000;
+/** Room for the versions of so many deployments and their histories. */
+const haveBytesMax = 4 * 1024 * 1024;
+/** The same, with machines and namespaces. So many bytes hold two million values, whose check would stall the agent for a second. */
+const haveValuesMax = 60_000;
+
+const allKinds = [...watchKinds, "route"] as const;
+
+const programSchema = v.pipe(
+  v.string(expected("a program")),
+  v.check(
+    (name) => fullNamePattern.test(programName(name)),
+    expected("a program such as entrance or shop/proxy"),
+  ),
+);
+
+const kindsSchema = v.pipe(
+  v.array(v.picklist(allKinds, expected(`one of ${allKinds.join(", ")}`)), expected("a list of kinds")),
+  v.minLength(1, "expected at least one kind"),
+  v.check(
+    (kinds) => !kinds.includes("route") || kinds.length === 1,
+    "route stands alone: open a second stream for the other kinds",
+  ),
+);
+
+function versionsBy(name: v.GenericSchema<string, string>) {
+  const version = v.pipe(
+    v.string(expected("a version")),
+    v.maxLength(1_000, "expected a version that a line had"),
+  );
+  return v.exactOptional(
+    v.pipe(
+      v.record(name, version, expected("versions by name")),
+      v.check((all) => Object.keys(all).length <= haveNamesMax, `expected ${haveNamesMax} names at most`),
+    ),
+  );
+}
+
+const deploymentName = v.pipe(
+  v.string(),
+  v.regex(fullNamePattern, expected("a deployment such as shop/web")),
+);
+
+const valueName = v.pipe(
+  v.string(),
+  v.regex(/^[a-z0-9-]{1,63}\/[a-z0-9-]{1,63}\/[^/]{1,255}$/, expected("a value such as shop/web/commit")),
+);
+
+const watchBody: Checked<WatchRequest> = closedObject({
+  kinds: v.exactOptional(kindsSchema),
+  namespace: v.exactOptional(nameSchema),
+  program: v.exactOptional(programSchema),
+  have: v.exactOptional(
+    closedObject({
+      deployment: versionsBy(deploymentName),
+      node: versionsBy(v.pipe(v.string(), v.maxLength(253))),
+      namespace: versionsBy(nameSchema),
+      route: versionsBy(deploymentName),
+      event: versionsBy(deploymentName),
+      value: versionsBy(valueName),
+    }),
+  ),
+  tail: v.exactOptional(whole(0, Number.MAX_SAFE_INTEGER)),
+} satisfies FieldsOf<WatchRequest>);
+
+const watchQuery = closedObject({
+  kinds: v.exactOptional(
+    v.pipe(
+      v.string(),
+      v.description(`With commas between them: ${allKinds.join(", ")}.`),
+      v.transform((text) => text.split(",")),
+      kindsSchema,
+    ),
+  ),
+  namespace: v.exactOptional(nameSchema),
+  program: v.exactOptional(programSchema),
+  tail: v.exactOptional(queryCount),
+});
+
+/** Routes go only to the program that they are for, and a proxy needs their password hashes. */
+const watchLines = lines("watchLine", { isVerbatim: (line) => "route" in line });
+
+export const watchEndpoints = [
+  endpoint({
+    method: "GET",
+    path: "/v1/watch",
+    needs: "look",
+    summary: "Everything once, then all that changes",
+    takes: query(watchQuery),
+    answer: watchLines,
+    handle: watch,
+  }),
+  endpoint({
+    method: "POST",
+    path: "/v1/watch",
+    needs: "look",
+    summary: "The same, without what the reader has already",
+    // A namespace or a machine may be called `constructor`: the reader is then told of it again.
+    takes: body(watchBody, { bytesMax: haveBytesMax, valuesMax: haveValuesMax, dropsReserved: true }),
+    answer: watchLines,
+    handle: watch,
+  }),
+  endpoint({
+    method: "POST",
+    path: "/v1/watch/took",
+    needs: "look",
+    summary: "New connections go by this line of routes, and by all before it",
+    takes: body(closedObject({ n: whole(0, Number.MAX_SAFE_INTEGER) })),
+    answer: json("took"),
+    handle: ({ api, caller, given: { n } }) => {
+      if (hasRole(caller, "operator")) return { isKnown: api.watch.took(n, undefined) };
+      return { isKnown: caller.program !== undefined && api.watch.took(n, caller.program.deployment) };
+    },
+  }),
+] as const;
+
+function watch(call: {
+  readonly api: NodeApi;
+  readonly caller: Caller;
+  readonly given: WatchRequest;
+  readonly signal: AbortSignal;
+}): AsyncIterable<WatchLine> {
+  const { api, caller, signal } = call;
+  const { kinds: named, program, ...given } = call.given;
+  if (named?.includes("route") !== true) {
+    if (program !== undefined) throw invalid("program goes only with the kind route");
+    const kinds = named?.filter((kind) => kind !== "route");
+    return oneByOne(valueOf(api.watch.open({ ...given, ...(kinds === undefined ? {} : { kinds }), signal })));
+  }
+  if (given.namespace !== undefined || given.tail !== undefined)
+    throw invalid("namespace and tail do not go with the kind route");
+  const have = given.have?.route ?? {};
+  return oneByOne(valueOf(api.watch.routes({ program: programOf(caller, program), have, signal })));
+}
+
+/** A reader of routes holds up stops, so only the program itself and operators may be one. */
+function programOf(caller: Caller, named: string | undefined): string {
+  const own = caller.program?.deployment;
+  const program = named === undefined ? own : programName(named);
+  if (program !== undefined && (program === own || hasRole(caller, "operator"))) return program;
+  if (hasRole(caller, "operator"))
+    throw invalid("outside a replica the kind route needs program, such as program=entrance");
+  throw new ProblemError({
+    code: "forbidden",
+    message: `${caller.name} may not follow these routes: that takes the program itself, or an operator`,
+  });
+}
+
+function invalid(message: string): ProblemError {
+  return new ProblemError({ code: "invalid-request", message });
+}
+
+async function* oneByOne(batches: AsyncIterable<readonly WatchLine[]>): AsyncGenerator<WatchLine> {
+  for await (const batch of batches) yield* batch;
+}

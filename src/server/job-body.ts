@@ -1,0 +1,43 @@
+/** The field `job` of a resolved spec, held to the rules of manifests. */
+import * as v from "valibot";
+import {
+  completionsMax,
+  jobDefaults,
+  overlaps,
+  parallelMax,
+  restartOfJob,
+  triesMax,
+  type JobSpec,
+} from "../model/jobs/job.ts";
+import type { FieldsOf } from "../wire/template.ts";
+import { closedObject } from "../manifest/check.ts";
+import { formatPath } from "../manifest/field-path.ts";
+import {
+  jobConflicts,
+  jobSpanMsMax,
+  jobSpanMsMin,
+  parseScheduleText,
+  parseTimeZone,
+} from "../manifest/schemas/job-schema.ts";
+import { choice } from "../manifest/schemas/text-schemas.ts";
+import { whole } from "./body-values.ts";
+import { parsed } from "./template-body.ts";
+
+export const jobSchema = closedObject({
+  schedule: v.exactOptional(parsed(parseScheduleText)),
+  timeZone: v.optional(parsed(parseTimeZone), jobDefaults.timeZone),
+  tries: v.optional(whole(1, triesMax), jobDefaults.tries),
+  timeLimitMs: v.exactOptional(whole(jobSpanMsMin, jobSpanMsMax)),
+  overlap: v.optional(choice(overlaps), jobDefaults.overlap),
+  startWithinMs: v.exactOptional(whole(jobSpanMsMin, jobSpanMsMax)),
+  completions: v.optional(whole(1, completionsMax), jobDefaults.completions),
+  parallel: v.optional(whole(1, parallelMax), jobDefaults.parallel),
+} satisfies FieldsOf<JobSpec>);
+
+export function jobFaults(spec: Parameters<typeof jobConflicts>[0]): readonly string[] {
+  const { job, template } = spec;
+  const faults = jobConflicts(spec).map(({ path, message }) => `${formatPath(path)} ${message}`);
+  return job === undefined || template.restart === restartOfJob(job)
+    ? faults
+    : [...faults, `template.restart of a job with ${job.tries} as its tries is ${restartOfJob(job)}`];
+}

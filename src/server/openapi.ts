@@ -1,0 +1,155 @@
+/** The API's own document, OpenAPI 3.1: made of the table of routes and of the schemas that its routes check with. */
+import type { GenericSchema } from "valibot";
+import { leastRole, type Need } from "../model/rights/caller.ts";
+import { answers } from "./answers.ts";
+import { specSchema } from "./bodies.ts";
+import { convertAll, fieldsOf, type Converted, type JsonSchema } from "./json-schema.ts";
+import type { AnswerDoc, Endpoint, HeaderDoc } from "./endpoint.ts";
+import { templateSchema } from "./template-body.ts";
+
+/** Written once in the document. */
+const named = {
+  DeploymentSpec: specSchema,
+  ReplicaTemplate: templateSchema,
+  Problem: answers.problem,
+  Advice: answers.advice,
+  Deployment: answers.deployment,
+  Write: answers.write,
+};
+
+export interface ApiDocument {
+  readonly openapi: string;
+  readonly info: { readonly title: string; readonly version: string; readonly description: string };
+  readonly paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>;
+  /** One of them is enough; the empty one is the socket. */
+  readonly security: readonly Readonly<Record<string, readonly string[]>>[];
+  readonly components: {
+    readonly schemas: Readonly<Record<string, JsonSchema>>;
+    readonly securitySchemes: Readonly<Record<string, object>>;
+  };
+}
+
+export interface Operation {
+  readonly summary: string;
+  readonly operationId: string;
+  readonly description: string;
+  readonly "x-needs": Need;
+  readonly parameters?: readonly Parameter[];
+  readonly requestBody?: { readonly required: true; readonly content: Content };
+  readonly responses: Readonly<Record<string, { readonly description: string; readonly content?: Content }>>;
+}
+
+interface Parameter {
+  readonly name: string;
+  readonly in: "path" | "query" | "header";
+  readonly required: boolean;
+  readonly description?: string;
+  readonly schema: JsonSchema;
+}
+
+type Content = Readonly<Record<string, { readonly schema?: JsonSchema }>>;
+
+export function openApiDocument(endpoints: readonly Endpoint[], version: string): ApiDocument {
+  const bodies = endpoints.flatMap(({ takes }) => (typeof takes.body === "object" ? [takes.body] : []));
+  const schemas = convertAll([...bodies, ...Object.values(answers)], named);
+  const paths: Record<string, Record<string, Operation>> = {};
+  for (const endpoint of endpoints) {
+    const written = endpoint.path.replace(/:(\w+)/g, "{$1}");
+    paths[written] = { ...paths[written], [endpoint.method.toLowerCase()]: operation(endpoint, schemas) };
+  }
+  return {
+    openapi: "3.1.0",
+    info: {
+      title: "Muster",
+      version,
+      description:
+        "Every node serves it on its unix socket, and any node answers any request. docs/reference/api.md tells it in words.",
+    },
+    paths,
+    security: [{}, { token: [] }],
+    components: {
+      schemas: schemas.components,
+      securitySchemes: {
+        token: { type: "http", scheme: "bearer", description: "Asked for by TCP, not by the unix socket." },
+      },
+    },
+  };
+}
+
+function operation(
+  { method, path, needs, summary, takes, headers = [], answer }: Endpoint,
+  schemas: Converted,
+): Operation {
+  const parameters: readonly Parameter[] = [
+    ...[...path.matchAll(/:(\w+)/g)].map(([, name = ""]): Parameter => ({
+      name,
+      in: "path",
+      required: true,
+      schema: { type: "string" },
+    })),
+    ...(takes.query === undefined ? [] : fieldsOf(takes.query)).map((field): Parameter => ({
+      ...field,
+      in: "query",
+    })),
+    ...headers.map(headerParameter),
+  ];
+  return {
+    summary,
+    description: `Takes at least the role ${leastRole[needs]}.`,
+    "x-needs": needs,
+    operationId: [method.toLowerCase(), ...path.split(/[/:]+/).filter((part) => part !== "")].join("-"),
+    ...(parameters.length === 0 ? {} : { parameters }),
+    ...(takes.body === undefined
+      ? {}
+      : { requestBody: { required: true, content: bodyContent(takes.body, schemas) } }),
+    responses: {
+      ...success(answer.doc, schemas),
+      default: {
+        description:
+          "What is wrong, where, and what to do next. Nothing was done, unless it says that the change may still take effect.",
+        content: { "application/json": { schema: schemas.of(answers.problem) } },
+      },
+    },
+  };
+}
+
+function headerParameter({ name, description }: HeaderDoc): Parameter {
+  return { name, in: "header", required: false, description, schema: { type: "string" } };
+}
+
+function bodyContent(body: GenericSchema | string, schemas: Converted): Content {
+  return typeof body === "string" ? { [body]: {} } : { "application/json": { schema: schemas.of(body) } };
+}
+
+function success(answer: AnswerDoc, schemas: Converted): Operation["responses"] {
+  switch (answer.kind) {
+    case "json":
+      return {
+        [answer.status]: {
+          description: "Done.",
+          content: { "application/json": { schema: schemas.of(answers[answer.schema]) } },
+        },
+      };
+    case "lines":
+      return {
+        200: {
+          description:
+            'One JSON value a line, each of this schema; a failure on the way is a last line {"problem"}.',
+          content: { "application/x-ndjson": { schema: schemas.of(answers[answer.schema]) } },
+        },
+      };
+    case "events":
+      return {
+        200: {
+          description:
+            "Server-sent events whose data is of this schema; a failure is a last event named problem.",
+          content: { "text/event-stream": { schema: schemas.of(answers[answer.schema]) } },
+        },
+      };
+    case "text":
+    case "bytes":
+      return { 200: { description: "Done.", content: { [answer.type]: {} } } };
+    case "websocket":
+      return { 101: { description: "A WebSocket; docs/reference/api.md has its frames." } };
+  }
+}

@@ -1,0 +1,32 @@
+/** The header by which a declaration says what its new version waits for. */
+import * as v from "valibot";
+import { ProblemError } from "../model/problem.ts";
+import type { DeploymentSpec } from "../model/spec.ts";
+import { orderOf, type DeclaredOrder } from "../model/version-order.ts";
+import { parseJson } from "../wire/json.ts";
+import { declaredOrderEntries } from "../wire/version-order.ts";
+import type { HeaderDoc } from "./endpoint.ts";
+
+const example = '{"afterVersions": {"shop/migrate": {"templateHash": "...", "epoch": 1, "index": 7}}}';
+
+export const orderHeader: HeaderDoc = {
+  name: "Muster-Order",
+  description: `JSON such as \`${example}\`, from the answers to the declarations of deployments in \`after\`: a new version is held until these versions have got there. \`"runsAgain": true\` makes a new version of the same template.`,
+};
+
+const orderSchema = v.strictObject(declaredOrderEntries);
+
+export function orderIn(headers: Headers, { after = {} }: DeploymentSpec): DeclaredOrder {
+  const text = headers.get("muster-order");
+  if (text === null) return {};
+  const order = parseJson(orderSchema, text);
+  if (order === undefined)
+    throw new ProblemError({ code: "invalid-request", message: `Muster-Order must be such as ${example}` });
+  const other = Object.keys(order.afterVersions ?? {}).find((name) => !Object.hasOwn(after, name));
+  if (other === undefined) return orderOf(order);
+  throw new ProblemError({
+    code: "invalid-request",
+    message: `Muster-Order names ${JSON.stringify(other)}, which is not in the spec's after`,
+    next: "name it there with its milestone, or leave it out",
+  });
+}

@@ -1,0 +1,161 @@
+/**
+ * Keeps a socket for root, and for each person who has access and an account on this machine.
+ *
+ * A change of access is carried out at once, with the accounts as they were last seen: taking back waits for no
+ * directory server. Nothing tells of a change of accounts, so they are looked up again and again.
+ */
+import { covers, type Grant } from "../../model/rights/access.ts";
+import { rootCaller, type Caller } from "../../model/rights/caller.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { lookUpAccounts, type LookUpAccounts } from "./accounts.ts";
+import { PeopleDirectory } from "./people-directory.ts";
+import { PersonSocket, type PersonSocketParts } from "./person-socket.ts";
+
+export interface PeopleOptions {
+  readonly directory: string;
+  readonly logger: Logger;
+  /** In place of the machine's accounts, and of the pause between two looks at them. */
+  readonly accounts?: { readonly lookUp: LookUpAccounts; readonly pauseMs: number };
+}
+
+export interface People {
+  current(): readonly (Caller & Pick<Grant, "token">)[];
+  listen(changed: () => void): void;
+}
+
+const machineAccounts = { lookUp: lookUpAccounts, pauseMs: 2_000 };
+
+/** Resolves when the sockets are there. Undefined, and logged, when the directory is not to be had: the agent runs without. */
+export async function servePeople(
+  people: People,
+  serve: PersonSocketParts["serve"],
+  { directory: path, logger, accounts = machineAccounts }: PeopleOptions,
+): Promise<PeopleSockets | undefined> {
+  let directory: PeopleDirectory;
+  try {
+    directory = new PeopleDirectory(path);
+  } catch (error) {
+    logger.warn("this agent has no sockets for people; start it with another --people-dir, or with off", {
+      reason: wordsOf(error),
+    });
+    return undefined;
+  }
+  const sockets = new PeopleSockets(people, { directory, logger, serve }, accounts);
+  await sockets.start();
+  return sockets;
+}
+
+export class PeopleSockets {
+  readonly #people: People;
+  readonly #parts: PersonSocketParts;
+  readonly #accounts: Required<PeopleOptions>["accounts"];
+  readonly #sockets = new Map<string, PersonSocket>();
+  /** People of whom a fault is logged, and "" for the look-up: a lasting fault is one line. */
+  readonly #faults = new Set<string>();
+  #uids: ReadonlyMap<string, number> = new Map();
+  #lookUp: "idle" | "running" | "wanted-again" = "idle";
+  #timer: Timer | undefined;
+  #isClosed = false;
+
+  constructor(people: People, parts: PersonSocketParts, accounts: Required<PeopleOptions>["accounts"]) {
+    this.#people = people;
+    this.#parts = parts;
+    this.#accounts = accounts;
+  }
+
+  /** Waits for root's socket alone: the start of an agent does not depend on a directory server. */
+  async start(): Promise<void> {
+    this.#people.listen(() => {
+      void this.#settle();
+      void this.#look();
+    });
+    await this.#settle();
+    void this.#look();
+  }
+
+  async close(graceMs: number): Promise<void> {
+    this.#isClosed = true;
+    clearTimeout(this.#timer);
+    const closed = [...this.#sockets.values()].map((socket) => socket.close(graceMs));
+    await Promise.allSettled(closed);
+    this.#parts.directory.close();
+  }
+
+  /** An account that happens to have the name of a token is somebody else. */
+  #named(): readonly Caller[] {
+    return this.#people
+      .current()
+      .filter(({ name, token }) => name !== rootCaller.name && token === undefined);
+  }
+
+  /** One at a time; after a failure the accounts stay as they were last seen. */
+  async #look(): Promise<void> {
+    if (this.#isClosed) return;
+    if (this.#lookUp !== "idle") return void (this.#lookUp = "wanted-again");
+    clearTimeout(this.#timer);
+    this.#lookUp = "running";
+    const names = this.#named().map(({ name }) => name);
+    await this.#trying("", "the machine's accounts cannot be looked up", async () => {
+      this.#uids = names.length === 0 ? new Map() : await this.#accounts.lookUp(names);
+    });
+    await this.#settle();
+    const pauseMs = this.#lookUp === "running" ? this.#accounts.pauseMs : 0;
+    this.#lookUp = "idle";
+    if (!this.#isClosed) this.#timer = setTimeout(() => void this.#look(), pauseMs);
+  }
+
+  /** All is decided before the first wait, so two of these do not meet. */
+  async #settle(): Promise<void> {
+    if (this.#isClosed) return;
+    const wanted = new Map([[rootCaller.name, { caller: rootCaller, uid: process.geteuid?.() ?? 0 }]]);
+    for (const caller of this.#named()) {
+      const uid = this.#uids.get(caller.name);
+      if (uid !== undefined) wanted.set(caller.name, { caller, uid });
+    }
+    const steps = [...new Set([...wanted.keys(), ...this.#sockets.keys()])].map((name) =>
+      this.#trying(name, "a person's socket cannot be kept", () => this.#keep(name, wanted.get(name))),
+    );
+    await Promise.all(steps);
+  }
+
+  async #keep(
+    name: string,
+    wanted: { readonly caller: Caller; readonly uid: number } | undefined,
+  ): Promise<void> {
+    const socket = this.#sockets.get(name);
+    if (socket !== undefined && socket.uid === wanted?.uid && covers(wanted.caller, socket.caller)) {
+      socket.caller = wanted.caller;
+      if (socket.isIntact) return;
+    }
+    if (socket !== undefined) this.#shut(name, socket, wanted !== undefined);
+    if (wanted === undefined) return;
+    const opened = new PersonSocket(this.#parts, wanted.caller, wanted.uid);
+    this.#sockets.set(name, opened);
+    try {
+      await opened.open();
+    } catch (error) {
+      if (this.#sockets.get(name) === opened) this.#shut(name, opened, true);
+      throw error;
+    }
+  }
+
+  #shut(name: string, socket: PersonSocket, keepsAccess: boolean): void {
+    this.#sockets.delete(name);
+    void socket.withdraw({ keepsAccess });
+  }
+
+  async #trying(person: string, message: string, step: () => Promise<void>): Promise<void> {
+    try {
+      await step();
+      this.#faults.delete(person);
+    } catch (error) {
+      if (this.#faults.has(person)) return;
+      this.#faults.add(person);
+      this.#parts.logger.warn(message, { person: person || undefined, reason: wordsOf(error) });
+    }
+  }
+}
+
+function wordsOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}

@@ -1,0 +1,145 @@
+/** One person's socket: whoever connects to it is that person, with the rights that it was opened for or wider ones. */
+import { setMaxListeners } from "node:events";
+import { rootCaller, type Caller } from "../../model/rights/caller.ts";
+import { ProblemError, type Problem } from "../../model/problem.ts";
+import type { Logger } from "../../ports/logger.ts";
+import type { ApiServer, WhoCalls } from "../requests.ts";
+import type { WitnessOf } from "../witness.ts";
+import { CallLog } from "./call-log.ts";
+import type { PeopleDirectory } from "./people-directory.ts";
+import { Relay } from "./relay.ts";
+
+/** One command has 256 requests under way at most. */
+export const connectionsMax = 300;
+/** A share of the readers that a node takes. */
+export const watchesMax = 20;
+/** For an answer that is written to pass the relay. */
+const lastAnswerMs = 100;
+
+export interface PersonSocketParts {
+  readonly directory: PeopleDirectory;
+  readonly logger: Logger;
+  /** Serves the API on a unix socket. */
+  readonly serve: (path: string, whoCalls: WhoCalls, witnessOf?: WitnessOf) => ApiServer;
+}
+
+export class PersonSocket {
+  readonly uid: number;
+  /** May be replaced by wider rights. Narrower ones need a new socket: streams and sessions were let in by these. */
+  caller: Caller;
+  readonly #directory: PeopleDirectory;
+  readonly #log: CallLog;
+  readonly #server: ApiServer;
+  readonly #relay: Relay;
+  /** The person's own changes of access, which may be the reason that the socket closes: they still get their answer. */
+  readonly #accessChanges = new Set<Promise<void>>();
+  readonly #watches = new Set<Request>();
+  readonly #withdrawal = new AbortController();
+  #stage: "opening" | "open" | "closed" = "opening";
+
+  constructor({ directory, logger, serve }: PersonSocketParts, caller: Caller, uid: number) {
+    // Each stream of the person listens.
+    setMaxListeners(0, this.#withdrawal.signal);
+    this.uid = uid;
+    this.caller = caller;
+    this.#directory = directory;
+    this.#log = new CallLog(logger, caller.name);
+    const isRoot = caller === rootCaller;
+    const target = directory.privatePath();
+    this.#server = serve(target, () => this.#whoCalls(), isRoot ? undefined : this.#witnessOf);
+    this.#relay = new Relay({
+      target,
+      connectionsMax: isRoot ? Infinity : connectionsMax,
+      tooMany: () => this.#tooMany(`${connectionsMax} connections to`),
+    });
+  }
+
+  /** Resolves when the person can connect. */
+  async open(): Promise<void> {
+    const path = this.#directory.privatePath();
+    await this.#relay.listen(path);
+    if (this.#stage === "closed") return;
+    this.#directory.publish(path, this.caller.name, this.uid);
+    this.#stage = "open";
+  }
+
+  /** False when its file was removed, or its owner has opened it to others. */
+  get isIntact(): boolean {
+    return this.#stage === "opening" || this.#directory.isIntact(this.caller.name, this.uid);
+  }
+
+  /** Takes no further request, waits at most `graceMs` for the ones under way, then cuts them. */
+  async close(graceMs: number): Promise<void> {
+    if (this.#stage === "open") this.#directory.withdraw(this.caller.name);
+    this.#stage = "closed";
+    const ended = Promise.all([this.#relay.close(), this.#server.stop(false)]);
+    if (this.#accessChanges.size > 0) {
+      await Promise.all(this.#accessChanges);
+      await Bun.sleep(lastAnswerMs);
+    }
+    const { promise: graceOver, resolve } = Promise.withResolvers<void>();
+    const timer = setTimeout(resolve, graceMs);
+    await Promise.race([ended, graceOver]);
+    clearTimeout(timer);
+    this.#relay.cut();
+    void this.#server.stop(true);
+    this.#log.flush();
+  }
+
+  /** Ends streams and sessions with a refusal, which tells their clients not to connect again, and closes the socket. */
+  withdraw({ keepsAccess }: { readonly keepsAccess: boolean }): Promise<void> {
+    const { name } = this.caller;
+    const closed = this.close(lastAnswerMs);
+    const words = keepsAccess
+      ? {
+          message: `the access of ${name} has changed, and the agent has ended this request`,
+          next: "run the command again",
+        }
+      : { message: `${name} has no access on this machine any more`, next: "ask an operator for access" };
+    this.#withdrawal.abort(new ProblemError({ code: "forbidden", ...words }));
+    return closed;
+  }
+
+  #whoCalls(): Caller {
+    this.#withdrawal.signal.throwIfAborted();
+    if (this.#stage !== "closed") return this.caller;
+    throw new ProblemError({
+      code: "stopping",
+      message: `the agent is closing this socket of ${this.caller.name}`,
+      next: "ask again on a new connection",
+    });
+  }
+
+  readonly #witnessOf: WitnessOf = (route, request) => {
+    if (route.path === "/v1/watch") {
+      if (this.#watches.size >= watchesMax) throw new ProblemError(this.#tooMany(`${watchesMax} watches at`));
+      this.#watches.add(request);
+    }
+    const { promise: answered, resolve } = Promise.withResolvers<void>();
+    let given: unknown;
+    return {
+      withdrawn: this.#withdrawal.signal,
+      read: (read, over) => {
+        given = read;
+        over.addEventListener("abort", () => this.#watches.delete(request));
+        if (route.path === "/v1/access" && route.method !== "GET") this.#accessChanges.add(answered);
+      },
+      ended: (problem) => {
+        if (problem !== undefined || request.signal.aborted) this.#watches.delete(request);
+        this.#accessChanges.delete(answered);
+        resolve();
+        this.#log.served({ route, request, given, problem });
+      },
+    };
+  };
+
+  #tooMany(words: string): Problem {
+    const problem: Problem = {
+      code: "too-many-requests",
+      message: `${this.caller.name} has ${words} this agent, and no person gets more`,
+      next: "end some of the commands that run, then ask again",
+    };
+    this.#log.refused(problem);
+    return problem;
+  }
+}

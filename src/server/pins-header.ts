@@ -1,0 +1,24 @@
+/** What a write says of the tags in its spec. It is no part of the spec: the same file applies to whatever they mean. */
+import { isTag, pinsField, type Pin } from "../model/images/pin.ts";
+import { ProblemError } from "../model/problem.ts";
+import { parseJson } from "../wire/json.ts";
+import { pinsSchema } from "../wire/nouns.ts";
+import type { HeaderDoc } from "./endpoint.ts";
+
+export const pinsHeader: HeaderDoc = {
+  name: "Muster-Pins",
+  description:
+    "What tags of the spec mean now, as a JSON list like `pins` of a deployment. Another image for the same spec is another version.",
+};
+
+export function pinsOf(headers: Headers): { readonly pins?: readonly Pin[] } {
+  const text = headers.get("muster-pins");
+  if (text === null) return {};
+  const pins = parseJson(pinsSchema, text);
+  if (pins?.every(({ image }) => isTag(image)) === true) return pinsField(pins);
+  throw new ProblemError({
+    code: "invalid-request",
+    message:
+      'Muster-Pins must be a list such as [{"image": "app:1", "digest": "sha256:...", "origin": "registry"}]',
+  });
+}

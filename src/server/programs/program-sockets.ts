@@ -1,0 +1,110 @@
+/**
+ * The sockets of replicas with `api`, in a directory that only root can enter:
+ *
+ *   REPLICA/muster.sock   for everybody who gets there; REPLICA/ is mounted in that replica, and outlasts the agent
+ *   .agent/               sockets that are not for replicas to open
+ */
+import { chmodSync, closeSync, mkdirSync, openSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { programCaller, socketName, type ProgramReplica } from "../../model/rights/program.ts";
+import type { AccessApi } from "../../node/fleet/access.ts";
+import type { SocketServer } from "../../node/promises/api-sockets.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { privateName } from "../people/socket-names.ts";
+import { ReplicaSocket, type ReplicaSocketParts } from "./replica-socket.ts";
+
+export interface ProgramsOptions {
+  readonly directory: string;
+  readonly logger: Logger;
+}
+
+export class ProgramSockets implements SocketServer {
+  readonly #directory: string;
+  /** The path of a socket has 107 bytes at most (unix(7)), and that of a data directory has no such limit. */
+  readonly #privateFd: number;
+  readonly #parts: ReplicaSocketParts;
+  readonly #sockets = new Map<string, { readonly socket: ReplicaSocket; readonly opened: Promise<string> }>();
+  #count = 0;
+  #isClosed = false;
+
+  constructor(
+    access: Pick<AccessApi, "current" | "hasCaughtUp" | "listen">,
+    serve: ReplicaSocketParts["serve"],
+    { directory, logger }: ProgramsOptions,
+  ) {
+    this.#directory = resolve(directory);
+    const hidden = join(this.#directory, privateName);
+    rmSync(hidden, { recursive: true, force: true });
+    mkdirSync(hidden, { recursive: true, mode: 0o700 });
+    chmodSync(this.#directory, 0o700);
+    this.#privateFd = openSync(hidden, "r");
+    const all = (): ReplicaSocket[] => [...this.#sockets.values()].map(({ socket }) => socket);
+    this.#parts = { logger, serve, all, access };
+    access.listen(() => {
+      for (const socket of all()) socket.accessChanged();
+    });
+  }
+
+  async open(id: string, replica: ProgramReplica): Promise<string> {
+    if (this.#isClosed) throw new Error("the agent is ending");
+    const known = this.#sockets.get(id);
+    if (known !== undefined) return known.opened;
+    const socket = new ReplicaSocket(this.#parts, programCaller(replica), this.#privatePath());
+    const opened = this.#publish(id, socket);
+    this.#sockets.set(id, { socket, opened });
+    try {
+      return await opened;
+    } catch (error) {
+      this.#sockets.delete(id);
+      void socket.close(0);
+      this.#parts.logger.warn("a replica has no socket", {
+        replica: socket.caller.name,
+        reason: String(error),
+      });
+      throw error;
+    }
+  }
+
+  end(id: string): void {
+    void this.#sockets.get(id)?.socket.close(0);
+    this.#sockets.delete(id);
+    this.#remove(id);
+  }
+
+  keepOnly(ids: readonly string[]): void {
+    const kept = new Set([privateName, ...ids]);
+    for (const name of readdirSync(this.#directory)) if (!kept.has(name)) this.#remove(name);
+  }
+
+  /** The directories stay: containers that go on have them mounted. */
+  async close(graceMs: number): Promise<void> {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    await Promise.all(this.#parts.all().map((socket) => socket.close(graceMs)));
+    closeSync(this.#privateFd);
+  }
+
+  async #publish(id: string, socket: ReplicaSocket): Promise<string> {
+    const path = this.#privatePath();
+    await socket.listen(path);
+    if (!this.#sockets.has(id)) throw new Error("the replica has ended");
+    const directory = join(this.#directory, id);
+    mkdirSync(directory, { recursive: true });
+    chmodSync(directory, 0o755);
+    chmodSync(path, 0o666);
+    renameSync(path, join(directory, socketName));
+    return directory;
+  }
+
+  #privatePath(): string {
+    return `/proc/self/fd/${this.#privateFd}/${++this.#count}`;
+  }
+
+  #remove(name: string): void {
+    try {
+      rmSync(join(this.#directory, name), { recursive: true, force: true });
+    } catch (error) {
+      this.#parts.logger.warn("the directory of a socket stays", { name, reason: String(error) });
+    }
+  }
+}

@@ -1,0 +1,143 @@
+/** One replica's socket: whoever connects to it is that replica, or with `Muster-As` or `Muster-Token` somebody for whom the replica asks. */
+import { ProblemError, type Problem } from "../../model/problem.ts";
+import type { Caller } from "../../model/rights/caller.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { CallLog } from "../people/call-log.ts";
+import { connectionsMax, type PersonSocketParts } from "../people/person-socket.ts";
+import { Relay } from "../people/relay.ts";
+import { problemOf } from "../problem-status.ts";
+import type { ApiServer } from "../requests.ts";
+import type { WitnessOf } from "../witness.ts";
+import { StandIns, type KnownAccess } from "./stand-ins.ts";
+
+/** Of all replicas on a machine together; each has as many as a person. */
+const allConnectionsMax = 3_000;
+/** Shares of the readers that a node takes: no deployment gets them all, and some are left for people. */
+export const watchesMax = { replica: 10, deployment: 40, all: 80 };
+
+export interface ReplicaSocketParts extends Pick<PersonSocketParts, "serve"> {
+  readonly logger: Logger;
+  readonly access: KnownAccess;
+  /** The sockets of all replicas on this machine. */
+  readonly all: () => readonly ReplicaSocket[];
+}
+
+export class ReplicaSocket {
+  readonly caller: Caller;
+  readonly #parts: ReplicaSocketParts;
+  readonly #log: CallLog;
+  readonly #server: ApiServer;
+  readonly #relay: Relay;
+  /** With the name of its caller. */
+  readonly #watches = new Map<Request, string>();
+  readonly #standIns: StandIns;
+
+  /** `target` is a path for the HTTP server, which only the agent can open. */
+  constructor(parts: ReplicaSocketParts, caller: Caller, target: string) {
+    this.caller = caller;
+    this.#parts = parts;
+    this.#standIns = new StandIns(caller, parts.access);
+    this.#log = new CallLog(parts.logger, caller.name, "program");
+    this.#server = parts.serve(target, (request) => this.#whoCalls(request), this.#witnessOf);
+    const areAllTaken = (): boolean =>
+      parts.all().reduce((sum, one) => sum + one.#relay.connections, 0) >= allConnectionsMax;
+    this.#relay = new Relay({
+      target,
+      connectionsMax,
+      isFull: areAllTaken,
+      tooMany: () =>
+        this.#tooMany(
+          areAllTaken()
+            ? `the programs of this machine have ${allConnectionsMax} connections to its agent`
+            : `${caller.name} has ${connectionsMax} connections to this agent`,
+        ),
+    });
+  }
+
+  listen(path: string): Promise<void> {
+    return this.#relay.listen(path);
+  }
+
+  accessChanged(): void {
+    this.#standIns.accessChanged();
+  }
+
+  /** Takes no further connection, waits at most `graceMs` for the requests under way, then cuts them. */
+  async close(graceMs: number): Promise<void> {
+    const ended = Promise.all([this.#relay.close(), this.#server.stop(false)]);
+    const { promise: graceOver, resolve } = Promise.withResolvers<void>();
+    const timer = setTimeout(resolve, graceMs);
+    await Promise.race([ended, graceOver]);
+    clearTimeout(timer);
+    this.#relay.cut();
+    void this.#server.stop(true);
+    this.#log.flush();
+  }
+
+  #whoCalls({ headers }: Request): Caller {
+    try {
+      return this.#standIns.callerOf(headers);
+    } catch (error) {
+      this.#log.refused(problemOf(error));
+      throw error;
+    }
+  }
+
+  readonly #witnessOf: WitnessOf = (route, request, caller) => {
+    if (route.path === "/v1/watch") {
+      this.#refuseWatch(caller);
+      this.#watches.set(request, caller.name);
+    }
+    let given: unknown;
+    return {
+      withdrawn: this.#standIns.withdrawalOf(caller),
+      read: (read, over) => {
+        given = read;
+        over.addEventListener("abort", () => this.#watches.delete(request));
+      },
+      ended: (problem) => {
+        if (problem !== undefined || request.signal.aborted) this.#watches.delete(request);
+        // A program may write its store many times a second, which would push all other lines out of the log.
+        if (route.path.startsWith("/v1/stores/") && problem?.code !== "forbidden") return;
+        // Nor is each renewal of its problems or gauges worth a line.
+        if (route.path.startsWith("/v1/self/") && problem === undefined) return;
+        this.#log.served({
+          route,
+          request,
+          given,
+          problem,
+          person: caller === this.caller ? null : caller.name,
+        });
+      },
+    };
+  };
+
+  /** Each for whom the replica asks has the share of a replica, so that one token does not take the watches of all. */
+  #refuseWatch({ name }: Caller): void {
+    if ([...this.#watches.values()].filter((one) => one === name).length >= watchesMax.replica)
+      throw new ProblemError(this.#tooMany(`${name} has ${watchesMax.replica} watches at this agent`));
+    const all = this.#parts.all();
+    const deployment = this.caller.program?.deployment;
+    const shares = [
+      {
+        who: `the replicas of ${deployment} have`,
+        max: watchesMax.deployment,
+        sockets: all.filter(({ caller }) => caller.program?.deployment === deployment),
+      },
+      { who: "programs have", max: watchesMax.all, sockets: all },
+    ];
+    for (const { who, max, sockets } of shares)
+      if (sockets.reduce((sum, one: ReplicaSocket) => sum + one.#watches.size, 0) >= max)
+        throw new ProblemError(this.#tooMany(`${who} ${max} watches at this agent`));
+  }
+
+  #tooMany(words: string): Problem {
+    const problem: Problem = {
+      code: "too-many-requests",
+      message: `${words}, which is the limit`,
+      next: "close some of them, then ask again",
+    };
+    this.#log.refused(problem);
+    return problem;
+  }
+}

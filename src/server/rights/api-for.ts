@@ -1,0 +1,344 @@
+/**
+ * The node as one caller has it. An endpoint's `needs` decides whether a role may ask at all, and whether the namespace in its path is
+ * the caller's; this decides the rest. Every method is spelled out, so the compiler asks who may call a new one.
+ * Passwords and the names of other namespaces are removed from all responses afterwards, by `redact.ts`.
+ */
+import { advise } from "../../model/advice-words.ts";
+import { hasNamespace, hasRole, isAllowed, type Caller, type Need } from "../../model/rights/caller.ts";
+import { unknownReachProblem, viewProblem, type Confinement } from "../../model/rights/confinement.ts";
+import { isOwn, isSelfOnly } from "../../model/rights/program.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { constraintParts } from "../../model/place.ts";
+import { ProblemError, type Problem } from "../../model/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import type { WatchLine } from "../../model/watch.ts";
+import { isKnown } from "../../model/listed-deployment.ts";
+import { namespacesOfTrace } from "../../node/network/traces.ts";
+import type {
+  ContainersApi,
+  DeploymentKey,
+  DeploymentsApi,
+  FleetApi,
+  NodeApi,
+  WatchApi,
+} from "../../node/node-api.ts";
+import { ownLines, refuseUnbounded } from "./programs.ts";
+import { redacted } from "./redact.ts";
+import { refusalFor, refuseBelow } from "./refusals.ts";
+import { isImageOf, ownOf, shownMetrics, shownNetwork } from "./shown.ts";
+import { storesFor } from "./stores.ts";
+import { refuseNewWildcards } from "./wildcards.ts";
+
+const confined: Confinement = { isConfined: true };
+
+export function apiFor(api: NodeApi, caller: Caller): NodeApi {
+  if (hasRole(caller, "operator")) return api;
+  const deployments = deploymentsFor(api, caller);
+  const refuse = operatorsOnly(caller);
+  return {
+    access: {
+      list: refuse,
+      takenBack: refuse,
+      add: refuse,
+      remove: refuse,
+      current: refuse,
+      hasCaughtUp: refuse,
+      listen: refuse,
+    },
+    programs: { serveWith: refuse },
+    problems: {
+      report: (replica, report) =>
+        replica === caller.program ? api.problems.report(replica, report) : refuse(),
+    },
+    gauges: {
+      report: (replica, gauges) =>
+        replica === caller.program ? api.gauges.report(replica, gauges) : refuse(),
+    },
+    deployments,
+    containers: containersFor(api.containers, caller),
+    fleet: fleetFor(api.fleet, caller),
+    network: networkFor(api.network, caller),
+    namespaces: {
+      list: async () => (await api.namespaces.list()).filter(({ name }) => hasNamespace(caller, name)),
+      set: refuse,
+    },
+    quotas: {
+      namespaces: async () =>
+        (await api.quotas.namespaces()).filter(({ name }) => hasNamespace(caller, name)),
+      of: refuse,
+      wildcards: refuse,
+      plan: (namespace, intent) => told(caller, api.quotas.plan(namespace, intent)),
+      set: refuse,
+    },
+    configs: configsFor(api.configs, caller),
+    images: imagesFor(api.images, deployments, caller),
+    volumes: volumesFor(api.volumes, deployments, caller),
+    moves: movesFor(api.moves, deployments, caller),
+    stores: storesFor(api, caller),
+    watch: watchFor(api.watch, caller),
+  };
+}
+
+function watchFor(api: WatchApi, caller: Caller): WatchApi {
+  async function* shown(batches: AsyncIterable<readonly WatchLine[]>): AsyncGenerator<readonly WatchLine[]> {
+    for await (const lines of batches) yield isSelfOnly(caller) ? ownLines(caller, lines) : lines;
+  }
+  return {
+    open(query) {
+      refuseBelow(caller, "look", query.namespace);
+      const { namespaces: within } = caller;
+      const opened = api.open(within === undefined ? query : { ...query, within });
+      return opened.ok ? ok(shown(opened.value)) : opened;
+    },
+    // The endpoint holds a caller to its own program. A deployment that names a program shows it its routes, in whichever namespace.
+    routes: (query) => api.routes(query),
+    took: (n, program) => api.took(n, program),
+  };
+}
+
+function operatorsOnly(caller: Caller): () => never {
+  return () => {
+    throw new ProblemError(refusalFor(caller, { code: "forbidden", message: "this takes an operator" }));
+  };
+}
+
+/** Words a refusal for this caller. Sessions send it themselves, so it is redacted here. */
+async function told<T>(caller: Caller, asked: Promise<Outcome<T, Problem>>): Promise<Outcome<T, Problem>> {
+  const outcome = await asked;
+  return outcome.ok ? outcome : refused(refusalFor(caller, redacted(caller, outcome.error)));
+}
+
+function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): DeploymentsApi {
+  const written = <T extends object>(asked: Promise<Outcome<T, Problem>>) => told(caller, asked);
+  /** Waiting for a deployment shows its state, and keeping apart from one takes machines from it. Names that an operator has added may stay. */
+  const refuseStrangers = async (spec: DeploymentSpec): Promise<void> => {
+    const beyond = referencesOf(spec).filter(({ name, need }) => !isAllowed(caller, need, namespaceOf(name)));
+    if (beyond.length === 0) return;
+    const held = await api.inspect(spec);
+    const had = held.ok ? referencesOf(held.value.spec) : [];
+    const added = beyond.find(({ name, need }) => !had.some((one) => one.name === name && one.need === need));
+    if (added !== undefined) refuseBelow(caller, "change", namespaceOf(added.name));
+  };
+  return {
+    async declare(spec, options) {
+      await refuseStrangers(spec);
+      await refuseNewWildcards({ deployments: api, quotas }, spec);
+      return written(api.declare(spec, { ...options, ...confined }));
+    },
+    async sealed(spec) {
+      await refuseStrangers(spec);
+      await refuseNewWildcards({ deployments: api, quotas }, spec);
+      return told(caller, api.sealed(spec, confined));
+    },
+    // A program's own deployment is the operators', and these two leave what it runs as it is.
+    async scale(key, replicas, options) {
+      if (!isOwn(caller, key)) return written(api.scale(key, replicas, { ...options, ...confined }));
+      if ((await quotas.of(key.namespace)) === undefined) refuseUnbounded(caller, key.namespace);
+      return written(api.scale(key, replicas, options));
+    },
+    restart(key, options) {
+      // Pins would let the program choose another image.
+      const { pins: _pins, ...unpinned } = options;
+      return written(api.restart(key, isOwn(caller, key) ? unpinned : { ...options, ...confined }));
+    },
+    steer: (key, change, options) => written(api.steer(key, change, { ...options, ...confined })),
+    runs: (key) => told(caller, api.runs(key)),
+    steerRun: (key, change, options) => written(api.steerRun(key, change, { ...options, ...confined })),
+    recover: (key, mayRunTwice) => written(api.recover(key, mayRunTwice, confined)),
+    delete: (key, options) => written(api.delete(key, { ...options, ...confined })),
+    forgetData: (key, node, options) => told(caller, api.forgetData(key, node, { ...options, ...confined })),
+    tags: (references) => api.tags(references),
+    async list(namespace) {
+      refuseBelow(caller, "look", namespace);
+      const asked = namespace === undefined ? (caller.namespaces?.toSorted() ?? [undefined]) : [namespace];
+      const views = await Promise.all(asked.map((one) => api.list(one)));
+      return views.flat().filter((view) => !isSelfOnly(caller) || isOwn(caller, view));
+    },
+    find: (key) => told(caller, api.find(key)),
+    inspect: (key) => told(caller, api.inspect(key)),
+    cohort: (key) => api.cohort(key),
+    events: (key, query) => told(caller, api.events(key, query)),
+  };
+}
+
+/** Returns the deployments that a spec waits for or is placed by, and the right that this takes in their namespace. */
+function referencesOf(spec: DeploymentSpec): readonly { readonly name: string; readonly need: Need }[] {
+  const { after = {}, place: { on = [], prefer = [] } = {} } = spec;
+  const placedBy = [...on, ...prefer].flatMap((constraint) => {
+    const parts = constraintParts(constraint);
+    if (parts?.name !== "runs" || parts.value === undefined) return [];
+    const keepsOff = on.includes(constraint) && !parts.isWanted;
+    return [{ name: parts.value, need: keepsOff ? "change" : "look" } as const];
+  });
+  return [...Object.keys(after).map((name) => ({ name, need: "look" }) as const), ...placedBy];
+}
+
+function namespaceOf(deployment: string): string {
+  return deployment.split("/", 1)[0] ?? "";
+}
+
+function containersFor(api: ContainersApi, caller: Caller): ContainersApi {
+  return {
+    logs: (key, query) => told(caller, api.logs(key, query)),
+    exec: (key, choice, request) => told(caller, api.exec(key, choice, request, confined)),
+    attach: (key, choice, terminal) => told(caller, api.attach(key, choice, terminal, confined)),
+    forward: (key, choice, port) => told(caller, api.forward(key, choice, port, confined)),
+    copyOut: (key, choice, path) => told(caller, api.copyOut(key, choice, path, confined)),
+    copyIn: (key, choice, copy) => told(caller, api.copyIn(key, choice, copy, confined)),
+    restart: (key, replica, container) =>
+      told(caller, api.restart(key, replica, container, isOwn(caller, key) ? {} : confined)),
+    async usage(scope) {
+      const { nodes, ...rest } = await api.usage(scope);
+      return {
+        ...rest,
+        nodes: nodes.map((node) => ({ ...node, containers: ownOf(caller, node.containers) })),
+      };
+    },
+    async pastUsage(query) {
+      refuseBelow(caller, "look", query.namespace);
+      return api.pastUsage(query, caller.namespaces);
+    },
+  };
+}
+
+/** Machines and their totals are the same for everybody: they say why a replica has no place. */
+function fleetFor(api: FleetApi, caller: Caller): FleetApi {
+  const refuse = operatorsOnly(caller);
+  return {
+    status: () => api.status(),
+    nodes: () => api.nodes(),
+    metrics: async () => (await api.metrics()).map((family) => shownMetrics(caller, family)),
+    targets: refuse,
+    async promises(scope) {
+      const { promises, ...rest } = await api.promises(scope);
+      return { ...rest, promises: ownOf(caller, promises) };
+    },
+    invite: refuse,
+    invites: { list: refuse, takeBack: refuse },
+    availabilities: { set: refuse },
+    marks: { change: refuse },
+    forget: refuse,
+    down: refuse,
+  };
+}
+
+function networkFor(api: NodeApi["network"], caller: Caller): NodeApi["network"] {
+  return {
+    view: async (scope) => shownNetwork(caller, await api.view(scope)),
+    async resolve(query, from) {
+      refuseBelow(caller, "look", from);
+      const found = await api.resolve(query, from);
+      const isShown = found.ok
+        ? hasNamespace(caller, found.value.namespace)
+        : found.error.code !== "not-found";
+      if (isShown || caller.namespaces === undefined) return found;
+      // The same for a name of others as for none.
+      return refused({
+        code: "not-found",
+        message: `no deployment of ${caller.namespaces.join(", ")} has the name ${query} for replicas of ${from}`,
+        ...advise`${{ kind: "list-deployments" }} lists the deployments`,
+      });
+    },
+    trace(request) {
+      for (const namespace of namespacesOfTrace(request)) refuseBelow(caller, "look", namespace);
+      return told(caller, api.trace(request));
+    },
+  };
+}
+
+function configsFor(api: NodeApi["configs"], caller: Caller): NodeApi["configs"] {
+  return {
+    list: (kind, namespace) => told(caller, api.list(kind, namespace)),
+    history: (key) => told(caller, api.history(key)),
+    content: (key, version) => told(caller, api.content(key, version)),
+    set: (key, given, options) => told(caller, api.set(key, given, { ...options, ...confined })),
+    undo: (key, to, options) => told(caller, api.undo(key, to, { ...options, ...confined })),
+    remove: (key) => told(caller, api.remove(key, confined)),
+  };
+}
+
+function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: Caller): NodeApi["images"] {
+  const refuse = operatorsOnly(caller);
+  const ownImages = async (): Promise<(reference: string) => boolean> => {
+    if (caller.namespaces === undefined) return () => true;
+    const own = (await deployments.list(undefined)).filter(isKnown);
+    return (reference) => isImageOf(own, reference);
+  };
+  return {
+    async list() {
+      const [images, isNamed] = await Promise.all([api.list(), ownImages()]);
+      return images.filter(({ reference }) => isNamed(reference));
+    },
+    async inspect(reference) {
+      if ((await ownImages())(reference)) return api.inspect(reference);
+      throw new ProblemError({
+        code: "not-found",
+        message: `no deployment of ${caller.namespaces?.join(", ")} names the image ${reference}`,
+        ...advise`${{ kind: "list-images" }} lists the images that you may see`,
+      });
+    },
+    // An editor may run any image.
+    exposedPorts: (reference) => api.exposedPorts(reference),
+    ...{ pull: refuse, remove: refuse, prune: refuse, load: refuse, save: refuse, push: refuse },
+  };
+}
+
+function volumesFor(
+  api: NodeApi["volumes"],
+  deployments: DeploymentsApi,
+  caller: Caller,
+): NodeApi["volumes"] {
+  const removal =
+    (method: "remove" | "removeOld"): NodeApi["volumes"]["remove"] =>
+    async (key, volume) => {
+      const { namespace, name } = key;
+      refuseBelow(caller, "change", namespace);
+      const problem = name === undefined ? undefined : await ownerProblem(deployments, { namespace, name });
+      if (problem !== undefined) throw new ProblemError(refusalFor(caller, problem));
+      return api[method](key, volume);
+    };
+  return {
+    list: async () => ownOf(caller, await api.list()),
+    async listAll() {
+      const { nodes, ...rest } = await api.listAll();
+      const shown = nodes.map(({ volumes, oldCopies: all = [], ...node }) => {
+        const oldCopies = ownOf(caller, all);
+        return { ...node, volumes: ownOf(caller, volumes), ...(oldCopies.length === 0 ? {} : { oldCopies }) };
+      });
+      return { ...rest, nodes: shown };
+    },
+    remove: removal("remove"),
+    removeOld: removal("removeOld"),
+  };
+}
+
+function movesFor(api: NodeApi["moves"], deployments: DeploymentsApi, caller: Caller): NodeApi["moves"] {
+  const list: NodeApi["moves"]["list"] = async (from) => {
+    const { moves, ...rest } = await api.list(from);
+    return { ...rest, moves: ownOf(caller, moves) };
+  };
+  return {
+    list,
+    begin(request, asker) {
+      refuseBelow(caller, "change", request.namespace);
+      return told(caller, api.begin(request, { ...asker, ...confined }));
+    },
+    async cancel(move, asker) {
+      const own = (await list(move.from)).moves.find(({ id }) => id === move.id);
+      if (own === undefined) return refused({ code: "not-found", message: `there is no move ${move.id}` });
+      refuseBelow(caller, "change", own.namespace);
+      for (const { name } of own.deployments) {
+        const problem = await ownerProblem(deployments, { namespace: own.namespace, name });
+        if (problem !== undefined) return refused(refusalFor(caller, problem));
+      }
+      return told(caller, api.cancel(move, { ...asker, ...confined }));
+    },
+  };
+}
+
+/** Why its volumes are the operators'. */
+async function ownerProblem(deployments: DeploymentsApi, key: DeploymentKey): Promise<Problem | undefined> {
+  const owner = await deployments.inspect(key);
+  if (!owner.ok && owner.error.code === "not-found") return undefined;
+  return owner.ok ? viewProblem(owner.value) : unknownReachProblem(deploymentName(key));
+}

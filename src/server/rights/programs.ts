@@ -1,0 +1,68 @@
+/** What a program may do beside its role: more with its own deployment and store, and with `api: self` nothing else. */
+import { ProblemError } from "../../model/problem.ts";
+import { callerWords } from "../../model/rights/access.ts";
+import { hasRole, type Caller } from "../../model/rights/caller.ts";
+import { isOwn, isSelfOnly } from "../../model/rights/program.ts";
+import type { WatchLine } from "../../model/watch.ts";
+import type { WitnessedRoute } from "../witness.ts";
+import { programRefusal, refuseBelow } from "./refusals.ts";
+
+const ofDeployment = "/v1/deployments/:namespace/:name";
+const ownChanges = [`POST ${ofDeployment}/restart`, `PUT ${ofDeployment}/scale`];
+/** Their answers name nothing of others, or are filtered. A new request is closed to `api: self` until it stands here. */
+const openToSelf = [
+  "/v1/self",
+  "/v1/self/problems",
+  "/v1/self/gauges",
+  "/v1/status",
+  "/v1/openapi.json",
+  "/v1/deployments",
+  "/v1/stores",
+  "/v1/watch",
+  "/v1/watch/took",
+];
+
+/** The caller with the role that holds for this request. Throws `forbidden`. */
+export function admitted(
+  caller: Caller,
+  route: WitnessedRoute,
+  { namespace, name }: Readonly<Record<string, string | undefined>>,
+): Caller {
+  if (isOwn(caller, { namespace, name }) && isForOwner(route))
+    return hasRole(caller, "editor") ? caller : { ...caller, role: "editor" };
+  if (isSelfOnly(caller) && !openToSelf.includes(route.path))
+    throw new ProblemError(programRefusal(caller, route.needs, namespace));
+  refuseBelow(caller, route.needs, namespace);
+  return caller;
+}
+
+function isForOwner({ method, path, needs }: WitnessedRoute): boolean {
+  // A recovery may give a lock two holders, which is for a person to decide.
+  if (path.startsWith("/v1/stores/")) return needs !== "operate" && !path.endsWith("/recovery");
+  return path.startsWith(ofDeployment) && (needs === "look" || ownChanges.includes(`${method} ${path}`));
+}
+
+/** Without a quota a program could take all machines. */
+export function refuseUnbounded(caller: Caller, namespace: string): never {
+  throw new ProblemError({
+    code: "forbidden",
+    message: `${callerWords(caller)}, and a program scales itself only in a namespace with a quota`,
+    next: `an operator may say: muster namespace quota ${namespace} --replicas 10`,
+  });
+}
+
+/** What `api: self` gets of a watch of its namespace. */
+export function ownLines(caller: Caller, lines: readonly WatchLine[]): readonly WatchLine[] {
+  const own = caller.program?.deployment;
+  return lines.flatMap((line): WatchLine[] => {
+    if ("synced" in line) {
+      const stores = line.unsureStores && { unsureStores: line.unsureStores.filter((name) => name === own) };
+      return [{ ...line, unsure: line.unsure.filter((name) => name === own), ...stores }];
+    }
+    if ("value" in line) return line.value.startsWith(`${own}/`) ? [line] : [];
+    if ("deployment" in line) return line.deployment === own ? [line] : [];
+    if ("event" in line) return line.event === own ? [line] : [];
+    if ("value" in line) return String(line.value).startsWith(`${own}/`) ? [line] : [];
+    return "beat" in line || "problem" in line || "route" in line ? [line] : [];
+  });
+}

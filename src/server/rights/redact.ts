@@ -1,0 +1,110 @@
+/**
+ * The filter that every JSON response, stream item and error passes on its way to a caller who is not an operator. It goes by the
+ * shape of the data and not by the route, so a new route or field is covered without a change here.
+ */
+import { hasNamespace, hasRoleIn, hasRole, type Caller } from "../../model/rights/caller.ts";
+import { withheld, withheldHashes, withheldQuotes, withheldSpec } from "../../model/rights/withheld.ts";
+import type { DeploymentSpec } from "../../model/spec.ts";
+
+/**
+ * The places where a message names another deployment: it has a port, keeps others off its machine, or has evicted a replica.
+ * Histories store these messages as text. A name is recognised by its place, because images and paths look alike.
+ */
+const otherNamePatterns = [
+  /(?<=taken by |made room for )([a-z0-9-]+)\/[a-z0-9-]+(?:, replica \d+)?/g,
+  // Tried only where a word begins: from each letter of a long word it would take seconds.
+  /(?<![a-z0-9-])([a-z0-9-]+)\/[a-z0-9-]+(?=, which is to be apart| has ports of the machine)/g,
+];
+export const otherDeployment = "a deployment of another namespace";
+
+/** Fields that may hold a password, wherever they occur. */
+const privateFields = ["command", "entrypoint", "args", "env", "headers", "content"];
+/** Maps with keys of the user's choice. Only their password hashes are private. */
+const userMaps = ["labels", "programs"];
+
+interface Reader {
+  readonly caller: Caller;
+  /** The caller is an editor of the namespace that the data belongs to. */
+  readonly seesPasswords: boolean;
+}
+
+/** Returns `value` as the caller may read it. `namespace` is the one that the request's path names. */
+export function redacted<T>(caller: Caller, value: T, namespace?: string): T {
+  if (hasRole(caller, "operator")) return value;
+  // The shape stays the same: only strings are replaced.
+  return redactedValue(readerOf(caller, namespace), value) as T;
+}
+
+function readerOf(caller: Caller, namespace: string | undefined): Reader {
+  return { caller, seesPasswords: hasRoleIn(caller, "editor", namespace) };
+}
+
+function redactedValue(outer: Reader, value: unknown): unknown {
+  if (typeof value === "string") return redactedText(outer, value);
+  if (Array.isArray(value)) return value.map((item: unknown) => redactedValue(outer, item));
+  if (!isRecord(value)) return value;
+  const namespace = namespaceOf(value);
+  const reader = namespace === undefined ? outer : readerOf(outer.caller, namespace);
+  if (isSpec(value)) return redactedSpec(reader, value);
+  return mapValues(value, (item, field) => redactedField(reader, field, item));
+}
+
+/** A spec is the user's own text, but for the reason why a version of a config was declined: that quotes a failure. */
+function redactedSpec(reader: Reader, spec: DeploymentSpec): DeploymentSpec {
+  const shown = reader.seesPasswords ? spec : withheldSpec(spec);
+  const configs = shown.template.configs?.map(({ declined, ...copy }) =>
+    declined === undefined
+      ? copy
+      : { ...copy, declined: { ...declined, cause: redactedText(reader, declined.cause) } },
+  );
+  return configs === undefined ? shown : { ...shown, template: { ...shown.template, configs } };
+}
+
+function redactedField(reader: Reader, field: string, value: unknown): unknown {
+  // A run's output is a part of its logs, which viewers read.
+  if (field === "output" || value === undefined) return value;
+  if (userMaps.includes(field)) return reader.seesPasswords ? value : withheldHashes(value);
+  if (privateFields.includes(field)) return reader.seesPasswords ? value : withheldValue(field, value);
+  return redactedValue(reader, value);
+}
+
+/** Keeps the names of variables and headers. A list becomes one word, which hides its length. */
+function withheldValue(field: string, value: unknown): unknown {
+  if (isRecord(value)) return mapValues(value, () => withheld);
+  if (!Array.isArray(value)) return withheld;
+  if (field !== "env") return value.slice(0, 1).map(() => withheld);
+  return value.map((line) => String(line).replace(/=[^]*/, `=${withheld}`));
+}
+
+function redactedText({ caller, seesPasswords }: Reader, text: string): string {
+  // Most strings are ids and names.
+  if (!text.includes(" ")) return text;
+  return otherNamePatterns.reduce(
+    (shown, pattern) =>
+      shown.replaceAll(pattern, (name, namespace: string) =>
+        hasNamespace(caller, namespace) ? name : otherDeployment,
+      ),
+    seesPasswords ? text : withheldQuotes(text),
+  );
+}
+
+/** Returns the namespace that a view, an event or a line of a watch is about. */
+function namespaceOf({ namespace, deployment }: Readonly<Record<string, unknown>>): string | undefined {
+  if (typeof namespace === "string") return namespace;
+  return typeof deployment === "string" && deployment.includes("/") ? deployment.split("/", 1)[0] : undefined;
+}
+
+function isSpec(value: object): value is DeploymentSpec {
+  return "template" in value && isRecord(value.template) && Array.isArray(value.template["containers"]);
+}
+
+function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+function mapValues(
+  record: Readonly<Record<string, unknown>>,
+  change: (value: unknown, field: string) => unknown,
+): Record<string, unknown> {
+  return Object.fromEntries(Object.entries(record).map(([field, value]) => [field, change(value, field)]));
+}

@@ -1,0 +1,98 @@
+/** What a caller is told who may not: the rule, and who can help. Nothing of another namespace is looked up for it, so it tells nothing of what is there. */
+import { callerWords } from "../../model/rights/access.ts";
+import { advise } from "../../model/advice-words.ts";
+import type { Advice } from "../../model/advice.ts";
+import {
+  hasNamespace,
+  hasRole,
+  isAllowed,
+  leastRole,
+  systemNamespace,
+  type Caller,
+  type Need,
+  type Role,
+} from "../../model/rights/caller.ts";
+import { isSelfOnly, type ApiScope } from "../../model/rights/program.ts";
+import { ProblemError, type Problem } from "../../model/problem.ts";
+
+const rules: Readonly<Record<Need, string>> = {
+  look: "looking takes a viewer",
+  change: "a change takes an editor",
+  enter: "entering a container takes an editor",
+  reveal: "reading a value takes an editor",
+  operate: "this request is about machines or the whole fleet, which takes an operator",
+};
+
+/** Throws `forbidden` unless the caller has the role for it, and the namespace where one is named. */
+export function refuseBelow(caller: Caller, need: Need, namespace?: string): void {
+  if (isAllowed(caller, need, namespace)) return;
+  const least = leastRole[need];
+  const hasIt = hasRole(caller, least);
+  const lacking = namespace === undefined || hasNamespace(caller, namespace) ? [] : [namespace];
+  if (caller.program !== undefined) throw new ProblemError(programRefusal(caller, need, namespace));
+  if (namespace === systemNamespace && least === "editor" && caller.namespaces === undefined)
+    throw new ProblemError(
+      refusalFor(caller, {
+        code: "forbidden",
+        message: `the namespace ${systemNamespace} holds the fleet's add-ons, and a grant for all namespaces can only view it`,
+      }),
+    );
+  const role = hasIt ? caller.role : least;
+  const grant = grantOf(caller, role, lacking);
+  const message = `${callerWords(caller)}, and ${hasIt ? `has no access to the namespace ${lacking.join()}` : rules[need]}`;
+  // An editor of this namespace can reach every add-on, so that grant is never advised.
+  if (role === "editor" && lacking.includes(systemNamespace))
+    throw new ProblemError({
+      code: "forbidden",
+      message,
+      next: `the namespace ${systemNamespace} holds the fleet's add-ons: ask an operator`,
+    });
+  const [own] = caller.namespaces ?? [];
+  throw new ProblemError({
+    code: "forbidden",
+    message,
+    ...(hasIt && own !== undefined
+      ? advise`name a namespace of yours, such as ${own}; or root or another operator may say: ${grant}`
+      : advise`root or another operator may say: ${grant}`),
+  });
+}
+
+const scopeRules: Readonly<Record<ApiScope, string>> = {
+  self: "looks at, restarts and scales its own deployment, and uses its own store",
+  namespace: "is an editor of its own namespace",
+  read: "looks at the fleet, restarts and scales its own deployment, and uses its own store",
+  fleet: "is an operator",
+};
+
+/** Names the least `api` that would do. */
+export function programRefusal(caller: Caller, need: Need, namespace: string | undefined): Problem {
+  const { deployment = "", api = "self" } = caller.program ?? {};
+  const isAtHome = namespace !== undefined && deployment.startsWith(`${namespace}/`);
+  const forLooking = isSelfOnly(caller) ? "read" : api === "namespace" ? "read or fleet" : "fleet";
+  const wider = need === "look" ? forLooking : need !== "operate" && isAtHome ? "namespace" : "fleet";
+  return {
+    code: "forbidden",
+    message: `${callerWords(caller)}, and such a program only ${scopeRules[api]}`,
+    next: `an operator may declare ${deployment} with api: ${wider}`,
+  };
+}
+
+/** The node says which rule holds (model/confinement.ts), and knows no caller. */
+export function refusalFor(caller: Caller, problem: Problem): Problem {
+  if (problem.code !== "forbidden") return problem;
+  const message = `${callerWords(caller)}; ${problem.message}`;
+  if (caller.program !== undefined) return { next: "an operator can do it", ...problem, message };
+  return {
+    ...problem,
+    message,
+    ...(problem.next === undefined
+      ? advise`root or another operator can do it for you, or may say: ${grantOf(caller, "operator", [])}`
+      : {}),
+  };
+}
+
+/** A grant takes the place of the one before, so it names what the caller has, too. */
+function grantOf({ name, namespaces }: Caller, role: Role, more: readonly string[]): Advice {
+  const isForAll = role === "operator" || namespaces === undefined;
+  return { kind: "grant-access", name, role, ...(isForAll ? {} : { namespaces: [...namespaces, ...more] }) };
+}

@@ -1,0 +1,57 @@
+/** Lists without the entries of namespaces that the caller lacks. `redact.ts` filters the text of all responses. */
+import { hasNamespace, type Caller } from "../../model/rights/caller.ts";
+import { pulledName, splitVersion } from "../../model/images/image-name.ts";
+import type { MetricFamily, MetricLabels } from "../../model/usage/metric.ts";
+import type { NetworkView } from "../../model/network/network-views.ts";
+import { imagesOf } from "../../model/template.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { otherDeployment } from "./redact.ts";
+
+export function ownOf<T extends { readonly namespace: string }>(
+  caller: Caller,
+  all: readonly T[],
+): readonly T[] {
+  return all.filter(({ namespace }) => hasNamespace(caller, namespace));
+}
+
+export function shownNetwork(caller: Caller, view: NetworkView): NetworkView {
+  const { openNamespaces, absentPorts = [], nodes, ...rest } = view;
+  const absent = ownOf(caller, absentPorts);
+  const shownHolder = (holder: string): string =>
+    hasNamespace(caller, /^([a-z0-9-]+)\//.exec(holder)?.[1] ?? caller.namespaces?.[0] ?? "")
+      ? holder
+      : otherDeployment;
+  return {
+    ...rest,
+    nodes: nodes.map((node) => ({
+      ...node,
+      heldPorts: ownOf(caller, node.heldPorts).map((port) => ({ ...port, holder: shownHolder(port.holder) })),
+      // These name the replica whose rules were repaired.
+      repairs: caller.namespaces === undefined ? node.repairs : [],
+    })),
+    ...(absent.length === 0 ? {} : { absentPorts: absent }),
+    ...(openNamespaces === undefined
+      ? {}
+      : { openNamespaces: openNamespaces.filter((name) => hasNamespace(caller, name)) }),
+  };
+}
+
+export function shownMetrics(caller: Caller, family: MetricFamily): MetricFamily {
+  const isShown = ({ labels: { namespace } }: { readonly labels: MetricLabels }): boolean =>
+    namespace === undefined || hasNamespace(caller, namespace);
+  // Each branch has its own kind of sample.
+  return family.type === "histogram"
+    ? { ...family, samples: family.samples.filter(isShown) }
+    : { ...family, samples: family.samples.filter(isShown) };
+}
+
+/** Whether one of the deployments names this image. */
+export function isImageOf(deployments: readonly DeploymentView[], reference: string): boolean {
+  const whole = (image: string): string => {
+    const { name, tag = "latest", digest } = splitVersion(image);
+    return digest === undefined ? `${pulledName(name)}:${tag}` : `${pulledName(name)}@${digest}`;
+  };
+  return deployments.some(({ spec }) =>
+    imagesOf(spec.template).some((image) => whole(image) === whole(reference)),
+  );
+}

@@ -1,0 +1,63 @@
+/** The stores as a caller below an operator has them. All requests but the list name their namespace in the path. */
+import { configStoreName } from "../../model/config.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { hasNamespace, type Caller } from "../../model/rights/caller.ts";
+import { isOwn, isSelfOnly } from "../../model/rights/program.ts";
+import { deploymentName } from "../../model/spec.ts";
+import { pauseKey, removalMarkerKey, type StoreKey } from "../../model/store.ts";
+import type { NodeApi } from "../../node/node-api.ts";
+import { refusalFor, refuseBelow } from "./refusals.ts";
+
+export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller): NodeApi["stores"] {
+  const refuse = (message: string): never => {
+    throw new ProblemError(refusalFor(caller, { code: "forbidden", message }));
+  };
+  /** By that store's values one would change the files of the operators' deployments. */
+  const plain = (store: StoreKey): StoreKey =>
+    store.name === configStoreName
+      ? refuse(
+          `the store ${store.name} holds the configs and secrets of its namespace, and using it directly takes an operator`,
+        )
+      : store;
+  /** A program acts on what its store says, with rights that an editor may lack. `written` is the key of a write. */
+  const unowned = async (store: StoreKey, written?: string): Promise<StoreKey> => {
+    if (written === removalMarkerKey)
+      return refuse(`only an operator may write or remove the key ${written}`);
+    if (isOwn(caller, store)) return store;
+    const name = deploymentName(store);
+    const owner = await deployments.inspect(store);
+    if (!owner.ok && owner.error.code === "not-found") return store;
+    if (!owner.ok)
+      return refuse(
+        `nobody can tell whether the store ${name} belongs to a program, so it takes an operator`,
+      );
+    const scope = owner.value.spec.template.api;
+    if (scope === undefined || (scope === "namespace" && written === pauseKey)) return store;
+    return refuse(
+      `this store belongs to the program ${name}: changing it, locking in it and reading its secrets take an operator`,
+    );
+  };
+  return {
+    async list(namespace) {
+      refuseBelow(caller, "look", namespace);
+      return (await api.list(namespace)).filter((store) =>
+        isSelfOnly(caller) ? isOwn(caller, store) : hasNamespace(caller, store.namespace),
+      );
+    },
+    values: (...asked) => api.values(...asked),
+    async get(store, ...asked) {
+      const read = await api.get(plain(store), ...asked);
+      if (read.ok && read.value.secret) await unowned(store);
+      return read;
+    },
+    lock: async (store, ...asked) => api.lock(await unowned(store), ...asked),
+    // Only `lock` gives out the secret holder ID. Another check here would end the lease whenever the directory cannot be read.
+    confirmLock: (...asked) => api.confirmLock(...asked),
+    unlock: async (store, ...asked) => api.unlock(await unowned(store), ...asked),
+    put: async (store, value, ...rest) => api.put(await unowned(plain(store), value.key), value, ...rest),
+    remove: async (store, key, ...rest) => api.remove(await unowned(plain(store), key), key, ...rest),
+    delete: async (store, ...asked) => api.delete(await unowned(plain(store)), ...asked),
+    recover: async (store, ...asked) => api.recover(await unowned(store), ...asked),
+    saved: () => refuse("this takes an operator"),
+  };
+}

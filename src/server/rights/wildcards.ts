@@ -1,0 +1,26 @@
+/** A wildcard host takes every free name of a domain from all other namespaces, so an operator has to allow it. */
+import { wildcardsOf } from "../../model/entrance/claims.ts";
+import { ProblemError } from "../../model/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
+import type { NodeApi } from "../../node/node-api.ts";
+
+/** Throws `forbidden` for a wildcard that the deployment does not have already and that its namespace's quota does not list. */
+export async function refuseNewWildcards(
+  { deployments, quotas }: Pick<NodeApi, "deployments" | "quotas">,
+  spec: DeploymentSpec,
+): Promise<void> {
+  const wanted = wildcardsOf(spec);
+  if (wanted.length === 0) return;
+  const listed = await quotas.wildcards(spec.namespace);
+  if (wanted.every((host) => listed.includes(host))) return;
+  const held = await deployments.inspect(spec);
+  if (!held.ok && held.error.code !== "not-found") throw new ProblemError(held.error);
+  const had = held.ok && held.value.status === "active" ? wildcardsOf(held.value.spec) : [];
+  const added = [...new Set(wanted)].filter((host) => !listed.includes(host) && !had.includes(host));
+  if (added.length === 0) return;
+  throw new ProblemError({
+    code: "forbidden",
+    message: `${deploymentName(spec)} asks for the wildcard host ${added.join(", ")}, which needs an operator's consent`,
+    next: `list single names, or ask an operator to run: muster namespace quota ${spec.namespace} --wildcards '${[...listed, ...added].join(",")}'`,
+  });
+}

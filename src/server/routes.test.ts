@@ -1,0 +1,100 @@
+import { afterAll, expect, test } from "bun:test";
+import { personAt } from "../../test/callers.ts";
+import { createMemoryNode } from "../../test/memory-node.ts";
+import * as v from "valibot";
+import { rootCaller } from "../model/rights/caller.ts";
+import { programCaller } from "../model/rights/program.ts";
+import type { Route } from "../model/route.ts";
+import { watchFleet } from "../client/watch-fleet.ts";
+import { deploymentSchema } from "../manifest/schemas/deployment-schema.ts";
+import { manifestText, shortManifest } from "../manifest/manifest-text.ts";
+import { readSource } from "../manifest/source.ts";
+
+const node = await createMemoryNode({ images: ["app"] });
+const root = personAt(node, rootCaller);
+const proxy = personAt(node, programCaller({ deployment: "muster/proxy", replica: 0, api: "self" }));
+const viewer = personAt(node, { name: "ann", role: "viewer" });
+afterAll(async () => {
+  await Promise.all([root, proxy, viewer].map((one) => one.close()));
+  await node.close();
+});
+
+const read = (text: string) => v.parse(deploymentSchema("shop"), readSource(text, "in").documents[0]?.value);
+const specWith = (programs: string) => read(`name: web\nimage: app\nprograms: ${programs}`);
+
+test("scalars of a manifest become JSON, and the manifest of a spec gives the same spec", () => {
+  const spec = specWith(`{proxy: [{port: 80, on: true, v: 1.10, w: no}], a/b: '{"id":"7","x":null}', c: }`);
+  expect(spec.programs).toEqual({
+    "muster/proxy": [{ port: 80, on: true, v: "1.10", w: "no" }],
+    "a/b": { id: "7", x: null },
+    "muster/c": {},
+  });
+  expect(read(manifestText(shortManifest(spec)))).toEqual(spec);
+});
+
+test.each([
+  ["[proxy]", "expected a map"],
+  ["{Proxy: {}}", "is not of the form"],
+  ["{proxy: {}, muster/proxy: {}}", "a second time"],
+  ["{proxy: yes}", "expected a map or a list"],
+  [`{proxy: '{"constructor":1}'}`, "cannot be used"],
+  [`{proxy: ${"[".repeat(17)}${"]".repeat(17)}}`, "nested more than 16"],
+  [`{proxy: [${"x".repeat(17_000)}]}`, "larger than 16 KiB"],
+])("faulty programs are refused: %#", (programs, words) => {
+  expect(() => specWith(programs)).toThrow(words);
+});
+
+test("a program gets the routes of those that name it, in any namespace", async () => {
+  await root.client.declare({ ...specWith("{other: {}}"), name: "db" }, { createOnly: true });
+  await root.client.declare(specWith("{proxy: {port: 80}, other: {}}"), { createOnly: true });
+  const told = new Map<string, Route | undefined>();
+  const end = new AbortController();
+  for await (const line of watchFleet(proxy.client, { kinds: ["route"] }, { signal: end.signal })) {
+    if ("synced" in line) end.abort();
+    if (!("route" in line)) continue;
+    told.set(line.route, "is" in line ? line.is : undefined);
+    expect(await proxy.client.took(line.n)).toEqual({ isKnown: true });
+  }
+  expect([...told]).toMatchObject([["shop/web", { settings: { port: 80 } }]]);
+  expect(await proxy.client.took(1)).toEqual({ isKnown: false });
+});
+
+test.each([
+  ["root without a program", root, "kinds=route", 400],
+  ["root beside another kind", root, "kinds=route,node&program=proxy", 400],
+  ["root for a program", root, "kinds=route&program=proxy", 200],
+  ["a viewer", viewer, "kinds=route&program=proxy", 403],
+  ["a program for another one", proxy, "kinds=route&program=other", 403],
+])("routes for %s", async (_who, { socketPath }, query, status) => {
+  const answer = await fetch(`http://muster/v1/watch?${query}`, { unix: socketPath });
+  await answer.body?.cancel();
+  expect(answer.status).toBe(status);
+});
+
+test("a write that builds on other programs is refused, and plan and inspect show the field", async () => {
+  const named = (programs: string) => ({ ...specWith(programs), name: "site" });
+  await root.client.declare(named("{}"), { createOnly: true });
+  for (const next of ["{proxy: {port: 80}}", "{proxy: {port: 81}}", "{}", "{proxy: {port: 82}}"]) {
+    const basis = await root.client.inspect(named(next));
+    await root.client.declare(named(next), { createOnly: false, basis });
+    const late = root.client.declare(named("{other: {}}"), { createOnly: false, basis });
+    await expect(late).rejects.toThrow("declared otherwise in the meantime");
+  }
+  const plan = await node.muster(
+    "plan -n shop -f -",
+    "name: site\nimage: app\nprograms: {proxy: {port: 83}}",
+  );
+  expect(plan.out).toMatch(/programs.*port.*82.*83/);
+  expect((await node.muster("inspect site -n shop")).out).toMatch(/program: +muster\/proxy \{"port":82\}/);
+  const watched = watchFleet(
+    viewer.client,
+    { kinds: ["deployment"] },
+    { signal: new AbortController().signal },
+  );
+  let programs: unknown;
+  for await (const line of watched) {
+    if ("synced" in line) break;
+    if ("deployment" in line && "is" in line && line.deployment === "shop/site") programs = line.is.programs;
+  }
+  expect(programs).toEqual({ "muster/proxy": { port: 82 } });
+});

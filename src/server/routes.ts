@@ -1,0 +1,83 @@
+/** All endpoints, and the table of routes that the server takes. Routing between nodes is the node's own business. */
+import { lockEndpoints } from "./endpoints/lock-endpoints.ts";
+import type { Caller } from "../model/rights/caller.ts";
+import { callerWords } from "../model/rights/access.ts";
+import { tokenHeader } from "../model/rights/token.ts";
+import { ProblemError } from "../model/problem.ts";
+import { accessEndpoints } from "./endpoints/access-endpoints.ts";
+import { configEndpoints } from "./endpoints/config-endpoints.ts";
+import { containerEndpoints } from "./endpoints/container-endpoints.ts";
+import { deploymentEndpoints } from "./endpoints/deployment-endpoints.ts";
+import type { ApiParts, Endpoint } from "./endpoint.ts";
+import { fleetEndpoints } from "./endpoints/fleet-endpoints.ts";
+import { problemOf } from "./problem-status.ts";
+import { meteredRoutes, type Routes } from "./request-meter.ts";
+import { answering, asHeader, type WhoCalls } from "./requests.ts";
+import { networkEndpoints } from "./endpoints/network-endpoints.ts";
+import { storageEndpoints } from "./endpoints/storage-endpoints.ts";
+import { noWitness } from "./witness.ts";
+import { watchEndpoints } from "./endpoints/watch-endpoints.ts";
+import { moveEndpoints } from "./endpoints/move-endpoints.ts";
+import { programEndpoints } from "./endpoints/program-endpoints.ts";
+import { storeEndpoints } from "./endpoints/store-endpoints.ts";
+
+export const endpoints = [
+  ...fleetEndpoints,
+  ...programEndpoints,
+  ...accessEndpoints,
+  ...networkEndpoints,
+  ...storageEndpoints,
+  ...moveEndpoints,
+  ...storeEndpoints,
+  ...lockEndpoints,
+  ...configEndpoints,
+  ...deploymentEndpoints,
+  ...containerEndpoints,
+  ...watchEndpoints,
+] as const;
+
+/** The paths as Bun.serve takes them. */
+export function createRoutes(
+  served: readonly Endpoint[],
+  parts: Omit<ApiParts, "endpoints">,
+  whoCalls: WhoCalls,
+  witnessOf = noWitness,
+): Routes {
+  const routes: Record<string, Routes[string]> = {};
+  for (const one of served) {
+    const serve = answering(async (request, server) => {
+      refuseBrowser(request);
+      const caller = whoCalls(request);
+      const witness = witnessOf(one, request, caller);
+      try {
+        refuseStandIn(caller, request);
+        const response = await one.serve({ ...parts, endpoints: served, caller, witness }, request, server);
+        // Without a response it has become a session, which tells the witness itself.
+        if (response !== undefined) witness.ended();
+        return response;
+      } catch (error) {
+        witness.ended(problemOf(error));
+        throw error;
+      }
+    });
+    routes[one.path] = { ...routes[one.path], [one.method]: serve };
+  }
+  return meteredRoutes(parts.meter, routes);
+}
+
+/** Whoever sends the header counts on lesser rights, so it is never passed over. */
+function refuseStandIn(caller: Caller, { headers }: Request): void {
+  const header = [asHeader, tokenHeader].find((one) => headers.has(one));
+  if (header === undefined || caller.through !== undefined) return;
+  throw new ProblemError({
+    code: "forbidden",
+    message: `${callerWords(caller)}, and only a program with api: fleet may send ${header}`,
+    next: "leave the header out",
+  });
+}
+
+/** A page that a user of this machine has open must not reach the agent: browsers name the page's origin. */
+function refuseBrowser(request: Request): void {
+  if (request.headers.get("origin") === null) return;
+  throw new ProblemError({ code: "invalid-request", message: "requests from web pages are refused" });
+}

@@ -1,0 +1,78 @@
+/** The agent reads an archive back and forth, so what comes through a pipe or a connection becomes a file first. */
+import { mkdtemp, open, rm, statfs } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { packingOf } from "../model/images/packing.ts";
+import { ProblemError } from "../model/problem.ts";
+import { formatBytes } from "../manifest/quantity.ts";
+
+const spoolBytesMax = 64_000_000_000;
+/** Of the room on its disk: others write there, too. */
+const shareMax = 0.9;
+const tarHeaderBytes = 512;
+const roomNext =
+  "name the archive's file on the agent's machine instead, or a directory with more room in TMPDIR";
+
+/** Nothing of the file is left once it is disposed of. */
+export interface Spooled extends AsyncDisposable {
+  readonly path: string;
+}
+
+/** `called` is what a sentence calls the archive. What the pieces fail with is thrown as it is. */
+export async function spool(pieces: AsyncIterable<Uint8Array>, called: string): Promise<Spooled> {
+  const notWritten = (error: unknown): never => {
+    if (!(error instanceof Error && "syscall" in error)) throw error;
+    const message = `${called} could not be kept in ${tmpdir()}: ${error.message}`;
+    throw new ProblemError({ code: "internal", message, next: roomNext }, { cause: error });
+  };
+  const directory = await mkdtemp(join(tmpdir(), "muster-load-")).catch(notWritten);
+  const remove = (): Promise<void> => rm(directory, { recursive: true, force: true });
+  const path = join(directory, "archive.tar");
+  try {
+    const { bavail, bsize } = await statfs(directory);
+    const bytesMax = Math.min(spoolBytesMax, bavail * bsize * shareMax);
+    await using file = await open(path, "wx", 0o600);
+    for await (const piece of checked(pieces, bytesMax, called)) await file.appendFile(piece);
+  } catch (error) {
+    await remove();
+    notWritten(error);
+  }
+  return { path, [Symbol.asyncDispose]: remove };
+}
+
+/** Throws ProblemError as soon as it is seen to be no archive, or too long. What is shorter than a header the agent judges. */
+export async function* checked(
+  pieces: AsyncIterable<Uint8Array>,
+  bytesMax: number,
+  called: string,
+): AsyncGenerator<Uint8Array> {
+  let first = Buffer.alloc(0);
+  let bytes = 0;
+  for await (const piece of pieces) {
+    if (first.length < tarHeaderBytes) {
+      first = Buffer.concat([first, piece.subarray(0, tarHeaderBytes)]);
+      if (first.length >= tarHeaderBytes && !beginsArchive(first))
+        throw new ProblemError({
+          code: "invalid-request",
+          message: `${called} is no image archive: it begins neither as a tar file nor as a compressed one`,
+          next: "pipe in what docker save or muster image save writes",
+        });
+    }
+    bytes += piece.length;
+    if (bytes > bytesMax)
+      throw new ProblemError({
+        code: "invalid-request",
+        message: `${called} is longer than the ${formatBytes(Math.floor(bytesMax))} that it may take in ${tmpdir()}`,
+        next: roomNext,
+      });
+    yield piece;
+  }
+}
+
+/** Every kind of tar header has its checksum in octal digits at byte 148. */
+function beginsArchive(first: Buffer): boolean {
+  return (
+    packingOf(first) !== undefined ||
+    /^ *[0-7]+ +$/.test(first.toString("latin1", 148, 156).replaceAll("\0", " "))
+  );
+}

@@ -1,0 +1,91 @@
+import { afterAll, expect, test } from "bun:test";
+import { personAt } from "../../test/callers.ts";
+import { createMemoryNode } from "../../test/memory-node.ts";
+import * as v from "valibot";
+import { rootCaller } from "../model/rights/caller.ts";
+import { singleContainer } from "../model/template.ts";
+import type { WatchLine } from "../model/watch.ts";
+import { answers } from "./answers.ts";
+
+const node = await createMemoryNode({ images: ["app"] });
+const root = personAt(node, rootCaller);
+afterAll(async () => {
+  await root.close();
+  await node.close();
+});
+
+function ask(query: string, body?: object): Promise<Response> {
+  const post = body === undefined ? {} : { method: "POST", body: JSON.stringify(body) };
+  return fetch(`http://muster/v1/watch${query}`, { unix: root.socketPath, ...post });
+}
+
+/** Up to `synced`, each as the API's document describes it. */
+async function linesOf({ body }: Response): Promise<readonly WatchLine[]> {
+  let text = "";
+  for await (const piece of body ?? []) {
+    text += Buffer.from(piece).toString();
+    if (/"synced".*\n/.test(text)) break;
+  }
+  const lines = text.split("\n").slice(0, -1);
+  return lines
+    .map((line) => v.parse(answers.watchLine, JSON.parse(line)))
+    .filter((line) => !("beat" in line));
+}
+
+test("a reader resumes by the versions of its lines, whatever its namespace is called", async () => {
+  const spec = {
+    namespace: "constructor",
+    name: "web",
+    replicas: 0,
+    template: singleContainer({ image: "app" }),
+  };
+  await root.client.declare(spec, { createOnly: true });
+  await root.client.inspect(spec);
+  const first = await linesOf(await ask("?kinds=deployment,node,namespace,event&tail=1"));
+  expect(new Set(first.map((line) => Object.keys(line)[0]))).toEqual(
+    new Set(["node", "namespace", "deployment", "event", "synced"]),
+  );
+  const versions = first.flatMap((line) =>
+    "deployment" in line && "is" in line ? [[line.deployment, line.version]] : [],
+  );
+  const have = { deployment: Object.fromEntries(versions), namespace: { constructor: "1" } };
+  expect(await linesOf(await ask("", { kinds: ["deployment"], have }))).toEqual([
+    { synced: true, unsure: [] },
+  ]);
+});
+
+test("a reader with more names than a fleet has is refused", async () => {
+  const event = Object.fromEntries(Array.from({ length: 25_001 }, (_, at) => [`a/b${at}`, ""]));
+  const answer = await ask("", { kinds: ["node"], have: { event } });
+  expect(answer.status).toBe(400);
+  expect(await answer.json()).toMatchObject({ problem: { places: [{ path: "have.event" }] } });
+});
+
+test.each([
+  ["numbers", `{"kinds":[${"0,".repeat(60_000)}0]}`],
+  ["lists in lists, which never end", "[".repeat(60_001)],
+  ["numbers after a text that ends in a backslash", `["\\\\",${"0,".repeat(60_000)}0]`],
+])("a body of too many %s is refused before it is parsed", async (_what, body) => {
+  const answer = await fetch("http://muster/v1/watch", { unix: root.socketPath, method: "POST", body });
+  expect(await answer.json()).toMatchObject({
+    problem: { code: "invalid-request", message: "the body has more than 60000 values" },
+  });
+});
+
+test("the most deployments with their histories are not too many values, whatever their versions hold", async () => {
+  const versions = Object.fromEntries(Array.from({ length: 25_000 }, (_, at) => [`a/b${at}`, '",[{']));
+  const answer = await ask("", { have: { deployment: versions, event: versions }, tail: -1 });
+  expect(await answer.json()).toMatchObject({ problem: { places: [{ path: "tail" }] } });
+});
+
+test.each([
+  ["?kinds=deployment,weather", undefined, "kinds[1]"],
+  ["?kinds=deployment,route", undefined, "kinds"],
+  ["?tail=-1", undefined, "tail"],
+  ["", { kinds: [] }, "kinds"],
+  ["", { have: { deployment: { web: "1" } } }, "have.deployment.web"],
+])("%p with %j is refused", async (query, body, path) => {
+  expect(await (await ask(query, body)).json()).toMatchObject({
+    problem: { code: "invalid-request", places: [{ path }] },
+  });
+});
