@@ -98,6 +98,15 @@ describe("words of other tools", () => {
 });
 
 describe("help", () => {
+  test("entrance is a hidden alias of ingress, with the same subcommands and flags", async () => {
+    expect((await muster(["--help"])).out).not.toContain("entrance");
+    for (const subcommand of [[], ["certificate"], ["password"], ["release"]]) {
+      const help = await muster(["ingress", ...subcommand, "--help"]);
+      expect(help.out).toStartWith(`Usage: muster ${["ingress", ...subcommand].join(" ")} [options]`);
+      expect(await muster(["entrance", ...subcommand, "--help"])).toEqual(help);
+    }
+  });
+
   test("every command stands in one short group, the everyday ones first", async () => {
     const { out } = await muster(["--help"]);
     const groups = out.split("\n\n").filter((part) => part.startsWith("Commands:"));
@@ -266,6 +275,11 @@ describe("completion", () => {
       expect(await proposals(shell, "muster up --log-level d")).toEqual(["debug"]);
       expect(await proposals(shell, "muster run --restart on")).toEqual(["on-failure"]);
       expect(await proposals(shell, "muster cp web:/tmp/a(1 sta")).not.toContain("status");
+      expect(await proposals(shell, "muster ing")).toEqual(["ingress"]);
+      expect(await proposals(shell, "muster ingress cert")).toEqual(["certificate"]);
+      expect(await proposals(shell, "muster add ing")).toEqual(["ingress"]);
+      expect(await proposals(shell, "muster events --timel")).toEqual(["--timeline"]);
+      expect(await proposals(shell, "muster chaos web --kill le")).toEqual(["leader"]);
       expect(await proposals(shell, "muster completion z")).toEqual(["zsh"]);
     });
   }

@@ -1,5 +1,5 @@
 /** The program without its commands: the options that all of them share. */
-import { Command } from "@commander-js/extra-typings";
+import { Command, Help } from "@commander-js/extra-typings";
 import type { Option } from "commander";
 import { join, resolve } from "node:path";
 import { namespaceDefault } from "../model/declaration.ts";
@@ -46,7 +46,18 @@ export function createRoot(env: CliContext["env"]) {
       flag(parseAskedName),
       namespaceOf(env),
     )
-    .configureHelp({ showGlobalOptions: true, optionDescription: optionWords, minWidthToWrap: 24 });
+    .configureHelp({
+      showGlobalOptions: true,
+      optionDescription: optionWords,
+      minWidthToWrap: 24,
+      subcommandTerm: (command) => withoutAlias(new Help().subcommandTerm(command)),
+      commandUsage: (command) => withoutAlias(new Help().commandUsage(command)),
+    });
+}
+
+/** Removes the alias from Commander's `name|alias`. Aliases exist for compatibility, so the help does not show them. */
+function withoutAlias(usage: string): string {
+  return usage.replace(/^([a-z -]+)\|[a-z-]+/, "$1");
 }
 
 /** Whole, because an agent's monitors have working directories of their own. */

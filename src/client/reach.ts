@@ -34,7 +34,7 @@ const reaches: Readonly<Record<string, Reach>> = {
   context: "nobody",
   explain: "nobody",
   compose: "nobody",
-  "entrance password": "nobody",
+  "ingress password": "nobody",
 };
 
 /** `words` are the command's names and its flags, such as `image`, `prune`, `--all`. */

@@ -33,10 +33,10 @@ export function registerChaos(program: Program, context: CliContext): void {
     .addOption(
       new Option(
         "--kill <kind...>",
-        "what is killed: a container's process, an agent alone, or the power of a machine or of most at once",
+        "what to kill: a replica's process, an agent, or (by a power cut) a replica's node, the leader's node or most nodes; steward is the same as leader",
       )
-        .choices(victims)
-        .default(singleVictims, "replica, holder and steward in turn"),
+        .choices([...victims, "leader"] as const)
+        .default(singleVictims, "replica, holder and leader in turn"),
     )
     .option(
       "--timeout <span>",
@@ -51,7 +51,8 @@ export function registerChaos(program: Program, context: CliContext): void {
       if (options.rounds < 1 || options.rounds > roundsMax)
         throw usageFailure(`--rounds is 1 to ${roundsMax}`);
       const key = deploymentTarget(name, given.namespace);
-      const chosen: readonly Victim[] = options.kill;
+      // `leader` is another name for `steward`, which the JSON output keeps.
+      const chosen: readonly Victim[] = options.kill.map((kind) => (kind === "leader" ? "steward" : kind));
       const kinds = victims.filter((kind) => chosen.includes(kind));
       const { json } = given;
       await reportLabErrors(async () => {

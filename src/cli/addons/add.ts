@@ -16,6 +16,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
+import { displayName, findAddOn } from "./add-on-names.ts";
 import { addedIn, additionOf, programOf, shippedProgram } from "./added.ts";
 import { refuseForeignStore, unmarkRemoval } from "./left-store.ts";
 import { parametersHelp, readParameters } from "./parameters.ts";
@@ -23,7 +24,7 @@ import { parametersHelp, readParameters } from "./parameters.ts";
 export function registerAdd(program: Program, context: CliContext): void {
   program
     .command("add")
-    .argument("[program]", "without it: list the programs, and where they are added")
+    .argument("[add-on]", "without it: list the programs, and where they are added")
     .argument("[parameters...]", "KEY=VALUE, KEY=@FILE, KEY=- for standard input, or KEY= to take one back")
     .option("--name <name>", "of the deployment, for a second one (default: the program's)", flag(parseName))
     .option("--manifest", "print its manifest, and change nothing")
@@ -31,7 +32,7 @@ export function registerAdd(program: Program, context: CliContext): void {
     .option("--no-wait", "end before it runs")
     .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .addHelpText("after", ({ command }) => {
-      const named = shippedPrograms.find(({ name }) => name === command.args[0]);
+      const named = findAddOn(command.args[0]);
       return named === undefined
         ? "\nmuster add PROGRAM --help lists its parameters."
         : parametersHelp(named).trimEnd();
@@ -51,7 +52,7 @@ export function registerAdd(program: Program, context: CliContext): void {
       const before = await declaredAs(client, self).catch(withoutAgent);
       if (before !== undefined && programOf(before) !== shipped.name)
         throw usageFailure(
-          `${deploymentName(self)} is there, and is not the program ${shipped.name}`,
+          `${deploymentName(self)} is there, and is not the program ${displayName(shipped.name)}`,
           "choose another name with --name, or another namespace with -n; or delete that deployment first",
         );
       const quota = await quotaOf(client, self).catch(withoutAgent);
@@ -96,7 +97,7 @@ async function listed(client: MusterClient, namespace: string | undefined) {
 
 function formatList(programs: Awaited<ReturnType<typeof listed>>): string {
   const rows = programs.map(({ name, summary, added }) => [
-    name,
+    displayName(name),
     added.map(({ deployment, running, desired }) => `${deployment} ${running}/${desired}`).join(", "),
     summary,
   ]);

@@ -6,12 +6,12 @@ import type { DeploymentSpec } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
 import type { Declaring, Instance, Shipped, Values } from "../../addons/shipped.ts";
-import { shippedPrograms } from "../../addons/table.ts";
 import { parseManifests } from "../../applying/manifests.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { nearest } from "../../manifest/nearest.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { withLimits } from "./add-on-limits.ts";
+import { addOnNames, displayName, findAddOn } from "./add-on-names.ts";
 import { launchCommand, launchIn, secretsFolder } from "./launch.ts";
 import { helpOf } from "./parameters.ts";
 import { defaultsOf } from "./program-child.ts";
@@ -25,12 +25,9 @@ export function programOf({ template }: DeploymentSpec): string | undefined {
 }
 
 export function shippedProgram(name: string): Shipped {
-  const found = shippedPrograms.find((one) => one.name === name);
+  const found = findAddOn(name);
   if (found !== undefined) return found;
-  const near = nearest(
-    name,
-    shippedPrograms.map((one) => one.name),
-  );
+  const near = nearest(name, addOnNames);
   const hint = near === undefined ? "" : `; did you mean ${near}?`;
   throw usageFailure(`there is no program ${JSON.stringify(name)}${hint}`, "muster add lists the programs");
 }
@@ -79,7 +76,7 @@ export function additionOf(
   );
   if (missing.length > 0)
     throw usageFailure(
-      `${program.name} needs ${missing.map(({ name, help }) => `${name}= (${help})`).join(" and ")}`,
+      `${displayName(program.name)} needs ${missing.map(({ name, help }) => `${name}= (${help})`).join(" and ")}`,
       helpOf(program),
     );
   const declaring = { self, values: { ...defaultsOf(program), ...given }, secrets: Object.keys(secrets) };

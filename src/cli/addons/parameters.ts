@@ -7,11 +7,13 @@ import type { Console } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { readSetting } from "../terminal/input.ts";
 import { formatTable } from "../terminal/table.ts";
+import { displayName } from "./add-on-names.ts";
 import { pairIn } from "./launch.ts";
 
 const valueBytesMax = 64 * 1024;
 
-export const helpOf = ({ name }: Shipped): string => `muster add ${name} --help lists its parameters`;
+export const helpOf = ({ name }: Shipped): string =>
+  `muster add ${displayName(name)} --help lists its parameters`;
 
 /** An empty value takes the parameter back. Throws CommandFailure, which repeats no value. */
 export async function readParameters(
@@ -22,7 +24,10 @@ export async function readParameters(
   const pairs = words.map((word, at) => {
     const [name, text] = pairIn(word) ?? [];
     if (name === undefined || text === undefined || !/^[\w-]{1,64}$/.test(name))
-      throw usageFailure(`word ${at + 1} after ${program.name} is not KEY=VALUE`, helpOf(program));
+      throw usageFailure(
+        `word ${at + 1} after ${displayName(program.name)} is not KEY=VALUE`,
+        helpOf(program),
+      );
     return { parameter: parameterOf(program, name), text };
   });
   const twice = pairs.find((one, at) => pairs.findIndex((other) => other.parameter === one.parameter) < at);
@@ -47,7 +52,7 @@ function parameterOf(program: Shipped, name: string): Parameter {
     program.parameters.map((one) => one.name),
   );
   const hint = near === undefined ? "" : `; did you mean ${near}?`;
-  throw usageFailure(`${program.name} has no parameter ${name}${hint}`, helpOf(program));
+  throw usageFailure(`${displayName(program.name)} has no parameter ${name}${hint}`, helpOf(program));
 }
 
 function faultOf({ fault }: Parameter, value: string): string | undefined {
@@ -99,5 +104,5 @@ export function parametersHelp({ name, summary, namespace, parameters }: Shipped
     ];
     return [one.name, notes.length === 0 ? one.help : `${one.help} (${notes.join("; ")})`];
   });
-  return `\n${name}: ${summary}\nIts namespace is ${namespace}, unless -n names another.\n\n${formatTable(["PARAMETER", "MEANING"], rows)}`;
+  return `\n${displayName(name)}: ${summary}\nRuns as the deployment ${namespace}/${name}, unless you pass -n or --name.\n\n${formatTable(["PARAMETER", "MEANING"], rows)}`;
 }

@@ -14,7 +14,8 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { deploymentTarget } from "../terminal/target.ts";
-import { addedIn } from "./added.ts";
+import { findAddOn } from "./add-on-names.ts";
+import { addedIn, programOf } from "./added.ts";
 import { markRemoval } from "./left-store.ts";
 
 const storeLines = {
@@ -34,10 +35,19 @@ export function registerRemove(program: Program, context: CliContext): void {
       const target = deploymentTarget(given, flags.namespace);
       const namespace = given.includes("/") ? target.namespace : givenNamespace(command, flags, context);
       const client = connect(flags, context);
+      const defaultName = findAddOn(target.name)?.name;
       const named = async () =>
-        (await client.deployments(namespace)).filter(({ name }) => name === target.name);
+        (await client.deployments(namespace)).filter(
+          ({ name }) => name === target.name || name === defaultName,
+        );
       allKnown(await readAll(named), "it is not known whether it is an add-on");
-      const found = (await addedIn(client, namespace)).filter(({ name }) => name === target.name);
+      const added = await addedIn(client, namespace);
+      const exact = added.filter(({ name }) => name === target.name);
+      // `muster add ingress` creates a deployment named `entrance`. An add-on that is itself named `ingress` takes precedence.
+      const found =
+        exact.length > 0
+          ? exact
+          : added.filter(({ name, spec }) => name === defaultName && programOf(spec) === defaultName);
       if (found.length > 1)
         throw usageFailure(
           `${given} is added more than once: ${found.map(deploymentName).join(", ")}`,

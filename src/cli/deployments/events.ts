@@ -34,20 +34,25 @@ export function registerEvents(program: Program, context: CliContext): void {
     .option("-f, --follow", "go on with what happens next")
     .option("--since <index>", "only what came from this log index on", flag(parseIndex), 0)
     .option("--nodes", "with --json and without a name: also what happens to machines, as the text tells it")
-    .option("--story", "as episodes: what belongs together, with a headline and the time of each step")
+    .option(
+      "--timeline",
+      "group related events into incidents, each with a headline and the time of each step",
+    )
+    .option("--story", "same as --timeline")
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       if (name !== undefined && options.nodes === true)
         throw usageFailure("--nodes goes with the events of all deployments", "leave out the name");
       if (name === undefined && options.since > 0)
         throw usageFailure("--since is an index of one deployment's log: name it");
-      if (options.story === true && (options.follow === true || options.nodes === true))
+      const isTimeline = options.timeline === true || options.story === true;
+      if (isTimeline && (options.follow === true || options.nodes === true))
         throw usageFailure(
-          `--story does not go with ${options.follow === true ? "--follow" : "--nodes"}: it tells what has happened to deployments`,
-          "leave one of them out; muster ui tells episodes while they happen",
+          `${options.timeline === true ? "--timeline" : "--story"} cannot be used with ${options.follow === true ? "--follow" : "--nodes"}: a timeline shows past events of deployments`,
+          "omit one of the flags; muster ui shows incidents live",
         );
       const asked = {
-        story: options.story === true ? [] : undefined,
+        story: isTimeline ? [] : undefined,
         client: connect(flags, context),
         isJson: flags.json === true,
         follow: options.follow === true,

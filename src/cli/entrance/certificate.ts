@@ -13,7 +13,9 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { requestRenewal } from "./renew.ts";
 
-export const entranceParent = (program: Program) => program.command("entrance").helpCommand(false);
+/** Registers `muster ingress`. `entrance` is a hidden alias, because scripts use that name. */
+export const entranceParent = (program: Program) =>
+  program.command("ingress").alias("entrance").helpCommand(false);
 
 const inputBytesMax = 1024 * 1024;
 

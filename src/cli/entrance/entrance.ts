@@ -18,7 +18,7 @@ import { registerPassword } from "./password.ts";
 import { registerRelease } from "./release.ts";
 
 export const entranceCommand = {
-  name: "entrance",
+  name: "ingress",
   group: groups.network,
   description: "list the host names of the fleet: where they lead, their certificates, requests and errors",
   register: registerEntrance,

@@ -1,5 +1,6 @@
 /** What can be completed, read from the program itself: nothing is listed a second time. */
 import type { CommandUnknownOpts } from "@commander-js/extra-typings";
+import { addOnNames } from "../addons/add-on-names.ts";
 
 export type Completable =
   /** One of these words. */
@@ -69,5 +70,6 @@ function argumentOf(command: CommandUnknownOpts): Completable {
   const [first] = command.registeredArguments;
   if (first === undefined) return { kind: "free" };
   if (first.argChoices !== undefined) return { kind: "words", words: first.argChoices };
+  if (first.name() === "add-on") return { kind: "words", words: addOnNames };
   return first.name() === "name" ? { kind: "deployment" } : { kind: "path" };
 }

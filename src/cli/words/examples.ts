@@ -11,7 +11,12 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster up --show-config",
   ],
   down: ["muster down", "muster down --keep", "muster down --forget"],
-  add: ["muster add", "muster add tasks port=8000", "muster add tasks --name batch -n shop --manifest"],
+  add: [
+    "muster add",
+    "muster add ingress mail=you@example.org",
+    "muster add tasks port=8000",
+    "muster add tasks --name batch -n shop --manifest",
+  ],
   remove: ["muster remove tasks", "muster remove shop/batch --data"],
   gitops: [
     "muster gitops -n shop",
@@ -19,13 +24,13 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster gitops pause -n shop",
     "muster gitops resume -n shop",
   ],
-  "entrance release": ["muster entrance release shop.example.org www.example.org"],
-  "entrance password": ["muster entrance password ann", "muster entrance password --compose ann < FILE"],
-  entrance: ["muster entrance", "muster entrance shop.example.org", "muster entrance -n shop --json"],
-  "entrance certificate": [
-    "muster entrance certificate shop.example.org < shop.pem",
-    "muster entrance certificate shop.example.org --remove",
-    "muster entrance certificate shop.example.org --renew",
+  "ingress release": ["muster ingress release shop.example.org www.example.org"],
+  "ingress password": ["muster ingress password ann", "muster ingress password --compose ann < FILE"],
+  ingress: ["muster ingress", "muster ingress shop.example.org", "muster ingress -n shop --json"],
+  "ingress certificate": [
+    "muster ingress certificate shop.example.org < shop.pem",
+    "muster ingress certificate shop.example.org --remove",
+    "muster ingress certificate shop.example.org --renew",
   ],
   status: ["muster status", "muster status --json"],
   lock: [
@@ -137,7 +142,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   events: [
     "muster events -f",
     "muster events web",
-    "muster events web --story",
+    "muster events web --timeline",
     "muster events web -f --json",
   ],
   promises: ["muster promises", "muster promises --node"],
