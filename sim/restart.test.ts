@@ -1,8 +1,8 @@
 /** The steward's agent starts again, as in an upgrade. Its machine is not dead, so the voters wait out an election timeout. */
 import { expect, test } from "bun:test";
+import type { DeploymentsApi } from "../src/api/deployments.ts";
 import { defined } from "../src/model/assert.ts";
 import { logDefaults } from "../src/node/log-options.ts";
-import type { DeploymentsApi } from "../src/node/node-api.ts";
 import { templateOf } from "./workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "./world/world.ts";
 

@@ -1,7 +1,7 @@
 /** A reader for tests that replace `find`, which serves the API's reads, and change the views that it returns. */
+import type { DeploymentsApi } from "../src/api/deployments.ts";
 import { isKnown, unknownProblem } from "../src/model/listed-deployment.ts";
 import { ok, refused } from "../src/model/outcome.ts";
-import type { DeploymentsApi } from "../src/node/node-api.ts";
 
 /** Returns an `inspect` over the present `find`, which a later replacement of `find` does not affect. */
 export function knownReads(deployments: DeploymentsApi): DeploymentsApi["inspect"] {

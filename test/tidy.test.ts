@@ -57,28 +57,17 @@ const arrows: Readonly<Record<string, readonly string[]>> = {
   "core/*": ["model", "core"],
   ports: ["model", "core"],
   "adapters/*": ["ports", "model", "linux", "wire", "core"],
-  node: ["ports", "wire", "core", "core/*", "model"],
-  manifest: ["node", "wire", "model"],
-  server: ["manifest", "node", "ports", "wire", "model"],
-  client: ["server", "manifest", "node", "ports", "model"],
-  applying: ["client", "manifest", "wire", "model"],
-  addons: ["applying", "client", "model"],
+  api: ["model"],
+  node: ["api", "ports", "wire", "core", "core/*", "model"],
+  manifest: ["api", "wire", "model"],
+  server: ["manifest", "node", "api", "ports", "wire", "model"],
+  client: ["manifest", "api", "model"],
+  applying: ["client", "manifest", "api", "wire", "model"],
+  addons: ["applying", "client", "api", "model"],
   backup: ["server", "client", "manifest", "node", "wire", "model"],
   doctor: ["client", "manifest", "model"],
-  cli: [
-    "addons",
-    "applying",
-    "backup",
-    "doctor",
-    "server",
-    "client",
-    "manifest",
-    "node",
-    "ports",
-    "wire",
-    "model",
-  ],
-  lab: ["cli", "client", "manifest", "node", "model"],
+  cli: ["addons", "applying", "backup", "doctor", "server", "client", "manifest", "node", "api", "model"],
+  lab: ["cli", "client", "manifest", "api", "model"],
   main: ["cli", "backup"],
 };
 
@@ -90,33 +79,7 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     to: "src/wire/",
     why: "a kind of record has its schema beside its rules",
   },
-  {
-    from: "src/main.ts",
-    to: "src/adapters/images/oci/layers/unpack.ts",
-    why: "the unpacking child is this program",
-  },
-  {
-    from: "src/main.ts",
-    to: "src/adapters/transports/tls/tls-join.ts",
-    why: "the restoring child asks whether its fleet lives",
-  },
-  {
-    from: "src/main.ts",
-    to: "src/adapters/runtimes/process/launch.ts",
-    why: "so is what becomes a program of the process runtime",
-  },
-  {
-    from: "src/main.ts",
-    to: "src/adapters/runtimes/guard/guard-child.ts",
-    why: "so is the guard of what runs by a lease",
-  },
-  { from: "src/main.ts", to: "src/adapters/runtimes/copy/copy-child.ts", why: "so is the copying child" },
-  { from: "src/main.ts", to: "src/adapters/volumes/passes/move-child.ts", why: "and each end of a move" },
-  {
-    from: "src/main.ts",
-    to: "src/adapters/images/registry/registry-child.ts",
-    why: "so is the child that speaks to registries",
-  },
+  { from: "src/child-processes.ts", to: "src/adapters/", why: "the table of child processes" },
   {
     from: "src/adapters/images/registry/registry-child.ts",
     to: "src/adapters/system/",
@@ -127,22 +90,30 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     to: "src/linux/tar-",
     why: "what a container made is looked at before the caller's machine has it",
   },
-  { from: "src/", to: "src/linux/run-program.ts", why: "commands run the machine's tools, too" },
+  ...["cli", "doctor", "backup", "server/people", "lab"].map((folder) => ({
+    from: `src/${folder}/`,
+    to: "src/linux/run-program.ts",
+    why: "it runs the machine's tools",
+  })),
   { from: "src/server/people/", to: "src/linux/file-lock.ts", why: "one agent has the sockets of people" },
   {
     from: "src/cli/locks/",
     to: "src/linux/",
     why: "a command under a lock is ended with all its processes",
   },
-  { from: "src/lab/", to: "src/linux/run-program.ts", why: "so does the lab" },
+  {
+    from: "src/doctor/gather-network.ts",
+    to: "src/node/compose.ts",
+    why: "it inspects the network with the agent's adapters",
+  },
   { from: "src/cli/version.ts", to: "package.json", why: "the version is written there, once" },
-  { from: "src/addons/", to: "src/client/", why: "a program reaches the fleet as anybody does" },
-  { from: "src/addons/", to: "src/applying/", why: "and changes it so" },
-  { from: "src/cli/", to: "src/addons/", why: "a command hands a program its client" },
   { from: "src/cli/program.ts", to: "src/lab/", why: "the table of commands holds theirs" },
 ];
 
 const wildcard = (layer: string): string => layer.replace(/^(core|adapters)\/.*/, "$1/*");
+
+/** Tests in these layers may start a node, a server and a client, whichever layer they test. */
+const aboveNode = ["manifest", "server", "client", "applying", "backup", "doctor", "cli"];
 
 function isAllowed(path: string, target: string): boolean {
   const from = layerOf(path);
@@ -151,6 +122,8 @@ function isAllowed(path: string, target: string): boolean {
   // A test may wire what it tests to other cores and to the parsers of test data; the arrows of adapters hold for it too.
   const isOfTests = isTest(path) || path.includes("/testing/");
   if (isOfTests && (to === "test" || wildcard(to) === "core/*")) return true;
+  if (isOfTests && aboveNode.includes(from) && [...aboveNode, "node", "ports", "wire"].includes(to))
+    return true;
   if ((arrows[wildcard(from)] ?? []).includes(wildcard(to))) return true;
   return exceptions.some((one) => path.startsWith(one.from) && target.startsWith(one.to));
 }
@@ -164,12 +137,41 @@ test("imports follow the arrows", () => {
   expect(breaches).toEqual([]);
 });
 
+/** Maps each file that `starts` import, directly or not, to the file that imports it first. */
+function transitiveImports(starts: readonly string[]): ReadonlyMap<string, string | undefined> {
+  const importers = new Map<string, string | undefined>(starts.map((path) => [path, undefined]));
+  // Iteration also visits the entries that are added on the way.
+  for (const path of importers.keys())
+    for (const next of importsOf(path))
+      if (texts.has(next) && !importers.has(next)) importers.set(next, path);
+  return importers;
+}
+
+/** The import chains by which non-test files that match `from` first reach a file that matches `to`. */
+function importChains(from: RegExp, to: RegExp): readonly string[] {
+  const importers = transitiveImports(code.filter((path) => from.test(path) && !isTest(path)));
+  const chainTo = (path: string | undefined): readonly string[] =>
+    path === undefined ? [] : [...chainTo(importers.get(path)), path];
+  return [...importers]
+    .filter(([path, importer = ""]) => to.test(path) && !to.test(importer))
+    .map(([path]) => chainTo(path).join(" -> "));
+}
+
+test("the API's types and clients do not import the agent, even transitively or for types", () => {
+  const clients = /^src\/(api|client|manifest|applying|addons)\//;
+  expect(importChains(clients, /^src\/(node|core|server|ports|adapters|linux|cli)\//)).toEqual([]);
+});
+
+test("cores do not depend on the node's time zone database", () => {
+  expect(importChains(/^src\/core\/(?!.*\/testing\/)/, /^src\/model\/jobs\/calendar\.ts$/)).toEqual([]);
+});
+
 test("an add-on imports nothing of the agent, and a small one has 900 lines at most", () => {
   const folderOf = (path: string): string | undefined => /^src\/addons\/([^/]+)\//.exec(path)?.[1];
   const folders = importsOf("src/addons/table.ts").flatMap((path) => folderOf(path) ?? []);
   const breaches = folders.flatMap((folder) => {
     const files = code.filter((path) => folderOf(path) === folder && !isTest(path));
-    const allowed = /^src\/(model\/|(client|applying)\/|addons\/shipped\.ts$)/;
+    const allowed = /^src\/((model|api|client|applying)\/|addons\/shipped\.ts$)/;
     const lines = files.reduce((sum, path) => sum + textOf(path).split("\n").length, 0);
     return [
       ...files.flatMap((path) =>
@@ -243,9 +245,7 @@ test("the simulator and benchmarks are imported by nobody in src", () => {
 });
 
 test("what is never shipped says so by its place: a core's testing/, an adapter named memory-", () => {
-  const shipped = new Set(["src/main.ts"]);
-  // A set takes what is added while it is walked.
-  for (const path of shipped) for (const next of importsOf(path)) if (texts.has(next)) shipped.add(next);
+  const shipped = transitiveImports(["src/main.ts"]);
   const says = /^src\/core\/.*\/testing\/|^src\/adapters\/.*\/memory-/;
   const breaches = code
     .filter((path) => /^src\/(core|adapters)\//.test(path) && !isTest(path))

@@ -1,4 +1,5 @@
 /** Readers that go from node to node by their versions, held to W1 to W5 of docs/internals/protocols/watch.md. */
+import type { WatchQuery } from "../../src/api/watch.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { lineageIn, parseVersion } from "../../src/core/watch/position.ts";
@@ -6,7 +7,6 @@ import { defined } from "../../src/model/assert.ts";
 import type { HistoryEvent } from "../../src/model/event.ts";
 import { deploymentName } from "../../src/model/spec.ts";
 import { watchSilenceMs, type WatchedDeployment, type WatchLine } from "../../src/model/watch.ts";
-import type { WatchQuery } from "../../src/node/node-api.ts";
 import { pause } from "../../src/ports/clock.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 

@@ -1,9 +1,9 @@
 /** People at several nodes who declare, scale and delete without asking each other. */
+import type { WriteAnswer } from "../../src/api/writes.ts";
 import type { Rng } from "../../src/core/rng.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
 import { ProblemError, type Problem } from "../../src/model/problem.ts";
 import type { Agent } from "../../src/node/agent.ts";
-import type { WriteAnswer } from "../../src/node/node-api.ts";
 import type { WriteLedger } from "../checkers/writes.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { MovingTags } from "./moving-tags.ts";

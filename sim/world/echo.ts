@@ -1,4 +1,4 @@
-import type { ExecSession } from "../../src/ports/container-runtime.ts";
+import type { ExecSession } from "../../src/model/container/exec.ts";
 
 /** What simulated programs do with a connection: they say at which port they are, and then repeat what comes. */
 export function echoSession(port: number): ExecSession {

@@ -1,32 +1,14 @@
-/**
- * The table of endpoints as types: what a call of the API carries, and what comes back.
- * Nothing of the server is loaded for it.
- */
-import type { Endpoint } from "../server/endpoint.ts";
-import type { endpoints } from "../server/routes.ts";
-import type { DeploymentKey } from "../node/node-api.ts";
-
-type Served = (typeof endpoints)[number];
-type Table = { readonly [One in Served as `${One["method"]} ${One["path"]}`]: One };
-/** Such as `GET /v1/status`. */
-export type Route = keyof Table;
-
-type Given<Kind, Value> = Kind extends "nothing"
-  ? object
-  : Kind extends "archive" | "content"
-    ? Value
-    : { readonly [Place in Kind & string]: Value };
+/** The types of an API call's arguments and result, and the URL that the call goes to. */
+import type { DeploymentKey } from "../api/deployments.ts";
+import type { Route, RouteTable } from "../api/routes.ts";
 
 /** What the path, the query and the body are made of. */
 export type Sent<R extends Route> = Carried &
   (R extends `${string}:namespace/:name${string}` ? { readonly key: DeploymentKey } : object) &
   (R extends `${string}:namespace${string}` ? { readonly key: Pick<DeploymentKey, "namespace"> } : object) &
-  (Table[R] extends Endpoint<infer _M, infer _P, infer Kind, infer Value, infer _R>
-    ? Given<Kind, Value>
-    : never);
+  RouteTable[R]["request"];
 
-export type Answered<R extends Route> =
-  Table[R] extends Endpoint<infer _M, infer _P, infer _K, infer _G, infer Result> ? Result : never;
+export type Answered<R extends Route> = RouteTable[R]["response"];
 
 /** Of an answer that goes on: one value of it. */
 export type Item<R extends Route> = Answered<R> extends AsyncIterable<infer Value> ? Value : never;

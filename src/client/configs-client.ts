@@ -1,9 +1,10 @@
 /** The requests about configs and secrets. */
+import type { DeploymentKey } from "../api/deployments.ts";
+import type { Route } from "../api/routes.ts";
 import type { ConfigKind } from "../model/config.ts";
 import { contentOfBytes } from "../model/container/file-content.ts";
 import type { DiscardOption } from "../model/unnamed-data.ts";
-import type { DeploymentKey } from "../node/node-api.ts";
-import type { Answered, Route, Sent } from "./calls.ts";
+import type { Answered, Sent } from "./calls.ts";
 
 type Ask = <const R extends Route>(route: R, sent: Sent<R>) => Promise<Answered<R>>;
 

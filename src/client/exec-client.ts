@@ -1,14 +1,14 @@
 /** The caller's end of an exec session: the same ExecSession the agent has, over a WebSocket. */
 import { resolve } from "node:path";
+import type { ExecSession } from "../model/container/exec.ts";
 import { ProblemError, type Problem } from "../model/problem.ts";
-import type { ExecSession } from "../ports/container-runtime.ts";
 import {
   decodeFrame,
   encodeFrame,
   framePieces,
   inputWindowBytes,
   type ExecFrame,
-} from "../server/exec-frames.ts";
+} from "../api/exec-frames.ts";
 import type { Way } from "./ways.ts";
 
 interface OutputChunk {

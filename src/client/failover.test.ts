@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { ReplicaLogLine } from "../node/node-api.ts";
+import type { ReplicaLogLine } from "../api/containers.ts";
 import { AgentUnreachable } from "./failures.ts";
 import { MusterClient } from "./muster-client.ts";
 import { SshWays } from "./ssh/ssh-ways.ts";

@@ -1,6 +1,6 @@
 /** When a far agent falls silent, a request goes to the next machine: but only one that cannot be done twice by that. */
+import type { Route } from "../api/routes.ts";
 import { ProblemError, withNext, type ProblemCode } from "../model/problem.ts";
-import type { Route } from "./calls.ts";
 import { AgentSilent, AgentUnreachable } from "./failures.ts";
 import type { Resuming } from "./streams/resumed.ts";
 import type { Way, Ways } from "./ways.ts";

@@ -2,6 +2,13 @@
  * The typed client of the API. It mirrors NodeApi; what NodeApi refuses with a value arrives here as
  * a thrown ProblemError, and a missing agent as AgentUnreachable.
  */
+import type { ContainerChoice, LogQuery, ReplicaLogLine } from "../api/containers.ts";
+import type { DeploymentKey, HistoryQuery, RolloutChange } from "../api/deployments.ts";
+import type { TraceRequest } from "../api/network.ts";
+import type { Route } from "../api/routes.ts";
+import type { VolumeKey } from "../api/volumes.ts";
+import type { WriteAnswer } from "../api/writes.ts";
+import type { ExecRequest, ExecSession, TerminalSize } from "../model/container/exec.ts";
 import type { Gauge } from "../model/usage/program-gauge.ts";
 import type { Availability } from "../model/member.ts";
 import type { PastUsageQuery } from "../model/usage/past-usage.ts";
@@ -12,19 +19,7 @@ import { ProblemError, type Problem } from "../model/problem.ts";
 import type { Intent, Quota } from "../model/quota/quota.ts";
 import type { DeploymentSpec, PullPolicy } from "../model/spec.ts";
 import type { WatchRequest } from "../model/watch.ts";
-import type {
-  ContainerChoice,
-  DeploymentKey,
-  HistoryQuery,
-  LogQuery,
-  ReplicaLogLine,
-  RolloutChange,
-  WriteAnswer,
-} from "../node/node-api.ts";
-import type { VolumeKey } from "../node/requests/node-volumes.ts";
-import type { TraceRequest } from "../node/network/traces.ts";
-import type { ExecRequest, ExecSession, TerminalSize } from "../ports/container-runtime.ts";
-import type { Answered, Item, Route, Sent } from "./calls.ts";
+import type { Answered, Item, Sent } from "./calls.ts";
 import { oneRoundOf, repetitionOf, withFailover } from "./failover.ts";
 import { Interrupted } from "./failures.ts";
 import { resumed } from "./streams/resumed.ts";
@@ -40,9 +35,6 @@ import { readKnown } from "./known-views.ts";
 import { StoreClient } from "./store-client.ts";
 import { wholeAnswer } from "./whole-answer.ts";
 import { ConfigsClient } from "./configs-client.ts";
-
-/** For callers that may not import the agent. */
-export type { WriteAnswer };
 
 export class MusterClient {
   readonly stores = new StoreClient({

@@ -1,6 +1,6 @@
 /** When a job that is about to be declared will run, by this program's calendar and clock. */
 import type { JobSpec } from "../model/jobs/job.ts";
-import { nextDue } from "../node/cohorts/calendar.ts";
+import { nextDue } from "../model/jobs/calendar.ts";
 import { dueWords } from "./run-words.ts";
 
 /** `next run 27 Dec 02:30 CET`; undefined without a schedule. */

@@ -3,12 +3,7 @@ import { accessSync, constants, lstatSync, readdirSync, type Stats } from "node:
 import { basename, dirname, join } from "node:path";
 import { accountFault } from "../model/rights/access.ts";
 import { rootCaller } from "../model/rights/caller.ts";
-import {
-  peopleDirectoryDefault,
-  personSocket,
-  privateName,
-  socketEnding,
-} from "../server/people/socket-names.ts";
+import { peopleDirectoryDefault, personSocket, privateName, socketEnding } from "../api/socket-names.ts";
 import { isForbidden, type ReportedProblem } from "./failures.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;

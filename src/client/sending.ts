@@ -1,7 +1,8 @@
 /** One request to one agent. */
+import type { Route } from "../api/routes.ts";
+import type { ExecSession } from "../model/container/exec.ts";
 import { ProblemError } from "../model/problem.ts";
-import type { ExecSession } from "../ports/container-runtime.ts";
-import { targetOf, type Route, type Sent } from "./calls.ts";
+import { targetOf, type Sent } from "./calls.ts";
 import { openSession } from "./exec-client.ts";
 import { repetitionOf } from "./failover.ts";
 import { AgentUnreachable, Interrupted } from "./failures.ts";

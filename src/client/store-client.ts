@@ -1,4 +1,5 @@
 /** `client.stores`: small versioned values. Refusals are thrown as ProblemError; an unmet condition has the code `changed`. */
+import type { Route } from "../api/routes.ts";
 import type { Holding, LockLine } from "../model/lock.ts";
 import { ProblemError } from "../model/problem.ts";
 import {
@@ -12,7 +13,7 @@ import {
   type ValuesView,
   type ValueWritten,
 } from "../model/store.ts";
-import type { Answered, Item, Route, Sent } from "./calls.ts";
+import type { Answered, Item, Sent } from "./calls.ts";
 import type { CallOptions } from "./sending.ts";
 import { writeHeaders } from "./write-headers.ts";
 

@@ -1,5 +1,6 @@
 /** A request whose answer is read to its end before anybody sees it, so that the next machine can be asked until then. */
-import type { Route, Sent } from "./calls.ts";
+import type { Route } from "../api/routes.ts";
+import type { Sent } from "./calls.ts";
 import { repetitionOf, withFailover } from "./failover.ts";
 import { Interrupted } from "./failures.ts";
 import { throwCut } from "./responses.ts";

@@ -2,11 +2,11 @@
  * Breaks things on purpose and measures how long a deployment is not whole. What counts is what runs:
  * the answer of a node that lives must agree with the processes that are on the machines.
  */
+import type { DeploymentKey } from "../api/deployments.ts";
 import { LabError } from "./errors.ts";
 import type { Lab } from "./lab.ts";
 import { innerPid, isAlive, killProcess } from "./processes.ts";
 import type { CohortView, DeploymentView } from "../model/views.ts";
-import type { DeploymentKey } from "../node/node-api.ts";
 import { until } from "./until.ts";
 import { Witness, type LiveContainer } from "./witness.ts";
 

@@ -1,11 +1,11 @@
 /** What a lab shows of one deployment: by the answers of nodes that live, and by the processes that run. */
+import type { DeploymentKey } from "../api/deployments.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { LabError } from "./errors.ts";
 import type { Lab } from "./lab.ts";
 import { isAlive } from "./processes.ts";
 import { ProblemError } from "../model/problem.ts";
 import type { CohortView, DeploymentView, NodeView, ReplicaView } from "../model/views.ts";
-import type { DeploymentKey } from "../node/node-api.ts";
 
 /** A node that does not answer in this time is passed over. */
 const answerWaitMs = 1_000;

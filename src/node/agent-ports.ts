@@ -1,8 +1,10 @@
 /** Everything outside an agent. */
+import type { InviteWanted } from "../api/fleet.ts";
+import type { ExecSession } from "../model/container/exec.ts";
 import type { MetricFamily } from "../model/usage/metric.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { MachineUsage } from "../model/usage/usage.ts";
-import type { ContainerRuntime, ExecSession } from "../ports/container-runtime.ts";
+import type { ContainerRuntime } from "../ports/container-runtime.ts";
 import type { Entropy } from "../ports/entropy.ts";
 import type { Fabric } from "../ports/fabric.ts";
 import type { Guard } from "../ports/guard.ts";
@@ -18,7 +20,6 @@ import type { Address, Transport } from "../ports/transport.ts";
 import type { FileSeal } from "./identity/file-seal.ts";
 import type { InviteBook } from "./identity/invite-book.ts";
 import type { Keyring } from "./identity/keyring.ts";
-import type { InviteWanted } from "./node-api.ts";
 import type { MachineNetwork } from "./network/network.ts";
 
 export interface AgentPorts {

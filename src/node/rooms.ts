@@ -2,6 +2,7 @@
  * The rooms of one node, and what each of them is given of the others. Nothing here starts anything.
  * Where an earlier room needs a later one, it gets a function that looks when it is called.
  */
+import type { FleetApi } from "../api/fleet.ts";
 import { fleetOf, namesBehind } from "../core/cohort/fleet.ts";
 import type { Members } from "../core/cohort/messages.ts";
 import { keeperDefaults } from "../core/keeper/options.ts";
@@ -29,7 +30,6 @@ import { Twins, twinMethod } from "./fleet/twins.ts";
 import { fleetSnapshot, gossipedMeta, judged } from "./fleet/fleet-picture.ts";
 import { Recovery } from "./founding/recovery.ts";
 import { Following } from "./following/following.ts";
-import type { FleetApi } from "./node-api.ts";
 import type { AgentOptions } from "./options.ts";
 import type { AgentPorts } from "./agent-ports.ts";
 import { Network } from "./network/network.ts";

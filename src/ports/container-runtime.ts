@@ -7,6 +7,8 @@
  * are made one after another by the keeper. Failures are RuntimeError.
  */
 import type { Advice } from "../model/advice.ts";
+import type { TerminalSize, ExecRequest, ExecSession } from "../model/container/exec.ts";
+import type { LogLine } from "../model/container/log-line.ts";
 import type { LimitCounts } from "../model/limit-hits.ts";
 import type {
   FileSpec,
@@ -109,14 +111,6 @@ export interface ContainerStatus {
   readonly message?: string;
 }
 
-export interface LogLine {
-  readonly stream: "stdout" | "stderr";
-  /** Wall clock, milliseconds since 1970. */
-  readonly atMs: number;
-  /** One line without its newline; a line over 256 KiB comes in parts. Bytes that are no UTF-8 are U+FFFD. */
-  readonly text: string;
-}
-
 export interface LogReadOptions {
   /**
    * Wait for more until the container is removed or the signal aborts.
@@ -130,11 +124,6 @@ export interface LogReadOptions {
   readonly signal: AbortSignal;
 }
 
-export interface TerminalSize {
-  readonly columns: number;
-  readonly rows: number;
-}
-
 /** A reader who wants a rate takes two. */
 export interface ContainerUsage extends ContainerCounters {
   readonly id: string;
@@ -143,43 +132,10 @@ export interface ContainerUsage extends ContainerCounters {
   readonly atMs: number;
 }
 
-export interface ExecRequest {
-  readonly args: readonly string[];
-  readonly env: readonly string[];
-  /** Undefined: no terminal, stdout and stderr apart. */
-  readonly terminal?: { readonly columns: number; readonly rows: number };
-  readonly user?: string;
-  readonly workingDirectory?: string;
-  /** Standard input is empty from the start, as for a probe. */
-  readonly hasInput?: false;
-}
-
 export interface AttachOptions {
   readonly terminal?: TerminalSize | undefined;
   /** The session is the only source of input for a container with `hasOneCaller`, and the program is killed if it breaks before `closeInput`. */
   readonly ownsInput?: boolean;
-}
-
-/** A process started inside a running container, or the container's own when one attaches to it. */
-export interface ExecSession {
-  /** Output in order; with a terminal all of it is `stdout`. Ends when the process has ended. */
-  readonly output: AsyncIterable<{
-    readonly stream: "stdout" | "stderr";
-    readonly data: Uint8Array;
-  }>;
-  write(data: Uint8Array): Promise<void>;
-  /** Ends its standard input. */
-  closeInput(): Promise<void>;
-  resize(columns: number, rows: number): void;
-  /** Only a session with a one-off passes signals on; others drop them. */
-  signal?(signal: number): void;
-  /**
-   * SIGKILL to the process; harmless when it ended. Before `closeInput` its process group is killed too, and so it is
-   * when the agent dies: no program takes a broken session for the end of its input.
-   */
-  kill(): void;
-  /** 128 + signal for a death by signal. Rejects when the code is unknown, as after `kill` of an attached session. */
-  readonly exitCode: Promise<number>;
 }
 
 export interface ContainerRuntime {

@@ -8,9 +8,9 @@
  */
 import type { Advice } from "../model/advice.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "../model/ids.ts";
-import type { PacketPlace, StoppingChain } from "../model/network/network-views.ts";
+import type { PacketPlace, StoppingChain, PacketPort } from "../model/network/network-views.ts";
 import type { Caller } from "../model/network/reach.ts";
-import type { PortSpec, Protocol } from "../model/spec.ts";
+import type { PortSpec } from "../model/spec.ts";
 import type { Endpoint } from "./fabric.ts";
 
 /** Where this node stands among the others. */
@@ -131,11 +131,6 @@ export interface PacketTarget {
   /** Of a replica, or of the node's fabric. */
   readonly ipv6: string;
   readonly ipv4?: string;
-}
-
-export interface PacketPort {
-  readonly number: number;
-  readonly protocol: Protocol;
 }
 
 /** Which part of the way is looked at. A replica is one of this node; undefined is the node itself. */

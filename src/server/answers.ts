@@ -16,6 +16,11 @@ import {
   union,
   type GenericSchema,
 } from "valibot";
+import type { ReplicaLogLine } from "../api/containers.ts";
+import type { FleetApi, MarkedNode, ForgottenView, NodeAvailability } from "../api/fleet.ts";
+import type { ImageEvent } from "../api/images.ts";
+import type { WriteAnswer } from "../api/writes.ts";
+import type { ImageDetails, PruneReport, StoredImage } from "../model/images/image.ts";
 import { runsViewOf } from "../wire/job.ts";
 import { apiScopes } from "../model/rights/program.ts";
 import { roles, type SelfView } from "../model/rights/caller.ts";
@@ -28,16 +33,6 @@ import { protocols } from "../model/spec.ts";
 import type { JudgedDeployment } from "../model/trouble.ts";
 import type { UsageView } from "../model/usage/usage.ts";
 import type { InvitesView, NodeView, StatusView } from "../model/views.ts";
-import type {
-  FleetApi,
-  MarkedNode,
-  ForgottenView,
-  NodeAvailability,
-  ReplicaLogLine,
-  WriteAnswer,
-} from "../node/node-api.ts";
-import type { ImageEvent } from "../node/containers/node-images.ts";
-import type { ImageDetails, PruneReport, StoredImage } from "../ports/image-store.ts";
 import { adviceOf } from "../wire/advice.ts";
 import { nameViewOf, nodeNetworkViewOf, traceViewOf } from "../wire/network-views.ts";
 import { pastUsageOf } from "../wire/past-usage.ts";

@@ -1,10 +1,10 @@
 /** Single containers over the API: archives both ways, joined programs, and what all of them use. */
 import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
+import type { ExecSession } from "../model/container/exec.ts";
 import { createMemoryNode } from "../../test/memory-node.ts";
 import { ok } from "../model/outcome.ts";
 import { ProblemError } from "../model/problem.ts";
 import { singleContainer } from "../model/template.ts";
-import type { ExecSession } from "../ports/container-runtime.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { waitUntilWhole } from "../client/waiting/wait.ts";
 

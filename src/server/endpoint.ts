@@ -4,9 +4,10 @@
  */
 import type { BunRequest } from "bun";
 import type { GenericSchema, InferOutput } from "valibot";
+import type { DeploymentKey } from "../api/deployments.ts";
 import type { Caller, Need } from "../model/rights/caller.ts";
 import { givenUpProblem, ProblemError } from "../model/problem.ts";
-import type { DeploymentKey, NodeApi } from "../node/node-api.ts";
+import type { NodeApi } from "../node/node-api.ts";
 import type { Checked } from "../wire/template.ts";
 import type { answers } from "./answers.ts";
 import { checked, type BodyRules } from "./bodies.ts";

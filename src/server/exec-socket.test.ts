@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
+import type { ExecSession } from "../model/container/exec.ts";
 import { ok } from "../model/outcome.ts";
-import type { ExecSession } from "../ports/container-runtime.ts";
-import { encodeFrame } from "./exec-frames.ts";
+import { encodeFrame } from "../api/exec-frames.ts";
 import { ExecSocket } from "./exec-socket.ts";
 
 test("frames that take nothing of the window are not queued without end", async () => {

@@ -1,8 +1,14 @@
 /** The server's end of one exec session: frames to a process, and what it says back to frames. */
+import type { ExecSession } from "../model/container/exec.ts";
 import type { Outcome } from "../model/outcome.ts";
 import { ProblemError, type Problem } from "../model/problem.ts";
-import type { ExecSession } from "../ports/container-runtime.ts";
-import { decodeFrame, encodeFrame, framePieces, inputWindowBytes, type ExecFrame } from "./exec-frames.ts";
+import {
+  decodeFrame,
+  encodeFrame,
+  framePieces,
+  inputWindowBytes,
+  type ExecFrame,
+} from "../api/exec-frames.ts";
 import { problemOf } from "./problem-status.ts";
 
 /** What the session needs of a WebSocket; Bun's ServerWebSocket is one. */

@@ -1,7 +1,7 @@
 /** Writes that may be sent again: whoever got no answer repeats them with the same key. */
+import type { WriteOptions } from "../api/writes.ts";
 import { rootCaller, type Caller } from "../model/rights/caller.ts";
 import { ProblemError } from "../model/problem.ts";
-import type { WriteOptions } from "../node/node-api.ts";
 import { sha256Hex } from "../wire/digest.ts";
 import type { HeaderDoc } from "./endpoint.ts";
 

@@ -1,4 +1,5 @@
 /** All endpoints, and the table of routes that the server takes. Routing between nodes is the node's own business. */
+import type { Route, RouteTable } from "../api/routes.ts";
 import { lockEndpoints } from "./endpoints/lock-endpoints.ts";
 import type { Caller } from "../model/rights/caller.ts";
 import { callerWords } from "../model/rights/access.ts";
@@ -35,6 +36,37 @@ export const endpoints = [
   ...containerEndpoints,
   ...watchEndpoints,
 ] as const;
+
+type Served = { readonly [One in (typeof endpoints)[number] as `${One["method"]} ${One["path"]}`]: One };
+
+type RequestOf<Kind, Value> = Kind extends "nothing"
+  ? object
+  : Kind extends "archive" | "content"
+    ? Value
+    : { readonly [Place in Kind & string]: Value };
+
+/** Schemas infer mutable arrays, and the table declares readonly ones. JSON has no such difference. */
+type Mutable<T> = { -readonly [Key in keyof T]: Mutable<T[Key]> };
+type Accepts<Parsed, Sent> = [Sent] extends [Parsed] ? true : [Mutable<Sent>] extends [Parsed] ? true : false;
+
+type Matches<One, Declared extends RouteTable[Route]> =
+  One extends Endpoint<infer _M, infer _P, infer Kind, infer Value, infer Result>
+    ? [Accepts<RequestOf<Kind, Value>, Declared["request"]>, RequestOf<Kind, Value>, Result] extends [
+        true,
+        Declared["request"],
+        Declared["response"],
+      ]
+      ? true
+      : false
+    : false;
+
+/** The routes that only one side has, or whose request or response type differs from `RouteTable`. */
+type Mismatched =
+  | Exclude<keyof Served, Route>
+  | { [R in Route]: Matches<Served[R], RouteTable[R]> extends true ? never : R }[Route];
+
+/** Fails to compile, and names the route, when an endpoint and `api/routes.ts` disagree. */
+export type CheckedRoutes<None extends never = Mismatched> = None;
 
 /** The paths as Bun.serve takes them. */
 export function createRoutes(

@@ -5,7 +5,7 @@ import { rootCaller } from "../model/rights/caller.ts";
 import { ProblemError } from "../model/problem.ts";
 import type { NodeApi } from "../node/node-api.ts";
 import { holderOf } from "./access-token.ts";
-import { frameBytesMax } from "./exec-frames.ts";
+import { frameBytesMax } from "../api/exec-frames.ts";
 import type { ExecSocket } from "./exec-socket.ts";
 import { scrapeEndpoints } from "./endpoints/fleet-endpoints.ts";
 import { servePeople, type PeopleOptions } from "./people/people-sockets.ts";

@@ -4,12 +4,12 @@
  */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
+import type { ExecSession } from "../../src/model/container/exec.ts";
 import {
   RuntimeError,
   type ContainerRuntime,
   type ContainerSpec,
   type ContainerStatus,
-  type ExecSession,
 } from "../../src/ports/container-runtime.ts";
 import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";

@@ -1,11 +1,8 @@
 /** What every runtime keeps to when somebody joins a container, copies in or out of it, or asks what it uses. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import {
-  type ContainerRuntime,
-  type ContainerSpec,
-  type ExecSession,
-} from "../../src/ports/container-runtime.ts";
+import type { ExecSession } from "../../src/model/container/exec.ts";
+import type { ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
 import { waitFor } from "../wait-for.ts";
 import { backgroundCleanup } from "./background-cleanup.ts";
 import { rejection } from "./runtime-rejection.ts";

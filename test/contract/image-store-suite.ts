@@ -3,15 +3,9 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import type { Image, ImageConfig, PullProgress } from "../../src/model/images/image.ts";
 import type { PullPolicy } from "../../src/model/spec.ts";
-import {
-  ImageError,
-  type Image,
-  type ImageConfig,
-  type ImageExchange,
-  type ImageStore,
-  type PullProgress,
-} from "../../src/ports/image-store.ts";
+import { ImageError, type ImageExchange, type ImageStore } from "../../src/ports/image-store.ts";
 
 export interface ImageStoreHarness {
   readonly store: ImageStore & ImageExchange;

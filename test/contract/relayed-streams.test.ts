@@ -1,10 +1,11 @@
 /** Copies and sessions with a replica of another node, whose end stops reading. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
+import type { ExecSession } from "../../src/model/container/exec.ts";
 import { waitFor } from "../wait-for.ts";
 import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
 import { StreamEnd } from "../../src/adapters/transports/stream-end.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
-import { RuntimeError, type ExecSession } from "../../src/ports/container-runtime.ts";
+import { RuntimeError } from "../../src/ports/container-runtime.ts";
 import { openSession, serveSession } from "../../src/node/containers/session-relay.ts";
 
 const key = { namespace: "default", name: "web" };

@@ -1,9 +1,9 @@
 /** What dies and what must not: processes, agents, machines and links of a fleet of three, under load. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
+import type { WriteAnswer } from "../../src/api/writes.ts";
 import { createRng } from "../../src/core/rng.ts";
 import type { HistoryEvent } from "../../src/model/event.ts";
-import type { WriteAnswer } from "../../src/node/node-api.ts";
 import { rounds, runSeed } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun } from "./binary.ts";

@@ -9,10 +9,11 @@ import {
   MemoryRegistry,
 } from "../../src/adapters/images/memory-image-store.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
+import type { ImageEvent } from "../../src/api/images.ts";
+import type { ImageConfig } from "../../src/model/images/image.ts";
 import { ProblemError, type ProblemCode } from "../../src/model/problem.ts";
 import { singleContainer } from "../../src/model/template.ts";
-import { type ImageEvent, NodeImages, type NodeImagesPorts } from "../../src/node/containers/node-images.ts";
-import type { ImageConfig } from "../../src/ports/image-store.ts";
+import { NodeImages, type NodeImagesPorts } from "../../src/node/containers/node-images.ts";
 
 const config: ImageConfig = { entrypoint: [], command: [], env: [], workingDirectory: "", user: "" };
 

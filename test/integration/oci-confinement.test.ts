@@ -15,12 +15,12 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { stagingDirectory } from "../../src/adapters/runtimes/oci/staging.ts";
+import type { ExecSession } from "../../src/model/container/exec.ts";
 import {
   type ContainerRuntime,
   RuntimeError,
   type ContainerSpec,
   type ContainerStatus,
-  type ExecSession,
 } from "../../src/ports/container-runtime.ts";
 import { isLong, rounds } from "../rounds.ts";
 import { backgroundCleanup } from "../contract/background-cleanup.ts";

@@ -4,7 +4,8 @@ import { mkdir, mkdtemp, readdir, rm, symlink, writeFile } from "node:fs/promise
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { DirectoryFiles } from "../../src/adapters/images/oci/archives/archive-files.ts";
-import { type Image, ImageError } from "../../src/ports/image-store.ts";
+import type { Image } from "../../src/model/images/image.ts";
+import { ImageError } from "../../src/ports/image-store.ts";
 import { isLong, rounds } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { goArchitecture, openOciStore, type OciStoreHarness } from "./oci-store-harness.ts";

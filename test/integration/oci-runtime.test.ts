@@ -5,12 +5,8 @@ import { openStartGate } from "../../src/adapters/runtimes/oci/start-gate.ts";
 import { stagingDirectory } from "../../src/adapters/runtimes/oci/staging.ts";
 import { defined } from "../../src/model/assert.ts";
 import { hasThreads } from "../../src/adapters/runtimes/monitored/processes.ts";
-import {
-  type ContainerRuntime,
-  type ContainerSpec,
-  type ContainerStatus,
-  type ExecSession,
-} from "../../src/ports/container-runtime.ts";
+import type { ExecSession } from "../../src/model/container/exec.ts";
+import type { ContainerRuntime, ContainerSpec, ContainerStatus } from "../../src/ports/container-runtime.ts";
 import { rejection } from "../contract/runtime-rejection.ts";
 import { waitFor } from "../wait-for.ts";
 import { rounds } from "../rounds.ts";

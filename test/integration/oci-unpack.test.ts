@@ -14,8 +14,8 @@ import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { TreeCalls, nodeTypes, openFlags } from "../../src/linux/tree-calls.ts";
-import type { Image } from "../../src/ports/image-store.ts";
 import { isLong } from "../rounds.ts";
+import type { Image } from "../../src/model/images/image.ts";
 import { waitFor } from "../wait-for.ts";
 import { openOciStore, type OciStoreHarness, unpackCommand } from "./oci-store-harness.ts";
 import {

@@ -1,4 +1,12 @@
 /** An image store that pulls from a map: for the simulator and for tests. */
+import type {
+  Image,
+  ImageConfig,
+  ImageDetails,
+  PruneReport,
+  PullProgress,
+  StoredImage,
+} from "../../model/images/image.ts";
 import { ownImage } from "../../model/images/own-image.ts";
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
@@ -6,18 +14,7 @@ import { lacksImageWords } from "../../model/images/missing-image.ts";
 import type { HealthCheck } from "../../model/container/health-check.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { PullPolicy } from "../../model/spec.ts";
-import {
-  ImageError,
-  type Image,
-  type ImageConfig,
-  type ImageDetails,
-  type ImageExchange,
-  type ImageStore,
-  type ImageUse,
-  type PruneReport,
-  type PullProgress,
-  type StoredImage,
-} from "../../ports/image-store.ts";
+import { ImageError, type ImageExchange, type ImageStore, type ImageUse } from "../../ports/image-store.ts";
 
 /** Where images come from; shared by all nodes of a simulated world. */
 export class MemoryRegistry {

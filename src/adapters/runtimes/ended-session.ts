@@ -1,4 +1,4 @@
-import type { ExecSession } from "../../ports/container-runtime.ts";
+import type { ExecSession } from "../../model/container/exec.ts";
 
 /**
  * The session of a program that could not be executed, with the reason as its output. As shells count, and Docker: 127

@@ -1,5 +1,5 @@
+import type { ExecSession } from "../../model/container/exec.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { ExecSession } from "../../ports/container-runtime.ts";
 import type { MemoryContainer } from "./memory-machine.ts";
 
 interface Chunk {

@@ -4,9 +4,10 @@
  * `MemoryRuntime` over it.
  */
 import { assert } from "../../model/assert.ts";
+import type { LogLine } from "../../model/container/log-line.ts";
 import type { LimitCounts } from "../../model/limit-hits.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { ContainerSpec, ContainerStatus, LogLine } from "../../ports/container-runtime.ts";
+import type { ContainerSpec, ContainerStatus } from "../../ports/container-runtime.ts";
 
 /** What a program in a container, or one started in it by exec, does. */
 export interface MemoryProgram {

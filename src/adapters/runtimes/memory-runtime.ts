@@ -1,4 +1,6 @@
 /** A container runtime over a `MemoryMachine`: for the simulator and for tests. */
+import type { ExecRequest, ExecSession } from "../../model/container/exec.ts";
+import type { LogLine } from "../../model/container/log-line.ts";
 import type { LimitCounts } from "../../model/limit-hits.ts";
 import {
   RuntimeError,
@@ -6,9 +8,6 @@ import {
   type ContainerSpec,
   type ContainerStatus,
   type ContainerUsage,
-  type ExecRequest,
-  type ExecSession,
-  type LogLine,
   type LogReadOptions,
 } from "../../ports/container-runtime.ts";
 import { endedSession } from "./ended-session.ts";

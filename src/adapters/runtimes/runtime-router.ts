@@ -2,15 +2,14 @@
  * The runtimes of a node as one: a container goes to the one that its spec names, and everything afterwards to
  * the one that has it. What a new agent finds is asked of each of them once.
  */
+import type { ExecRequest, ExecSession } from "../../model/container/exec.ts";
+import type { LogLine } from "../../model/container/log-line.ts";
 import type { LimitCounts } from "../../model/limit-hits.ts";
 import type {
   ContainerRuntime,
   ContainerSpec,
   ContainerStatus,
   ContainerUsage,
-  ExecRequest,
-  ExecSession,
-  LogLine,
   LogReadOptions,
   AttachOptions,
 } from "../../ports/container-runtime.ts";

@@ -1,6 +1,6 @@
 /** A TCP connection in the shape of a session: what comes is its output, what goes its input, and its end the exit. */
 import { connect, type Socket } from "node:net";
-import type { ExecSession } from "../../ports/container-runtime.ts";
+import type { ExecSession } from "../../model/container/exec.ts";
 
 const connectTimeoutMs = 5_000;
 

@@ -1,10 +1,10 @@
 /** Declarations that name the versions which they wait for. The stewards see to the rest, so an apply may die at any point. */
+import type { WriteAnswer } from "../../api/writes.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { keepsData, sharedVolumesOf } from "../../model/template.ts";
 import { undeclaredVersion, type DeclaredOrder } from "../../model/version-order.ts";
-import type { WriteAnswer } from "../../client/muster-client.ts";
 import type { Sequence } from "./sequence.ts";
 import type { DeploymentWrite } from "./writes.ts";
 

@@ -1,6 +1,7 @@
 /** Writes to deployments, and when each has come true. */
+import type { WriteAnswer } from "../../api/writes.ts";
 import type { JobSpec } from "../../model/jobs/job.ts";
-import type { MusterClient, WriteAnswer } from "../../client/muster-client.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
 import { waitUntilGone, wholeness, type WaitOptions } from "../../client/waiting/wait.ts";
 import type { Key, Reached } from "../kind.ts";
 import type { Note } from "../note.ts";

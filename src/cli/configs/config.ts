@@ -1,4 +1,5 @@
 /** `muster secret` and `muster config`: the same commands, but only a config is ever printed. */
+import type { DeploymentKey } from "../../api/deployments.ts";
 import {
   configNamePattern,
   configNameWords,
@@ -13,7 +14,6 @@ import {
 import { bytesOfContent } from "../../model/container/file-content.ts";
 import { stopsFirstWarning } from "../../model/stop-first.ts";
 import { discardOption } from "../terminal/discard-option.ts";
-import type { DeploymentKey } from "../../node/node-api.ts";
 import { formatAge } from "../../client/age.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";

@@ -1,8 +1,8 @@
 /** The deployments that a new version of a secret or config takes down for a moment. */
+import type { DeploymentKey } from "../../api/deployments.ts";
 import type { ConfigAnswer } from "../../model/config.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { updateStopsFirst } from "../../model/stop-first.ts";
-import type { DeploymentKey } from "../../node/node-api.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
 /** Returns the names of the updated deployments whose only replica stops first. The value is set already, so a failed query is no error. */

@@ -1,9 +1,9 @@
+import type { DeploymentKey } from "../../api/deployments.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { Episode } from "../../model/story/episode.ts";
 import { troublesOf } from "../../model/trouble.ts";
-import type { DeploymentKey } from "../../node/node-api.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { troubleFacts } from "../../client/trouble-words.ts";
 import { withEscapes } from "../../manifest/plain-text.ts";

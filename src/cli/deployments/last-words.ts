@@ -1,9 +1,10 @@
 /** What a program that has failed wrote last: the reason stands there more often than anywhere else. */
 import { stripVTControlCharacters } from "node:util";
+import type { LogQuery } from "../../api/containers.ts";
+import type { DeploymentKey } from "../../api/deployments.ts";
 import type { JobView } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import type { DeploymentKey, LogQuery } from "../../node/node-api.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { withoutUnseen } from "../../model/unseen.ts";
 import type { CliContext } from "../terminal/console.ts";

@@ -1,4 +1,6 @@
 /** `muster rollout ...`: how a new version comes out, and the way back. */
+import type { RolloutChange } from "../../api/deployments.ts";
+import type { WriteAnswer } from "../../api/writes.ts";
 import { copyWords, kindOf } from "../../model/config.ts";
 import { pinFor, pinsField, shortDigest, type Pin } from "../../model/images/pin.ts";
 import { isReadyOrDone } from "../../model/promise.ts";
@@ -7,7 +9,6 @@ import { deploymentName } from "../../model/spec.ts";
 import { versionContents } from "../../model/template.ts";
 import { troublesOf } from "../../model/trouble.ts";
 import type { DeploymentView, ReplicaView, RolloutView } from "../../model/views.ts";
-import type { RolloutChange, WriteAnswer } from "../../node/node-api.ts";
 import { formatAge } from "../../client/age.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { waitsFor } from "../../client/replica-words.ts";

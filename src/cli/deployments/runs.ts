@@ -1,11 +1,11 @@
 /** `muster runs ...`: the runs of jobs, and beginning or ending one. */
+import type { DeploymentKey } from "../../api/deployments.ts";
 import { defined } from "../../model/assert.ts";
 import type { RunsView, RunView } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
 import { noteUnknown } from "./unknown-note.ts";
-import type { DeploymentKey } from "../../node/node-api.ts";
 import { formatAge } from "../../client/age.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { dueWords, resultWords, tookWords } from "../../client/run-words.ts";

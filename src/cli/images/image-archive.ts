@@ -1,8 +1,8 @@
 /** `muster image load|save|push`: images in and out of the node other than by a pull. */
 import { closeSync, openSync, realpathSync, renameSync, rmSync, statSync, writeSync } from "node:fs";
 import { resolve } from "node:path";
+import type { ImageEvent } from "../../api/images.ts";
 import { defined } from "../../model/assert.ts";
-import type { ImageEvent } from "../../node/containers/node-images.ts";
 import { spool } from "../../server/spooled-archive.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";

@@ -1,7 +1,7 @@
 /** `muster image pull`, and how far long work with images is. */
+import type { ImageEvent } from "../../api/images.ts";
 import { defined } from "../../model/assert.ts";
-import type { ImageEvent } from "../../node/containers/node-images.ts";
-import type { Image, PullProgress } from "../../ports/image-store.ts";
+import type { Image, PullProgress } from "../../model/images/image.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { ImageCommand } from "./image-command.ts";

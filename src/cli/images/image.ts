@@ -1,5 +1,5 @@
 /** `muster image ...`: the images of the node that answers. */
-import type { ImageDetails, PruneReport, StoredImage } from "../../ports/image-store.ts";
+import type { ImageDetails, PruneReport, StoredImage } from "../../model/images/image.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { registerImageArchives } from "./image-archive.ts";
 import { createImageCommand, type ImageCommand } from "./image-command.ts";

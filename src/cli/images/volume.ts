@@ -1,9 +1,9 @@
 /** `muster volume ...`: what deployments keep on nodes. */
+import type { VolumeKey } from "../../api/volumes.ts";
 import type { OldCopyView } from "../../model/move.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { VolumeView } from "../../model/views.ts";
 import { commandOf } from "../../model/advice-words.ts";
-import type { VolumeKey } from "../../node/requests/node-volumes.ts";
 import { volumeNameOf } from "../../manifest/compose/volumes/mount-lists.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { confirm } from "../terminal/confirm.ts";

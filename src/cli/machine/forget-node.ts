@@ -1,7 +1,7 @@
 /** `muster node forget`: a machine that never comes back. */
+import type { ForgottenView } from "../../api/fleet.ts";
 import { calledSo } from "../../model/member.ts";
 import type { NodeView } from "../../model/views.ts";
-import type { ForgottenView } from "../../node/node-api.ts";
 import { connect, show } from "../root.ts";
 import { storesNeeding, storesWords } from "../../client/stores-needing.ts";
 import type { CliContext } from "../terminal/console.ts";

@@ -1,9 +1,9 @@
 /** `muster node ...`: machines are taken out of work and back into it, get labels, or are shut out for good. */
+import type { NodeAvailability } from "../../api/fleet.ts";
 import { noChange, type MarksChange } from "../../model/node-marks.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
 import { refuseUnnamedData } from "./drained-data.ts";
 import { discardOption } from "../terminal/discard-option.ts";
-import type { NodeAvailability } from "../../node/node-api.ts";
 import { DrainWatch } from "../../client/waiting/drain-watch.ts";
 import { dataReason, heldOn, type HeldThere } from "../../client/waiting/drained.ts";
 import { CommandFailure } from "../../client/failures.ts";

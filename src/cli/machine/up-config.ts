@@ -3,7 +3,7 @@ import { isAbsolute, resolve } from "node:path";
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
-import { noPeopleDirectory, peopleDirectoryDefault } from "../../server/people/socket-names.ts";
+import { noPeopleDirectory, peopleDirectoryDefault } from "../../api/socket-names.ts";
 import { closedObject } from "../../manifest/check.ts";
 import { checkDocument } from "../../manifest/faults.ts";
 import { listOf, parsedText } from "../../manifest/schemas/text-schemas.ts";

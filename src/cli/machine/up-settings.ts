@@ -4,7 +4,7 @@ import { formatIpv4Range } from "../../model/network/ipv4-range.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { usualRange } from "../../node/network/blocks.ts";
 import type { NodeOptions } from "../../node/options.ts";
-import { peopleDirectoryDefault } from "../../server/people/socket-names.ts";
+import { peopleDirectoryDefault } from "../../api/socket-names.ts";
 import { formatBytes, formatCpu } from "../../manifest/quantity.ts";
 import { defaultPort, parseRecoverAfter } from "../terminal/flags.ts";
 import { readSetting } from "../terminal/input.ts";

@@ -5,7 +5,7 @@ import { dirname, join, resolve } from "node:path";
 import type { RunningNode } from "../../node/compose.ts";
 import { claimDataDirectory, hasIdentity } from "../../node/data-directory.ts";
 import { accessToken } from "../../server/access-token.ts";
-import { noPeopleDirectory } from "../../server/people/socket-names.ts";
+import { noPeopleDirectory } from "../../api/socket-names.ts";
 import type { Api } from "../../server/server.ts";
 import { checkSocketPath, isAnswering } from "../../server/socket-file.ts";
 import { MusterClient } from "../../client/muster-client.ts";

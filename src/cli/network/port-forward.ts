@@ -1,7 +1,7 @@
 /** Ports of the caller's machine that lead to a replica, through the agents, for as long as the command runs. */
 import { createServer, type Server, type Socket } from "node:net";
 import { InvalidArgumentError } from "commander";
-import type { ExecSession } from "../../ports/container-runtime.ts";
+import type { ExecSession } from "../../model/container/exec.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { specProblem } from "../../model/rights/confinement.ts";
 import type { MusterClient } from "../../client/muster-client.ts";

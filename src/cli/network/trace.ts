@@ -1,8 +1,7 @@
 /** `muster net trace`: where a packet stops on its way from one replica to another. */
 import { InvalidArgumentError } from "commander";
-import type { TraceView } from "../../model/network/network-views.ts";
-import type { PacketPort } from "../../ports/overlay.ts";
-import type { TraceRequest } from "../../node/network/traces.ts";
+import type { TraceRequest } from "../../api/network.ts";
+import type { TraceView, PacketPort } from "../../model/network/network-views.ts";
 import { connect, show, type AgentFlags } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { exitCodes } from "../terminal/failure.ts";

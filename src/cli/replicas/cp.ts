@@ -1,8 +1,8 @@
+import type { ContainerChoice } from "../../api/containers.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { parseName } from "../../manifest/fields.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { ContainerChoice } from "../../node/node-api.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { parseCopyPlace, type CopyPlace } from "./copy-place.ts";
 import { RunFailure, usageFailure } from "../terminal/failure.ts";

@@ -1,7 +1,8 @@
+import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
+import type { DeploymentKey } from "../../api/deployments.ts";
 import { withoutUnseen } from "../../model/unseen.ts";
 import { ProblemError, withNext } from "../../model/problem.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import type { DeploymentKey, LogQuery, ReplicaLogLine } from "../../node/node-api.ts";
 import { followLogsOfAll, tellLogsOf, type SharedLogQuery } from "../../client/streams/logs-of-all.ts";
 import { parseVersion } from "../../manifest/fields.ts";
 import { allOf, allOption, nameUnlessAll } from "../deployments/all-of-namespace.ts";

@@ -1,6 +1,6 @@
 /** Readings of what is used, a pause apart: once, or until the caller has seen enough. */
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { TerminalSize } from "../../ports/container-runtime.ts";
+import type { TerminalSize } from "../../model/container/exec.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { ratesBetween, type Rates } from "../../model/usage/usage-rates.ts";
 

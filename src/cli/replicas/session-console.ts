@@ -1,6 +1,6 @@
 /** Joins a session with a program to the caller's console, until the program ends or the caller lets go. */
+import type { ExecSession } from "../../model/container/exec.ts";
 import { ProblemError } from "../../model/problem.ts";
-import type { ExecSession } from "../../ports/container-runtime.ts";
 import type { CliContext, ConsoleTerminal } from "../terminal/console.ts";
 import { RunFailure, usageFailure } from "../terminal/failure.ts";
 

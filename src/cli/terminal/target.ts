@@ -1,8 +1,8 @@
 /** Which deployment, or which replica of it, a command is about. */
+import type { DeploymentKey } from "../../api/deployments.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { labelOf } from "../../model/label.ts";
 import { namePattern, parseName } from "../../manifest/fields.ts";
-import type { DeploymentKey } from "../../node/node-api.ts";
 import { usageFailure } from "./failure.ts";
 
 export interface Target {

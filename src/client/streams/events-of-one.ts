@@ -1,6 +1,6 @@
 /** One deployment's history and what comes, each line once, also when the agent that answers ends on the way. */
+import type { DeploymentKey } from "../../api/deployments.ts";
 import type { HistoryEvent } from "../../model/event.ts";
-import type { DeploymentKey } from "../../node/node-api.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { resumed, type Resuming } from "./resumed.ts";
 

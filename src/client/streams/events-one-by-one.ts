@@ -1,7 +1,7 @@
 /** The histories of deployments by one request for each: for an agent that has too many watchers. */
+import type { DeploymentKey } from "../../api/deployments.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import { ProblemError } from "../../model/problem.ts";
-import type { DeploymentKey } from "../../node/node-api.ts";
 import type { MusterClient } from "../muster-client.ts";
 
 /** Returns the events of a namespace's deployments, ordered by time. An undefined `namespace` means all namespaces. */

@@ -1,5 +1,6 @@
 /** What several deployments write, in one stream: lines as they come, those of one replica in order. */
-import type { DeploymentKey, LogQuery, ReplicaLogLine } from "../../node/node-api.ts";
+import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
+import type { DeploymentKey } from "../../api/deployments.ts";
 import { followAsTheyCome, lineageOf } from "./as-they-come.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";

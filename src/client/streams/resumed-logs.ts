@@ -1,6 +1,6 @@
 /** A followed log that goes on at the next machine, without a line twice. */
-import { LogPosition } from "../../node/containers/log-position.ts";
-import type { LogQuery, ReplicaLogLine } from "../../node/node-api.ts";
+import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
+import { LogPosition } from "../../model/container/log-position.ts";
 
 /** Each replica has a position of its own: the clocks of their machines differ. */
 export class ResumedLogs {

@@ -1,10 +1,10 @@
 /** Whether what a write asked for is so, judged from one look at the deployment after the other. */
+import type { WriteAnswer } from "../../api/writes.ts";
 import { hasOwnNumber } from "../../model/spec-version.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { imageWords } from "../../model/template.ts";
 import { troublesOf, type Trouble } from "../../model/trouble.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
-import type { WriteAnswer } from "../../node/node-api.ts";
 import { CommandFailure } from "../failures.ts";
 import { isJobFulfilled } from "./job-fulfilment.ts";
 import { Settling } from "./settling.ts";

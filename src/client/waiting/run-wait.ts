@@ -1,8 +1,8 @@
 /** Waiting for the end of a job's run. */
+import type { DeploymentKey } from "../../api/deployments.ts";
 import { commandOf } from "../../model/advice-words.ts";
 import type { RunView } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/spec.ts";
-import type { DeploymentKey } from "../../node/node-api.ts";
 import { CommandFailure } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { resultWords } from "../run-words.ts";

@@ -1,11 +1,11 @@
 /** What `--wait` waits for, and what it says when that does not come, against a fleet in memory. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
+import type { DeploymentsApi } from "../../api/deployments.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { withoutReadiness } from "../../../test/without-readiness.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { knownReads } from "../../../test/known-reads.ts";
-import type { DeploymentsApi } from "../../node/node-api.ts";
 import { createApi, type Api } from "../../server/server.ts";
 import { MusterClient } from "../muster-client.ts";
 import { runAgainst, type Ran } from "../../cli/cli-bench.ts";

@@ -1,8 +1,9 @@
 /** Waiting until what was asked for is so. */
+import type { DeploymentKey } from "../../api/deployments.ts";
+import type { WriteAnswer } from "../../api/writes.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { troublesOf } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import type { DeploymentKey, WriteAnswer } from "../../node/node-api.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { CommandFailure } from "../failures.ts";

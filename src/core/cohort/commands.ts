@@ -3,8 +3,9 @@
  * validated when it is applied, so a repeated, late or contradicting one changes nothing.
  * All are plain data without Maps, undefined values or class instances: any codec can carry them.
  */
+import type { RunChange } from "../../model/jobs/job.ts";
 import type { LocksChange } from "./locks/apply-locks.ts";
-import type { DueChange, RunChange } from "./jobs/commands.ts";
+import type { DueChange } from "./jobs/commands.ts";
 import type { Advice } from "../../model/advice.ts";
 import type { Confinement } from "../../model/rights/confinement.ts";
 import type { NodeId, PromiseId } from "../../model/ids.ts";

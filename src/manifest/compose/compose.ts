@@ -1,10 +1,10 @@
 /** Compose files as deployments of Muster: the project is a namespace, in which services find each other by name. */
+import type { DeploymentKey } from "../../api/deployments.ts";
 import { setPrograms } from "./services/programs.ts";
 import { refused, ok, type Outcome } from "../../model/outcome.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import type { FilePlace } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
-import type { DeploymentKey } from "../../node/node-api.ts";
 import { specOf } from "../manifest.ts";
 import { orderFaults } from "../order.ts";
 import type { Fault } from "../source.ts";

@@ -12,7 +12,7 @@ import {
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { parseSchedule } from "../../model/jobs/schedule.ts";
 import type { ReplicaTemplate } from "../../model/spec.ts";
-import { isTimeZone } from "../../node/cohorts/calendar.ts";
+import { isTimeZone } from "../../model/jobs/calendar.ts";
 import { closedObject } from "../check.ts";
 import type { Conflict } from "../conflicts.ts";
 import { nearest } from "../nearest.ts";

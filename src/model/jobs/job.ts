@@ -211,3 +211,6 @@ export interface RunsView {
   /** The newest first. */
   readonly runs: readonly RunView[];
 }
+
+/** `begin-run`: one beside the schedule, refused while another is at work. `end-run`: the one at work, or that with this number. */
+export type RunChange = { readonly kind: "begin-run" } | { readonly kind: "end-run"; readonly run?: number };

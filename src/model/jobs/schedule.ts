@@ -1,4 +1,4 @@
-/** A schedule as a crontab has it: five fields, or a word such as `@daily`. Its times in a zone are in src/node/cohorts/calendar.ts. */
+/** A schedule as a crontab has it: five fields, or a word such as `@daily`. Its times in a zone are in src/model/jobs/calendar.ts. */
 import { scheduleLengthMax } from "./job.ts";
 import { ok, refused, type Outcome } from "../outcome.ts";
 

@@ -189,3 +189,8 @@ export interface TraceView {
   /** Further replicas that were not looked at. */
   readonly others: number;
 }
+
+export interface PacketPort {
+  readonly number: number;
+  readonly protocol: Protocol;
+}

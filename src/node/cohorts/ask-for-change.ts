@@ -1,4 +1,5 @@
 /** One attempt to have a change made, by a node that may be the steward. */
+import type { WriteAnswer } from "../../api/writes.ts";
 import type { UserChange } from "../../core/cohort/commands.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -6,7 +7,6 @@ import type { Problem } from "../../model/problem.ts";
 import { TransportError } from "../../ports/transport.ts";
 import { methods } from "../../wire/calls.ts";
 import { sha256Hex } from "../../wire/digest.ts";
-import type { WriteAnswer } from "../node-api.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { StewardAnswer } from "./steward-route.ts";
 

@@ -30,7 +30,7 @@ import type { InstanceReport } from "../../model/promise.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { encode } from "../../wire/codec.ts";
-import { calendar } from "./calendar.ts";
+import { calendar } from "../../model/jobs/calendar.ts";
 import { logConflict } from "./conflict-log.ts";
 import { logConsensus } from "./consensus-log.ts";
 import { EventHub } from "./event-hub.ts";

@@ -1,5 +1,6 @@
 /** One cohort's history as a stream: what is kept, then what comes, each line once. */
 import * as v from "valibot";
+import type { HistoryQuery } from "../../api/deployments.ts";
 import { advise } from "../../model/advice-words.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { HistoryEvent } from "../../model/event.ts";
@@ -10,7 +11,6 @@ import { type Clock, pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { eventsMethod } from "../../wire/stream-headers.ts";
 import { historyEventSchema } from "../../wire/cohort.ts";
-import type { HistoryQuery } from "../node-api.ts";
 import type { Group } from "./group.ts";
 import type { Groups } from "./groups.ts";
 import { MessageStream } from "../peers/message-stream.ts";

@@ -2,6 +2,7 @@
  * Which container a request is about: its replica is chosen where the request came in,
  * its newest run found where it is.
  */
+import type { ContainerChoice } from "../../api/containers.ts";
 import { advise } from "../../model/advice-words.ts";
 import { machineProblem, viewProblem, unknownReachProblem } from "../../model/rights/confinement.ts";
 import { hashAlone } from "../../model/spec-version.ts";
@@ -11,7 +12,6 @@ import { ProblemError, type Problem } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { mainContainer } from "../../model/template.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
-import type { ContainerChoice } from "../node-api.ts";
 import type { Book } from "../promises/book.ts";
 
 export interface ChosenContainer {

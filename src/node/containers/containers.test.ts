@@ -1,5 +1,6 @@
 /** One fault has one code, whatever is asked for and whichever node holds the container. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
+import type { ContainersApi } from "../../api/containers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { withoutReadiness } from "../../../test/without-readiness.ts";
@@ -8,7 +9,6 @@ import type { Outcome } from "../../model/outcome.ts";
 import type { Problem, ProblemCode } from "../../model/problem.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
 import { RuntimeError, type ContainerRuntime } from "../../ports/container-runtime.ts";
-import type { ContainersApi } from "../node-api.ts";
 
 const key = { namespace: "default", name: "web" };
 /** What the runtimes of all nodes say to whoever wants to speak with a program. */

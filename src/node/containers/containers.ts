@@ -1,5 +1,8 @@
 /** What users may do with single containers, wherever they run: the deployment is looked up, then its holder asked. */
+import type { ContainersApi, ContainerChoice, LogQuery, ReplicaLogLine } from "../../api/containers.ts";
+import type { DeploymentKey } from "../../api/deployments.ts";
 import { advise } from "../../model/advice-words.ts";
+import type { ExecRequest, ExecSession, TerminalSize } from "../../model/container/exec.ts";
 import type { Confinement } from "../../model/rights/confinement.ts";
 import { askedRestartCause } from "../../model/promise.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -10,7 +13,6 @@ import { ProblemError, type Problem } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { NodeUsageView, UsageView } from "../../model/usage/usage.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import type { ExecRequest, ExecSession, TerminalSize } from "../../ports/container-runtime.ts";
 import { methods } from "../../wire/calls.ts";
 import type { Book } from "../promises/book.ts";
 import { Forwards, type ForwardsPorts } from "./forwards.ts";
@@ -33,7 +35,6 @@ import { previousLogs } from "./previous-logs.ts";
 import { OutputSweep } from "./output-sweep.ts";
 import { RunLogs, type RunLogsPorts } from "./run-logs.ts";
 import { Sessions } from "./sessions.ts";
-import type { ContainersApi, ContainerChoice, DeploymentKey, LogQuery, ReplicaLogLine } from "../node-api.ts";
 import { gatherUsage, ownUsage, type UsagePorts } from "./usage.ts";
 
 export interface ContainersPorts

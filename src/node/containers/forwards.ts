@@ -1,8 +1,8 @@
 /** Connections to ports of replicas, wherever they run: made by the node that has the replica, and passed on as a session. */
+import type { ExecSession } from "../../model/container/exec.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { ExecSession } from "../../ports/container-runtime.ts";
 import type { Fabric } from "../../ports/fabric.ts";
 import { decodeAs } from "../../wire/codec.ts";
 import { forwardHeaderSchema, forwardMethod } from "../../wire/stream-headers.ts";

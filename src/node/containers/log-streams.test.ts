@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
+import type { LogLine } from "../../model/container/log-line.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
-import type { ContainerRuntime, LogLine } from "../../ports/container-runtime.ts";
+import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 
 const long = "\ufffd".repeat(256 * 1024);
 const lineCount = 100;

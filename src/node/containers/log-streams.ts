@@ -4,12 +4,14 @@
  * replica is read once, and a reading that broke off goes on behind the last line that came.
  */
 import * as v from "valibot";
+import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
+import type { LogLine } from "../../model/container/log-line.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
-import { RuntimeError, type ContainerRuntime, type LogLine } from "../../ports/container-runtime.ts";
+import { RuntimeError, type ContainerRuntime } from "../../ports/container-runtime.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Duplex } from "../../ports/transport.ts";
 import { logLinesSchema, logsHeaderSchema, logsMethod } from "../../wire/stream-headers.ts";
@@ -17,10 +19,9 @@ import { decodeAs } from "../../wire/codec.ts";
 import { inBatches } from "../peers/batches.ts";
 import type { Book } from "../promises/book.ts";
 import { brokenOff } from "./failures.ts";
-import { LogPosition } from "./log-position.ts";
+import { LogPosition } from "../../model/container/log-position.ts";
 import { noReplica, runOf, unknownContainer } from "./chosen-container.ts";
 import { Channel, MessageStream } from "../peers/message-stream.ts";
-import type { LogQuery, ReplicaLogLine } from "../node-api.ts";
 import type { Peers } from "../peers/peers.ts";
 
 export interface LogStreamsPorts {

@@ -1,8 +1,16 @@
 /** The images of this node, as its edges see them: what users do with them, and what must stay because it runs. */
+import type { ImageEvent, ImagesApi } from "../../api/images.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { keptImages } from "../../core/cohort/versions/pins.ts";
 import { advise } from "../../model/advice-words.ts";
 import type { Advised } from "../../model/advice.ts";
+import type {
+  Image,
+  ImageDetails,
+  PruneReport,
+  PullProgress,
+  StoredImage,
+} from "../../model/images/image.ts";
 import { withLoadHint } from "../../model/images/missing-image.ts";
 import { pinnedReference } from "../../model/images/pin.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
@@ -12,39 +20,12 @@ import type { PullPolicy } from "../../model/spec.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { imagesOf } from "../../model/template.ts";
 import {
-  type Image,
-  type ImageDetails,
   ImageError,
   type ImageErrorInfo,
   type ImageExchange,
   type ImageStore,
   type ImageUse,
-  type PruneReport,
-  type PullProgress,
-  type StoredImage,
 } from "../../ports/image-store.ts";
-
-/** One step of work that is watched: how far it is, and each image as it is done. */
-export type ImageEvent =
-  | { readonly kind: "progress"; readonly progress: PullProgress }
-  | { readonly kind: "done"; readonly image: Image };
-
-/** Rejects with ProblemError throughout. It concerns the node that is asked, never another one. */
-export interface ImagesApi {
-  list(): Promise<readonly StoredImage[]>;
-  inspect(reference: string): Promise<ImageDetails>;
-  /** Returns the ports of `EXPOSE`, from the registry if the image is not here. */
-  exposedPorts(reference: string): Promise<readonly string[]>;
-  /** Ends with `done`; leaving it early gives the pull up. */
-  pull(reference: string, options: { readonly pull: PullPolicy }): AsyncGenerator<ImageEvent>;
-  remove(reference: string): Promise<PruneReport>;
-  prune(options: { readonly all: boolean }): Promise<PruneReport>;
-  /** Takes the images of an archive that the node can see at `path`; one `done` for each. */
-  load(path: string, options: { readonly name?: string }): AsyncGenerator<ImageEvent>;
-  /** An archive as its pieces. */
-  save(references: readonly string[]): AsyncGenerator<Uint8Array>;
-  push(reference: string, destination: string): AsyncGenerator<ImageEvent>;
-}
 
 export interface NodeImagesPorts {
   readonly images: ImageStore & ImageExchange;

@@ -1,4 +1,5 @@
 /** The last lines of the run that failed last. Its replica may be gone and its node in no cohort of the deployment, so all nodes are asked. */
+import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import { advise, briefly } from "../../model/advice-words.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -6,7 +7,6 @@ import type { Problem } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { methods } from "../../wire/calls.ts";
-import type { LogQuery, ReplicaLogLine } from "../node-api.ts";
 import { askMembers, askTimeoutMs } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 

@@ -2,6 +2,8 @@
  * The output of a job's run: its machines are asked which tries they have, and each try is read as a replica's log is.
  * The lines of a machine that does not answer are missing, but for the end that the cohort has.
  */
+import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
+import type { DeploymentKey } from "../../api/deployments.ts";
 import { advise } from "../../model/advice-words.ts";
 import { joined } from "../../model/counting.ts";
 import type { NodeId, PromiseId } from "../../model/ids.ts";
@@ -14,10 +16,9 @@ import type { DeploymentView } from "../../model/views.ts";
 import { pause } from "../../ports/clock.ts";
 import { methods } from "../../wire/calls.ts";
 import type { HeldTry } from "../../wire/run-outputs.ts";
-import type { DeploymentKey, LogQuery, ReplicaLogLine } from "../node-api.ts";
 import { askTimeoutMs } from "../peers/ask-members.ts";
 import { runBytesMax } from "../promises/run-outputs.ts";
-import { LogPosition } from "./log-position.ts";
+import { LogPosition } from "../../model/container/log-position.ts";
 import { rangeOf, type Holder, type LogStreams, type LogStreamsPorts } from "./log-streams.ts";
 
 export interface RunLogsPorts extends LogStreamsPorts {

@@ -1,8 +1,8 @@
 /** A session with a program on another node: input and output as messages over one stream between the two. */
 import * as v from "valibot";
+import type { ExecSession } from "../../model/container/exec.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { ExecSession } from "../../ports/container-runtime.ts";
 import type { Duplex } from "../../ports/transport.ts";
 import { execInputSchema, execOutputSchema } from "../../wire/stream-headers.ts";
 import { MessageStream } from "../peers/message-stream.ts";

@@ -1,15 +1,10 @@
 /** Sessions with programs in containers, wherever they run: commands beside the container's own program, and that one. */
+import type { ExecRequest, ExecSession, TerminalSize } from "../../model/container/exec.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { mainContainer } from "../../model/template.ts";
-import {
-  RuntimeError,
-  type ExecRequest,
-  type ExecSession,
-  type TerminalSize,
-  type ContainerRuntime,
-} from "../../ports/container-runtime.ts";
+import { RuntimeError, type ContainerRuntime } from "../../ports/container-runtime.ts";
 import { decodeAs } from "../../wire/codec.ts";
 import { attachHeaderSchema, attachMethod, execHeaderSchema, execMethod } from "../../wire/stream-headers.ts";
 import type { Peers } from "../peers/peers.ts";

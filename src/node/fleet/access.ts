@@ -1,4 +1,5 @@
 /** Who may do what: one record that every node holds, so that the node that is asked decides alone. */
+import type { AccessApi } from "../../api/access.ts";
 import { changedAccess, grantOf, type AccessEntry, type Given } from "../../core/directory/kinds/access.ts";
 import {
   accessNamesMax,
@@ -19,22 +20,6 @@ import type { Problem } from "../../model/problem.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { sha256Hex } from "../../wire/digest.ts";
 import { caughtUpWithinMs, FleetRecord, type FleetRecordPorts } from "./fleet-record.ts";
-
-export interface AccessApi {
-  /** By name, as the guardians and this node know them. */
-  list(): Promise<readonly Grant[]>;
-  /** Names that have no access any more, as this node knows them. */
-  takenBack(): readonly string[];
-  /** Replaces what the person had. `by` is the caller's name. */
-  add(wanted: WantedGrant, options: { readonly by: string }): Promise<Outcome<AccessChange, Problem>>;
-  remove(name: string): Promise<Outcome<AccessChange, Problem>>;
-  /** What this node goes by, by name, without expired tokens. None after its start, until it has asked the others or found nobody to ask. */
-  current(): readonly Grant[];
-  /** False while `current` has none for that reason. */
-  hasCaughtUp(): boolean;
-  /** Called when `current` may have changed; a change is confirmed only after the listeners have returned. */
-  listen(listener: () => void): void;
-}
 
 export interface AccessPorts extends FleetRecordPorts {
   readonly entropy: Entropy;

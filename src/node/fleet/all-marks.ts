@@ -1,9 +1,9 @@
 /** Lets users change the labels and taints of any node; each node keeps its own. */
+import type { MarkedNode } from "../../api/fleet.ts";
 import type { MarksChange } from "../../model/node-marks.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import { methods } from "../../wire/calls.ts";
-import type { MarkedNode } from "../node-api.ts";
 import type { OwnMarks } from "./own-marks.ts";
 import { askTimeoutMs, tellNode, type TellNodePorts } from "./tell-node.ts";
 

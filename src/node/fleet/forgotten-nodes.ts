@@ -3,6 +3,7 @@
  * whoever was away finds in gossip that others have keys that it does not know, and asks for them.
  * docs/internals/protocols/trust.md has the invariants.
  */
+import type { ForgetOptions, ForgottenView } from "../../api/fleet.ts";
 import { advise } from "../../model/advice-words.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { isKnownTo, type ForgottenNode, type KeyChain } from "../../model/key-chain.ts";
@@ -14,7 +15,6 @@ import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/calls.ts";
 import { changesIn } from "../../wire/key-chain.ts";
 import type { Keyring } from "../identity/keyring.ts";
-import type { ForgetOptions, ForgottenView } from "../node-api.ts";
 import type { Peers } from "../peers/peers.ts";
 import { nodeToForget } from "./node-to-forget.ts";
 import type { Membership } from "./membership.ts";

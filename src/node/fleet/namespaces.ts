@@ -6,6 +6,7 @@
  * A node remembers what it has heard, on disk too, and takes nothing back: who knows of no namespace may be cut off from all that do.
  * The record is no `FleetRecord`, because its call and its stored form are older than that class and have to stay.
  */
+import type { NamespacesApi } from "../../api/namespaces.ts";
 import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
 import { firstEntryOf, turned, type NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
 import { kinds } from "../../core/directory/kinds/table.ts";
@@ -26,13 +27,6 @@ import { KnownEntries } from "./known-entries.ts";
 import type { Membership } from "./membership.ts";
 import { namespacesIn } from "./legacy-directory/records.ts";
 import { isStore } from "../../model/store.ts";
-
-export interface NamespacesApi {
-  /** Those with a deployment, and those that are open. Rejects with ProblemError. */
-  list(): Promise<readonly NamespaceView[]>;
-  /** Opens it to all others that are open, or closes it. Other nodes go by it within `heardWithinMs`. Rejects with ProblemError. */
-  set(namespace: string, isOpen: boolean): Promise<Outcome<NamespaceChange, Problem>>;
-}
 
 /** With the time that an answer takes. */
 export const heardWithinMs = 10_000;

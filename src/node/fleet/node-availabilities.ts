@@ -1,9 +1,9 @@
 /** Lets users say of any node whether it takes replicas; each node says it of itself. */
+import type { NodeAvailability } from "../../api/fleet.ts";
 import type { Availability } from "../../model/member.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import { methods } from "../../wire/calls.ts";
-import type { NodeAvailability } from "../node-api.ts";
 import type { OwnAvailability } from "./availability.ts";
 import { askTimeoutMs, tellNode, type TellNodePorts } from "./tell-node.ts";
 

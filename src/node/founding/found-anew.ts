@@ -1,4 +1,5 @@
 /** Gathers what is left of a cohort, makes a state of it, and sponsors the cohort that goes on from there. */
+import type { WriteAnswer } from "../../api/writes.ts";
 import { applyCommand } from "../../core/cohort/apply.ts";
 import { charterWithDeclaration } from "../../core/cohort/charter.ts";
 import { declaredState, reminderOf } from "../../core/cohort/lineages/declared-state.ts";
@@ -13,7 +14,6 @@ import type { Problem } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { methods } from "../../wire/calls.ts";
 import { stateIn } from "../cohorts/log-form.ts";
-import type { WriteAnswer } from "../node-api.ts";
 import { found, type FoundingPorts } from "./founding.ts";
 import { causeOfFounding, type NamingPorts } from "./recovery-words.ts";
 

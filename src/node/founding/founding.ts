@@ -3,6 +3,7 @@
  * The declaration is inside the first snapshot, so the answer "accepted" is durable on a majority of the cohort
  * without one log entry.
  */
+import type { WriteAnswer } from "../../api/writes.ts";
 import { fleetOf, knows } from "../../core/cohort/fleet.ts";
 import { firstAwards, foundingTerm } from "../../core/cohort/founding.ts";
 import { ancestryAfter } from "../../core/cohort/lineages/founded-anew.ts";
@@ -22,7 +23,6 @@ import type { DataPlaces } from "../fleet/data-places.ts";
 import type { Directory } from "../fleet/directory.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
-import type { WriteAnswer } from "../node-api.ts";
 import {
   firstPlaces,
   firstState,

@@ -3,6 +3,7 @@
  *
  * Not in the node's turns: it has nothing of its own to make durable.
  */
+import type { WriteAnswer } from "../../api/writes.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { RecoveryMachine } from "../../core/founding/recovery/machine.ts";
@@ -21,7 +22,6 @@ import type { Problem } from "../../model/problem.ts";
 import type { CohortRef } from "../../model/promise.ts";
 import { methods } from "../../wire/calls.ts";
 import type { Group } from "../cohorts/group.ts";
-import type { WriteAnswer } from "../node-api.ts";
 import { foundAnew } from "./found-anew.ts";
 import { fleetInputOf, hereOf, surveyOf, type HoldingsPorts } from "./holdings.ts";
 import { settleFounding, type LateFoundingPorts } from "./late-founding.ts";

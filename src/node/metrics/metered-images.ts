@@ -1,6 +1,7 @@
+import type { Image } from "../../model/images/image.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import { single } from "../../model/usage/metric.ts";
-import type { Image, ImageExchange, ImageStore, ImageUse } from "../../ports/image-store.ts";
+import type { ImageExchange, ImageStore, ImageUse } from "../../ports/image-store.ts";
 
 type Images = ImageStore & ImageExchange;
 

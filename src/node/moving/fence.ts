@@ -1,4 +1,5 @@
 /** Keeps this node's replicas from volumes that are on their way, and from data that has gone (M3, M6). */
+import type { DeploymentsApi } from "../../api/deployments.ts";
 import { slotKey, volumeKey, type Forwarding } from "../../core/moving/ledger.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Cargo } from "../../model/move.ts";
@@ -11,7 +12,6 @@ import { deploymentName } from "../../model/spec.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
-import type { DeploymentsApi } from "../node-api.ts";
 import type { Book } from "../promises/book.ts";
 import { dataHolderOf, placeOfVolume, type VolumePlace } from "../promises/volume-places.ts";
 import type { LedgerLane } from "./ledger-lane.ts";

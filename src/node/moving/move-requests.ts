@@ -1,4 +1,5 @@
 /** What users ask about moves, from whichever node got it to the node that has the data. */
+import type { Asker, MovesApi } from "../../api/volumes.ts";
 import { isRevocable, type Departure } from "../../core/moving/departure.ts";
 import { advise } from "../../model/advice-words.ts";
 import { joined } from "../../model/counting.ts";
@@ -15,7 +16,6 @@ import {
 } from "../../model/move.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
-import type { Confinement } from "../../model/rights/confinement.ts";
 import { unknownProblem } from "../../model/listed-deployment.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { TransportError } from "../../ports/transport.ts";
@@ -28,23 +28,6 @@ import type { Departures } from "./departures.ts";
 import { reasonOf, type LedgerLane } from "./ledger-lane.ts";
 import { planMove, type Plan, type PlanningPorts } from "./planning.ts";
 import { askTimeoutMs, compareOffers, offersOf, type TargetPorts } from "./targets.ts";
-
-export interface Asker extends Confinement {
-  /** The caller's name, for the history. */
-  readonly by?: string;
-}
-
-export interface MovesApi {
-  /** Answers when a target has agreed. A request for data that is moving there already gets that move. */
-  begin(request: MoveRequest, asker: Asker): Promise<Outcome<MoveView, Problem>>;
-  /** Those that go on, and the last ones that are over; `from` is the id of the only node to ask. */
-  list(from?: NodeId): Promise<MovesView>;
-  /** Refuses with `conflict` when it is too late. */
-  cancel(
-    move: { readonly from: NodeId; readonly id: string },
-    asker: Asker,
-  ): Promise<Outcome<MoveView, Problem>>;
-}
 
 export interface MoveRequestsPorts extends PlanningPorts, TargetPorts {
   readonly ledger: LedgerLane;

@@ -1,4 +1,5 @@
 /** What a move takes along, as the fleet is now; and why it cannot begin, or cannot stop anything yet. */
+import type { DeploymentsApi } from "../../api/deployments.ts";
 import { cargoOf } from "../../core/moving/cargo.ts";
 import { advise } from "../../model/advice-words.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -16,7 +17,6 @@ import { unnamedDataOf, type UnnamedDataRuntime } from "../promises/unnamed-data
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
-import type { DeploymentsApi } from "../node-api.ts";
 import type { Book } from "../promises/book.ts";
 import { mounts, placesOf, unfinished } from "./fence.ts";
 

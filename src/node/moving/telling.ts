@@ -1,4 +1,6 @@
 /** The entry by which a cohort hears of a move. */
+import type { DeploymentKey } from "../../api/deployments.ts";
+import type { WriteOptions } from "../../api/writes.ts";
 import type { UserChange } from "../../core/cohort/commands.ts";
 import type { DataMove } from "../../core/cohort/places/moved-homes.ts";
 import { joined } from "../../model/counting.ts";
@@ -7,7 +9,6 @@ import type { Move } from "../../model/move.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
-import type { DeploymentKey, WriteOptions } from "../node-api.ts";
 
 export interface TellingPorts {
   readonly view: FleetView;

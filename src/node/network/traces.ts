@@ -2,6 +2,8 @@
  * Follows a packet from one replica to another, or to each of a deployment. Every machine on the way is asked for its part of it, and
  * then a real packet is sent from one end to the other.
  */
+import type { DeploymentKey } from "../../api/deployments.ts";
+import type { TraceRequest } from "../../api/network.ts";
 import { callersOf } from "../../model/programs.ts";
 import { nodeAddress } from "../../model/network/address.ts";
 import { advise, commandName } from "../../model/advice-words.ts";
@@ -9,29 +11,24 @@ import type { Advised } from "../../model/advice.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { calledSo, type MemberRecord } from "../../model/member.ts";
 import { labelOf } from "../../model/label.ts";
-import { stepAdvice, type TraceStepView, type TraceView } from "../../model/network/network-views.ts";
+import {
+  stepAdvice,
+  type TraceStepView,
+  type TraceView,
+  type PacketPort,
+} from "../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import { isCaller, type Reach } from "../../model/network/reach.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
-import type { PacketPort, PacketTarget } from "../../ports/overlay.ts";
+import type { PacketTarget } from "../../ports/overlay.ts";
 import { methods } from "../../wire/calls.ts";
 import { isRunning, noReplica } from "../containers/chosen-container.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
-import type { DeploymentKey } from "../node-api.ts";
 import type { Peers } from "../peers/peers.ts";
 import { areTogether } from "./open-namespaces.ts";
-
-/** Who sends or gets it, as people write it: `web/1`, `shop/web/1`, `web`, or a node's name. */
-export interface TraceRequest {
-  readonly from: string;
-  readonly to: string;
-  /** Of names without one. */
-  readonly namespace: string;
-  readonly port?: PacketPort;
-}
 
 export interface TracesPorts {
   readonly membership: Pick<Membership, "everybody">;

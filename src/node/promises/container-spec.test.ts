@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { containerOf, replicaOf, simulatedTerms } from "../../core/keeper/testing/simulated-terms.ts";
-import type { Image } from "../../ports/image-store.ts";
+import type { Image } from "../../model/images/image.ts";
 import { containerSpecOf } from "./container-spec.ts";
 
 const plain = { env: [], workingDirectory: "", user: "" };

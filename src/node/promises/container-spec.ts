@@ -1,11 +1,11 @@
 /** What a promise's terms and an image make together: the container to run. Pure. */
 import { containerLabels, endpointIdOf } from "../../core/keeper/container-ids.ts";
 import type { ContainerRun } from "../../core/keeper/messages.ts";
+import type { Image } from "../../model/images/image.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
 import type { ContainerTemplate, RuntimeSettings } from "../../model/spec.ts";
 import { machineNamespacesOf, sharedOf, type MachineNamespace } from "../../model/template.ts";
 import type { ContainerMount, ContainerSpec } from "../../ports/container-runtime.ts";
-import type { Image } from "../../ports/image-store.ts";
 import { searchDomainsOf } from "../names/readings.ts";
 import { placeOfVolume } from "./volume-places.ts";
 import { assert } from "../../model/assert.ts";

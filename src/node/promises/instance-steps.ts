@@ -1,6 +1,7 @@
 /**
  * The steps that make a promise true, in the keeper's order: images, network, containers, and back.
  */
+import type { Image } from "../../model/images/image.ts";
 import { withMachineFiles } from "./own-image.ts";
 import type { ContainerRun, StepEffect, StepFailure } from "../../core/keeper/messages.ts";
 import { replicaAddress } from "../../model/network/address.ts";
@@ -16,7 +17,7 @@ import { needsImages, portsOf, volumeMountsOf } from "../../model/template.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { reasonOf, RuntimeError, type ContainerRuntime } from "../../ports/container-runtime.ts";
 import { FabricError, type Fabric } from "../../ports/fabric.ts";
-import { ImageError, type Image, type ImageStore } from "../../ports/image-store.ts";
+import { ImageError, type ImageStore } from "../../ports/image-store.ts";
 import { VolumeError, type VolumeStore } from "../../ports/volume-store.ts";
 import { withApiSocket, type ApiSockets } from "./api-sockets.ts";
 import { containerSpecOf } from "./container-spec.ts";

@@ -4,9 +4,10 @@
  */
 import type { BookView, HeldContainer } from "../../core/keeper/messages.ts";
 import type { Charter } from "../../model/charter.ts";
+import type { LogLine } from "../../model/container/log-line.ts";
 import type { DeploymentId, PromiseId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { ContainerRuntime, LogLine } from "../../ports/container-runtime.ts";
+import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store, StoreWrite } from "../../ports/store.ts";
 import { encode, jsonAs } from "../../wire/codec.ts";

@@ -1,8 +1,9 @@
 /** Replicas of the node's own image follow the agent's release. */
 import { isWithin } from "../../model/container/tree-path.ts";
+import type { Image } from "../../model/images/image.ts";
 import { ownImage } from "../../model/images/own-image.ts";
 import { RuntimeError, type ContainerSpec } from "../../ports/container-runtime.ts";
-import type { Image, ImageStore } from "../../ports/image-store.ts";
+import type { ImageStore } from "../../ports/image-store.ts";
 import type { Book } from "./book.ts";
 
 /** Restarts in place what an earlier agent's image runs. A container that is meant to end is left to end. */

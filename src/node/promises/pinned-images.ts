@@ -1,10 +1,11 @@
 /** Which image a container gets on this node: that of its version's pin, wherever the tag has gone since. */
 import type { BookRecord } from "../../core/keeper/messages.ts";
 import { commandName } from "../../model/advice-words.ts";
+import type { Image } from "../../model/images/image.ts";
 import { isTag, pinnedReference, shortDigest, type Pin } from "../../model/images/pin.ts";
 import type { ContainerTemplate } from "../../model/spec.ts";
 import { needsImages } from "../../model/template.ts";
-import { ImageError, type Image, type ImageStore } from "../../ports/image-store.ts";
+import { ImageError, type ImageStore } from "../../ports/image-store.ts";
 
 type Wanted = Pick<ContainerTemplate, "image" | "pull">;
 

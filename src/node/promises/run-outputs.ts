@@ -3,10 +3,10 @@
  * so the lines are sealed as secret files are.
  */
 import type { BookView } from "../../core/keeper/messages.ts";
+import type { LogLine } from "../../model/container/log-line.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
 import { mainContainer } from "../../model/template.ts";
-import type { LogLine } from "../../ports/container-runtime.ts";
 import type { StoreWrite } from "../../ports/store.ts";
 import { encode, jsonAs } from "../../wire/codec.ts";
 import { keptOutputSchema, type HeldTry, type KeptOutput, type RunKey } from "../../wire/run-outputs.ts";

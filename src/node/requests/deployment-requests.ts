@@ -2,8 +2,16 @@
  * Users' reads and writes, from whichever node got them to where they belong: to the steward of the
  * deployment's cohort, or, when there is no cohort yet, to founding one.
  */
-import type { RunsView } from "../../model/jobs/job.ts";
-import type { RunChange } from "../../core/cohort/jobs/commands.ts";
+import type {
+  DeclareOptions,
+  DeploymentKey,
+  DeploymentsApi,
+  HistoryQuery,
+  RolloutChange,
+  VersionOptions,
+} from "../../api/deployments.ts";
+import type { WriteAnswer, WriteOptions } from "../../api/writes.ts";
+import type { RunsView, RunChange } from "../../model/jobs/job.ts";
 import type { UserChange } from "../../core/cohort/commands.ts";
 import { spreadOver } from "../../core/cohort/places/everywhere.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -37,16 +45,6 @@ import { absence, livingCharter, lookUp, notFound } from "./look-up.ts";
 import { memberFreshness, noSteward } from "../cohorts/no-steward.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import type { SavedDeployment } from "../identity/restored.ts";
-import type {
-  DeclareOptions,
-  DeploymentKey,
-  DeploymentsApi,
-  HistoryQuery,
-  RolloutChange,
-  VersionOptions,
-  WriteAnswer,
-  WriteOptions,
-} from "../node-api.ts";
 import { keepingRestart } from "../cohorts/restart-label.ts";
 import type { Recovery } from "../founding/recovery.ts";
 import { OneByOne } from "./one-by-one.ts";

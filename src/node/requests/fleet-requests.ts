@@ -1,4 +1,5 @@
 /** What users ask of a node about itself and its fleet. */
+import type { FleetApi, ForgetOptions, InviteWanted } from "../../api/fleet.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import type { TargetGroup } from "../../model/usage/scrape-target.ts";
@@ -18,7 +19,6 @@ import { machineTargets, replicaTargets } from "../metrics/targets.ts";
 import { containerMetrics, machineMetrics } from "../metrics/usage-metrics.ts";
 import { ownUsage, type UsagePorts } from "../containers/usage.ts";
 import type { Directory } from "../fleet/directory.ts";
-import type { FleetApi, ForgetOptions, InviteWanted } from "../node-api.ts";
 import type { AgentOptions } from "../options.ts";
 import type { Keyring } from "../identity/keyring.ts";
 import type { Peers } from "../peers/peers.ts";

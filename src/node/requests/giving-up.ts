@@ -1,4 +1,6 @@
 /** Data that is lost or removed: its cohort is told that no slot is to wait for it. */
+import type { DeploymentKey } from "../../api/deployments.ts";
+import type { WriteOptions } from "../../api/writes.ts";
 import type { UserChange } from "../../core/cohort/commands.ts";
 import { advise, commandName } from "../../model/advice-words.ts";
 import type { Charter } from "../../model/charter.ts";
@@ -13,7 +15,6 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { requestIdLengthMax } from "../../wire/cohort.ts";
 import { sha256Hex } from "../../wire/digest.ts";
-import type { DeploymentKey, WriteOptions } from "../node-api.ts";
 import { hasDataAmong, hasOnly, lostData, type LostDataPorts, type NamedVolume } from "./lost-data.ts";
 
 export interface GivingUpPorts extends LostDataPorts {

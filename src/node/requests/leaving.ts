@@ -1,11 +1,11 @@
 /** What a node does for its deployments before its agent ends: nothing, a halt, or leaving the fleet. */
+import type { FleetApi } from "../../api/fleet.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { OwnCondition } from "../fleet/own-condition.ts";
 import type { Following } from "../following/following.ts";
 import { takeOutAll } from "./take-out-all.ts";
 import type { Network } from "../network/network.ts";
-import type { FleetApi } from "../node-api.ts";
 import type { Book } from "../promises/book.ts";
 import { giveAway } from "./give-away.ts";
 import { haltNode } from "./halt-node.ts";

@@ -2,6 +2,7 @@
  * The charter that a user's request goes by, and what is said where there is none.
  * Scripts take "there is no deployment" for deleted, so only a node that can know says it.
  */
+import type { DeploymentKey } from "../../api/deployments.ts";
 import { nearestIds } from "../../core/directory/guardians.ts";
 import { directoryDefaults } from "../../core/directory/protocol.ts";
 import { advise, brieflyForEach } from "../../model/advice-words.ts";
@@ -12,7 +13,6 @@ import type { Problem } from "../../model/problem.ts";
 import { deploymentIdOf } from "../../wire/digest.ts";
 import type { Directory, LookedUp } from "../fleet/directory.ts";
 import type { Membership } from "../fleet/membership.ts";
-import type { DeploymentKey } from "../node-api.ts";
 import type { Group } from "../cohorts/group.ts";
 import type { Groups } from "../cohorts/groups.ts";
 

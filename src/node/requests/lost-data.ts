@@ -1,4 +1,5 @@
 /** What a deployment has on a machine that will not come back, or had on one that has it no more, as far as the fleet's registers know. */
+import type { DeploymentKey } from "../../api/deployments.ts";
 import { advise, briefly, removeVolumeCommand } from "../../model/advice-words.ts";
 import { calledSo } from "../../model/member.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -20,7 +21,6 @@ import { volumesOn } from "../containers/volumes-on.ts";
 import type { DataPlaces } from "../fleet/data-places.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { VolumeHomes } from "../fleet/volume-homes.ts";
-import type { DeploymentKey } from "../node-api.ts";
 import type { Peers } from "../peers/peers.ts";
 
 export type NamedVolume = Pick<VolumeView, "namespace" | "name" | "volume">;

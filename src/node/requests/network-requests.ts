@@ -1,4 +1,5 @@
 /** What users ask of the network between machines. */
+import type { TraceRequest, NetworkApi } from "../../api/network.ts";
 import { advise } from "../../model/advice-words.ts";
 import { helpsField } from "../../model/advice.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -26,16 +27,7 @@ import type { Peers } from "../peers/peers.ts";
 import { resolveName } from "./name-requests.ts";
 import type { Network } from "../network/network.ts";
 import { answerPackets } from "../network/packet-answers.ts";
-import { Traces, type TraceRequest, type TracesPorts } from "../network/traces.ts";
-
-export interface NetworkApi {
-  /** How this node stands in the network between machines, or every one that answers. */
-  view(scope: "fleet" | "node"): Promise<NetworkView>;
-  /** What a replica of a namespace hears that asks for a name. */
-  resolve(query: string, from: string): Promise<Outcome<NameView, Problem>>;
-  /** How far a packet gets, and what stops it. */
-  trace(request: TraceRequest): Promise<Outcome<TraceView, Problem>>;
-}
+import { Traces, type TracesPorts } from "../network/traces.ts";
 
 export interface NetworkRequestsPorts extends TracesPorts {
   /** Undefined: the machine has no part in it. */

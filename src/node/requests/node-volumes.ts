@@ -1,4 +1,5 @@
 /** The volumes of this node, as its edges see them. */
+import type { VolumesApi, VolumeKey } from "../../api/volumes.ts";
 import { advise, commandName } from "../../model/advice-words.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
 import type { DeploymentId } from "../../model/ids.ts";
@@ -19,24 +20,6 @@ import type { Peers } from "../peers/peers.ts";
 import { placeOfVolume, sharedOwner } from "../promises/volume-places.ts";
 import { oldCopiesOn, volumesOn } from "../containers/volumes-on.ts";
 import type { CargoVolume, OldCopyView } from "../../model/move.ts";
-
-/** Rejects with ProblemError throughout. */
-export interface VolumesApi {
-  /** Of this node. */
-  list(): Promise<readonly VolumeView[]>;
-  /** Of every node that answers. */
-  listAll(): Promise<VolumesView>;
-  /** One of this node, with all that it holds. Refuses with `conflict` what a replica of this node uses. */
-  remove(key: VolumeKey, volume: string): Promise<void>;
-  /** The copies of it that moves have left on this node, and never the volume itself. */
-  removeOld(key: VolumeKey, volume: string): Promise<void>;
-}
-
-/** A deployment's, or without a name the volumes that a namespace shares. */
-export interface VolumeKey {
-  readonly namespace: string;
-  readonly name?: string;
-}
 
 export interface NodeVolumesPorts {
   readonly volumes: VolumeStore;

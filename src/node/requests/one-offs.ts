@@ -1,4 +1,5 @@
 /** What a one-off takes from the deployment that it is from, and what keeps it from being declared. */
+import type { DeploymentsApi } from "../../api/deployments.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import type { Confinement } from "../../model/rights/confinement.ts";
@@ -9,7 +10,6 @@ import { sourceProblem } from "../containers/chosen-container.ts";
 import type { DataPlaces } from "../fleet/data-places.ts";
 import { borrowedHome } from "../founding/borrowed-data.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
-import type { DeploymentsApi } from "../node-api.ts";
 
 export interface OneOffPorts {
   readonly dataPlaces: Pick<DataPlaces, "of">;

@@ -1,4 +1,5 @@
 /** The readers of locks at this node: for each it asks the store's steward again and again, and tells what it hears. */
+import type { LockRequest } from "../../api/stores.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { leaseMs } from "../../model/lease.ts";
@@ -19,7 +20,6 @@ import { methods } from "../../wire/calls.ts";
 import { askSteward, type StewardAnswer, type StewardRoutePorts } from "../cohorts/steward-route.ts";
 import { storeName, type StoreKey } from "../../model/store.ts";
 import { failedAsking } from "../cohorts/ask-for-change.ts";
-import type { LockRequest } from "../node-api.ts";
 import type { StoreRoute } from "./store-route.ts";
 import type { Peers } from "../peers/peers.ts";
 

@@ -1,4 +1,5 @@
 /** From whichever node was asked to a store's cohort: to its steward, to a member where that will do, or to founding it. */
+import type { WriteOptions } from "../../api/writes.ts";
 import { charterWithDeclaration } from "../../core/cohort/charter.ts";
 import type { StoreChange, StoreState } from "../../core/cohort/store/state.ts";
 import { changeStore } from "../../core/cohort/store/change.ts";
@@ -26,7 +27,6 @@ import { askSteward, askStewardForUser, type StewardAnswer } from "../cohorts/st
 import { nodeNameOf, type FleetView } from "../cohorts/views.ts";
 import type { LookedUp } from "../fleet/directory.ts";
 import { found, type FoundingPorts } from "../founding/founding.ts";
-import type { WriteOptions } from "../node-api.ts";
 import { lackingWitnesses, lookUp } from "../requests/look-up.ts";
 import { OneByOne } from "../requests/one-by-one.ts";
 import type { Read } from "./store-members.ts";

@@ -1,4 +1,5 @@
 /** Users' requests of stores. A secret value is sealed and opened by the node that is asked: logs and calls never have it in the clear. */
+import type { StoresApi } from "../../api/stores.ts";
 import { LockRequests } from "./lock-requests.ts";
 import { bytesIn, type StoredValue } from "../../core/cohort/store/state.ts";
 import type { Charter } from "../../model/charter.ts";
@@ -21,7 +22,6 @@ import type { FileSeal } from "../identity/file-seal.ts";
 import { StoreMembers, type StoreMembersPorts } from "./store-members.ts";
 import { StoreRoute, type Selection, type StoreRoutePorts } from "./store-route.ts";
 import { noCopy, noValue, unanswered, unsealable } from "./store-words.ts";
-import type { StoresApi } from "../node-api.ts";
 
 export type StoresPorts = StoreRoutePorts &
   StoreMembersPorts & { readonly seal: FileSeal; readonly recovery: Pick<Recovery, "byWord"> };

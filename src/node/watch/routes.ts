@@ -1,4 +1,5 @@
 /** The readers of routes on this node. Following feeds them, and its acknowledgements wait for theirs. */
+import type { RoutesQuery } from "../../api/watch.ts";
 import { RouteFeed, type VersionedRoute } from "../../core/watch/route-feed.ts";
 import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
 import { replicaAddress } from "../../model/network/address.ts";
@@ -12,7 +13,6 @@ import type { Logger } from "../../ports/logger.ts";
 import { idOfName } from "../../wire/digest.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { Followed, Following } from "../following/following.ts";
-import type { RoutesQuery } from "../node-api.ts";
 import { lackingWitnesses } from "../requests/look-up.ts";
 import { Bell } from "./bell.ts";
 import { digestOf } from "./cohort-bulletin.ts";

@@ -1,11 +1,11 @@
 /** The watch of this node: its readers, and its bulletins to the nodes that have readers. */
+import type { RoutesQuery, WatchApi, WatchQuery } from "../../api/watch.ts";
 import { Routes, type RoutesPorts } from "./routes.ts";
 import type { ReaderId } from "../../core/watch/protocol.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import { usualWatchKinds, type WatchLine } from "../../model/watch.ts";
 import type { Group } from "../cohorts/group.ts";
-import type { RoutesQuery, WatchApi, WatchQuery } from "../node-api.ts";
 import { Audience, type AudiencePorts } from "./audience.ts";
 import { OwnBulletins, type OwnBulletinsPorts } from "./own-bulletins.ts";
 import { ValueLines, type ValueLinesPorts } from "./value-lines.ts";

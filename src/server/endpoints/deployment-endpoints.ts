@@ -1,11 +1,12 @@
 /** What users declare, and what becomes of it. */
+import type { DeploymentKey } from "../../api/deployments.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { hasWithheld, withheld } from "../../model/rights/withheld.ts";
 import { parseVersionTag, versionTag, type SpecVersion } from "../../model/spec-version.ts";
 import { withTroubles } from "../../model/trouble.ts";
 import { withPlaceholders } from "../../model/listed-deployment.ts";
-import type { DeploymentKey, NodeApi } from "../../node/node-api.ts";
+import type { NodeApi } from "../../node/node-api.ts";
 import {
   eventsQuery,
   listQuery,

@@ -7,7 +7,7 @@
 import { chmodSync, lchownSync, lstatSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { tryLock, type FileLock } from "../../linux/file-lock.ts";
-import { personSocket, privateName } from "./socket-names.ts";
+import { personSocket, privateName } from "../../api/socket-names.ts";
 
 const lockName = "lock";
 const socketMode = 0o600;

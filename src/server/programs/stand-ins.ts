@@ -3,12 +3,12 @@
  * One connection carries the requests of any of them, so a loss of rights ends single requests, and no connection of others.
  */
 import { timingSafeEqual } from "node:crypto";
+import type { AccessApi } from "../../api/access.ts";
 import { advise } from "../../model/advice-words.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { accountPattern, callerWords, covers, type Grant } from "../../model/rights/access.ts";
 import type { Caller } from "../../model/rights/caller.ts";
 import { tokenHeader, unknownTokenProblem } from "../../model/rights/token.ts";
-import type { AccessApi } from "../../node/fleet/access.ts";
 import { sha256Hex } from "../../wire/digest.ts";
 import { asHeader } from "../requests.ts";
 

@@ -3,6 +3,10 @@
  * the caller's; this decides the rest. Every method is spelled out, so the compiler asks who may call a new one.
  * Passwords and the names of other namespaces are removed from all responses afterwards, by `redact.ts`.
  */
+import type { ContainersApi } from "../../api/containers.ts";
+import type { DeploymentKey, DeploymentsApi } from "../../api/deployments.ts";
+import type { FleetApi } from "../../api/fleet.ts";
+import type { WatchApi } from "../../api/watch.ts";
 import { advise } from "../../model/advice-words.ts";
 import { hasNamespace, hasRole, isAllowed, type Caller, type Need } from "../../model/rights/caller.ts";
 import { unknownReachProblem, viewProblem, type Confinement } from "../../model/rights/confinement.ts";
@@ -14,14 +18,7 @@ import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import type { WatchLine } from "../../model/watch.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
 import { namespacesOfTrace } from "../../node/network/traces.ts";
-import type {
-  ContainersApi,
-  DeploymentKey,
-  DeploymentsApi,
-  FleetApi,
-  NodeApi,
-  WatchApi,
-} from "../../node/node-api.ts";
+import type { NodeApi } from "../../node/node-api.ts";
 import { ownLines, refuseUnbounded } from "./programs.ts";
 import { redacted } from "./redact.ts";
 import { refusalFor, refuseBelow } from "./refusals.ts";

@@ -1,6 +1,6 @@
 /** Reads what an image says of itself from the manifest and configuration that the store keeps. */
-import type { ImageDetails, StoredImage } from "../../../ports/image-store.ts";
 import { defined } from "../../../model/assert.ts";
+import type { ImageDetails, StoredImage } from "../../../model/images/image.ts";
 import type { BlobStore } from "./blob-store.ts";
 import type { ImageRecord } from "./image-index.ts";
 import { badManifest, type Manifest, parseConfig, parseManifest } from "./manifest.ts";

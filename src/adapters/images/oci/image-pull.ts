@@ -1,6 +1,7 @@
 /** One pull from reference to unpacked layers. Layers load side by side, and each unpacks when it has come. */
 import { defined } from "../../../model/assert.ts";
-import { ImageError, type PullProgress } from "../../../ports/image-store.ts";
+import type { PullProgress } from "../../../model/images/image.ts";
+import { ImageError } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { Permits } from "../../../linux/permits.ts";
 import { KeyedLock } from "../../../linux/keyed-lock.ts";

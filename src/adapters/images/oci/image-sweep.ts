@@ -5,7 +5,8 @@
  */
 import { readFile } from "node:fs/promises";
 import { basename, dirname } from "node:path";
-import { ImageError, type PruneReport } from "../../../ports/image-store.ts";
+import type { PruneReport } from "../../../model/images/image.ts";
+import { ImageError } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { BlobStore } from "./blob-store.ts";
 import type { DiskSpace } from "./disk-space.ts";

@@ -1,6 +1,7 @@
 /** Manifests, indexes and image configurations: OCI image-spec 1.1 and Docker's schema 2, read alike. */
 import * as v from "valibot";
-import { type ImageConfig, ImageError } from "../../../ports/image-store.ts";
+import type { ImageConfig } from "../../../model/images/image.ts";
+import { ImageError } from "../../../ports/image-store.ts";
 import type { HealthCheck } from "../../../model/container/health-check.ts";
 import { parseHealthCheck } from "./health-check.ts";
 import { isDigest } from "./reference.ts";

@@ -10,6 +10,13 @@
  * The root is closed to all but its owner: layers hold setuid programs and devices.
  * A store is the only user of its root; the agent holds one.
  */
+import type {
+  Image,
+  ImageDetails,
+  PruneReport,
+  PullProgress,
+  StoredImage,
+} from "../../../model/images/image.ts";
 import { ownImage } from "../../../model/images/own-image.ts";
 import { chmod, mkdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -18,15 +25,10 @@ import type { Clock } from "../../../ports/clock.ts";
 import type { Entropy } from "../../../ports/entropy.ts";
 import type { PullPolicy } from "../../../model/spec.ts";
 import {
-  type Image,
-  type ImageDetails,
   ImageError,
   type ImageExchange,
   type ImageStore,
   type ImageUse,
-  type PruneReport,
-  type PullProgress,
-  type StoredImage,
 } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { type RegistryOptions, RegistryProcess } from "../registry/registry-process.ts";

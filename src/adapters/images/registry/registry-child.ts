@@ -9,7 +9,8 @@
  */
 import { writeSync } from "node:fs";
 import * as v from "valibot";
-import { ImageError, type PullProgress } from "../../../ports/image-store.ts";
+import type { PullProgress } from "../../../model/images/image.ts";
+import { ImageError } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { parseJson } from "../../../wire/json.ts";
 import { SystemClock } from "../../system/system-clock.ts";

@@ -6,7 +6,8 @@
 import type { Subprocess } from "bun";
 import * as v from "valibot";
 import { defined } from "../../../model/assert.ts";
-import { ImageError, type PullProgress } from "../../../ports/image-store.ts";
+import type { PullProgress } from "../../../model/images/image.ts";
+import { ImageError } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { ImageFiles, TransferOptions } from "../oci/image-source.ts";
 import type { Descriptor } from "../oci/manifest.ts";

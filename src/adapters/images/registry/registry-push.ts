@@ -1,6 +1,7 @@
 /** Sends images to registries (OCI distribution-spec 1.1, push): blobs first, the manifest that names them last. */
 import { defined } from "../../../model/assert.ts";
-import { ImageError, type PullProgress } from "../../../ports/image-store.ts";
+import type { PullProgress } from "../../../model/images/image.ts";
+import { ImageError } from "../../../ports/image-store.ts";
 import { Permits } from "../../../linux/permits.ts";
 import { type Descriptor, mediaTypeOf } from "../oci/manifest.ts";
 import type { ImageReference } from "../oci/reference.ts";

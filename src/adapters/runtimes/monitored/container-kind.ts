@@ -1,5 +1,6 @@
 /** What each kind of container does in its own way. All else is the same for everything that a conmon watches. */
-import type { ContainerSpec, ExecRequest, ExecSession } from "../../../ports/container-runtime.ts";
+import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
+import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import type { CopyTarget } from "../copy/copy-process.ts";
 import type { BundleMetas } from "./bundle-metas.ts";
 import type { BundleMeta, BundlePaths, RuntimeDirectories } from "./bundle.ts";

@@ -1,5 +1,5 @@
 /** The environment of a container's programs, as `NAME=value` lines. */
-import type { ExecRequest } from "../../../ports/container-runtime.ts";
+import type { ExecRequest } from "../../../model/container/exec.ts";
 
 /** As Docker gives it to an image that says nothing. */
 export const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

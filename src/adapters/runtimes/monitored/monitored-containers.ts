@@ -10,6 +10,8 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { Permits } from "../../../linux/permits.ts";
+import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
+import type { LogLine } from "../../../model/container/log-line.ts";
 import type { LimitCounts } from "../../../model/limit-hits.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import {
@@ -18,9 +20,6 @@ import {
   type ContainerSpec,
   type ContainerStatus,
   type ContainerUsage,
-  type ExecRequest,
-  type ExecSession,
-  type LogLine,
   type LogReadOptions,
   type AttachOptions,
 } from "../../../ports/container-runtime.ts";

@@ -2,7 +2,8 @@
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { runProgram } from "../../../linux/run-program.ts";
-import { RuntimeError, type ExecRequest, type ExecSession } from "../../../ports/container-runtime.ts";
+import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
+import { RuntimeError } from "../../../ports/container-runtime.ts";
 import { endedSession } from "../ended-session.ts";
 import { readPid, type BundlePaths } from "../monitored/bundle.ts";
 import { spawnWithPipes, spawnWithTerminal, type LocalProcess } from "../monitored/sessions/exec-process.ts";

@@ -1,6 +1,7 @@
 /** From what a container is to be, to what the launcher is told; refusals are for people. */
+import type { ExecRequest } from "../../../model/container/exec.ts";
 import { treeNeedsOf } from "../../../model/template.ts";
-import type { ContainerSpec, ExecRequest } from "../../../ports/container-runtime.ts";
+import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import { resolveImageUser } from "../monitored/image-user.ts";
 import { capabilityNumber, grantCapabilities, ownCapabilities } from "../monitored/capabilities.ts";
 import { defaultPath, execEnvironment, withDefaults } from "../monitored/environment.ts";

@@ -1,6 +1,6 @@
 /** One more program beside a running one: in its control group and network, as its user. */
 import { rmSync, writeFileSync } from "node:fs";
-import type { ExecRequest, ExecSession } from "../../../ports/container-runtime.ts";
+import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
 import { spawnWithPipes, spawnWithTerminal } from "../monitored/sessions/exec-process.ts";
 import { killGroupCommand } from "../monitored/sessions/input-guard.ts";
 import type { LaunchRequest } from "./launch-request.ts";

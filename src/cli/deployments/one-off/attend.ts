@@ -1,9 +1,9 @@
 /** A one-off from its declaration to its deletion, joined to the caller's console. */
+import type { ExecSession } from "../../../model/container/exec.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import { mainContainer } from "../../../model/template.ts";
 import type { ReplicaView } from "../../../model/views.ts";
-import type { ExecSession } from "../../../ports/container-runtime.ts";
 import { AgentUnreachable, CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { poll, waitUntilGone, type Aim } from "../../../client/waiting/wait.ts";

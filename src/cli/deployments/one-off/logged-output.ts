@@ -1,5 +1,5 @@
 /** The output of a run that nobody could attach to in time, line by line from its log. */
-import type { DeploymentKey } from "../../../node/node-api.ts";
+import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Console } from "../../terminal/console.ts";
 

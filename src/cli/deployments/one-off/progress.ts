@@ -1,9 +1,9 @@
 /** How far a one-off has come, as its caller has to know it. */
+import type { DeploymentKey } from "../../../api/deployments.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import { deploymentName } from "../../../model/spec.ts";
 import { troublesOf, type Trouble } from "../../../model/trouble.ts";
 import type { ReplicaView } from "../../../model/views.ts";
-import type { DeploymentKey } from "../../../node/node-api.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { symptomWords } from "../../../client/trouble-words.ts";
 

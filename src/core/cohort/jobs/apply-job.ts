@@ -1,4 +1,5 @@
 /** The entries about runs, and what follows for a job from any other entry. No calendar and no clock is asked here (J2). */
+import type { RunChange } from "../../../model/jobs/job.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
 import type { InstanceReport } from "../../../model/promise.ts";
@@ -7,7 +8,7 @@ import type { Draft } from "../draft.ts";
 import { note } from "../draft.ts";
 import { isWaiting } from "../order.ts";
 import { isServing } from "../state.ts";
-import type { DueChange, RunChange } from "./commands.ts";
+import type { DueChange } from "./commands.ts";
 import {
   addLine,
   amendRun,

@@ -1,8 +1,5 @@
 /** The log entries of a job. They are logged only where the spec has a job, so all members know them. */
 
-/** `begin-run`: one beside the schedule, refused while another is at work. `end-run`: the one at work, or that with this number. */
-export type RunChange = { readonly kind: "begin-run" } | { readonly kind: "end-run"; readonly run?: number };
-
 export type DueChange =
   /** Void unless `wasMs` is still the next due time of this schedule; without it, unless the schedule has none yet. */
   | {

@@ -2,6 +2,8 @@
  * The checks of a change that concern other deployments: published ports, and growth at a raised priority. No log spans deployments,
  * so the node that gets the request makes them. If two claims on a port pass at once, `port-table.ts` gives it to the older one.
  */
+import type { DeploymentKey } from "../../../api/deployments.ts";
+import type { WriteAnswer } from "../../../api/writes.ts";
 import { claimedPlaces, isCovered, takenPortsProblem } from "../../../model/network/port-claims.ts";
 import { areOne, placeWords } from "../../../model/network/port-place.ts";
 import { refused, type Outcome } from "../../../model/outcome.ts";
@@ -14,7 +16,6 @@ import { needsOf, portsOf } from "../../../model/template.ts";
 import type { FormerVersionView } from "../../../model/views.ts";
 import { deploymentIdOf } from "../../../wire/digest.ts";
 import type { Quotas } from "../../fleet/quotas.ts";
-import type { DeploymentKey, WriteAnswer } from "../../node-api.ts";
 import { findDemand, useIn, type Finding } from "../quotas/namespace-use.ts";
 import type { GatedChange, QuotaGate } from "../quotas/quota-gate.ts";
 import { TakenPorts, type TakenPortsPorts } from "./taken-ports.ts";

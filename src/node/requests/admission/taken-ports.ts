@@ -1,4 +1,5 @@
 /** The check that a change claims no published port which another deployment or a machine's program has. */
+import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { areOne, placeWords, type PortPlace } from "../../../model/network/port-place.ts";
 import { claimedPlaces, type PortHolder } from "../../../model/network/port-claims.ts";
@@ -11,7 +12,6 @@ import { methods } from "../../../wire/calls.ts";
 import { deploymentIdOf } from "../../../wire/digest.ts";
 import type { Membership } from "../../fleet/membership.ts";
 import type { Network } from "../../network/network.ts";
-import type { DeploymentKey } from "../../node-api.ts";
 import { askMembers, askTimeoutMs } from "../../peers/ask-members.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { takenPorts } from "../../promises/offers.ts";

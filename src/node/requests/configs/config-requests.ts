@@ -1,4 +1,6 @@
 /** What users ask about configs and secrets. The store has a version first; then the deployments that name it are told. */
+import type { Asked, KindedKey, ConfigWriteOptions, ConfigsApi, ConfigKey } from "../../../api/configs.ts";
+import type { WriteOptions } from "../../../api/writes.ts";
 import { fleetOf, namesBehind } from "../../../core/cohort/fleet.ts";
 import type { Members } from "../../../core/cohort/messages.ts";
 import { advise } from "../../../model/advice-words.ts";
@@ -23,45 +25,18 @@ import {
   type FileContent,
 } from "../../../model/container/file-content.ts";
 import { byField } from "../../../model/event.ts";
-import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import { ok, refused } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
 import { behindProblem, protocolOfCopies } from "../../../model/protocol.ts";
 import type { Confinement } from "../../../model/rights/confinement.ts";
 import { isKnown, unknownProblem, type ListedDeployment } from "../../../model/listed-deployment.ts";
-import type { DiscardOption } from "../../../model/unnamed-data.ts";
 import { replacementProblem, type PromisesOn } from "./replaced-users.ts";
 import type { Clock } from "../../../ports/clock.ts";
-import type { WriteOptions } from "../../node-api.ts";
 import type { DeploymentRequests } from "../deployment-requests.ts";
 import type { ConfigDelivery } from "./config-delivery.ts";
-import { copyFrom, type ConfigKey, type ConfigShelf, type ShelvedVersion } from "./config-shelf.ts";
+import { copyFrom, type ConfigShelf, type ShelvedVersion } from "./config-shelf.ts";
 import { copiesProblem } from "./first-copies.ts";
 import { reservedProblem } from "./reserved-configs.ts";
-
-type Asked<T> = Promise<Outcome<T, Problem>>;
-
-export interface KindedKey extends ConfigKey {
-  readonly kind: ConfigKind;
-}
-
-export type ConfigWriteOptions = WriteOptions & DiscardOption;
-
-export interface ConfigsApi {
-  list(kind: ConfigKind, namespace: string): Asked<readonly ConfigView[]>;
-  /** The newest first. */
-  history(key: KindedKey): Asked<readonly ConfigVersion[]>;
-  /** Of a config, never of a secret. */
-  content(key: ConfigKey, version: number | undefined): Asked<FileContent & { readonly version: number }>;
-  /** `again`: a new version also where the content is the same. */
-  set(
-    key: KindedKey,
-    given: FileContent & { readonly again: boolean },
-    options: ConfigWriteOptions,
-  ): Asked<ConfigAnswer>;
-  /** A new version with the content of an earlier one: `versionToUndoTo`, unless `to` names another. */
-  undo(key: KindedKey, to: number | undefined, options: ConfigWriteOptions): Asked<ConfigAnswer>;
-  remove(key: KindedKey, confinement?: Confinement): Asked<undefined>;
-}
 
 export interface ConfigRequestsPorts {
   readonly shelf: ConfigShelf;

@@ -3,6 +3,7 @@
  * The greatest number counts, so one write that finds its key free makes a version, and two writers cannot make the same one.
  */
 import * as v from "valibot";
+import type { ConfigKey } from "../../../api/configs.ts";
 import {
   configNamePattern,
   configStoreName,
@@ -17,11 +18,6 @@ import type { FileSeal } from "../../identity/file-seal.ts";
 import type { ConfigValues } from "./config-values.ts";
 
 type Asked<T> = Promise<Outcome<T, Problem>>;
-
-export interface ConfigKey {
-  readonly namespace: string;
-  readonly name: string;
-}
 
 export type ShelvedVersion = ConfigVersion & Omit<ConfigCopy, "declined">;
 

@@ -1,9 +1,10 @@
 /** The store of a namespace's configs, where one that is not there yet has no keys. `stale`: a member without a majority may answer. */
+import type { StoresApi } from "../../../api/stores.ts";
+import type { WriteOptions } from "../../../api/writes.ts";
 import { configStoreName as name } from "../../../model/config.ts";
 import { ok, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
 import type { Entropy } from "../../../ports/entropy.ts";
-import type { StoresApi, WriteOptions } from "../../node-api.ts";
 
 type Asked<T> = Promise<Outcome<T, Problem>>;
 

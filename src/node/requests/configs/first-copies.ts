@@ -1,4 +1,5 @@
 /** The copies that a declaration brings along. Those that it came with do not count: a sealed text may be anybody's. */
+import type { DeploymentsApi } from "../../../api/deployments.ts";
 import { advise } from "../../../model/advice-words.ts";
 import {
   configNamesOf,
@@ -12,7 +13,6 @@ import {
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
-import type { DeploymentsApi } from "../../node-api.ts";
 import { copyFrom, type ConfigShelf } from "./config-shelf.ts";
 
 export interface FirstCopiesPorts {

@@ -2,6 +2,8 @@
  * Holds users' changes to the quota of their namespace, at the node that is asked. No log spans a namespace, so nodes that are asked at
  * the same time do not see each other's change; one node takes the changes of a namespace one by one.
  */
+import type { DeploymentKey } from "../../../api/deployments.ts";
+import type { WriteAnswer } from "../../../api/writes.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
 import { overQuotaProblem, unknownUseProblem } from "../../../model/quota/quota-words.ts";
@@ -19,7 +21,6 @@ import { deploymentIdOf } from "../../../wire/digest.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Directory } from "../../fleet/directory.ts";
 import type { Quotas } from "../../fleet/quotas.ts";
-import type { DeploymentKey, WriteAnswer } from "../../node-api.ts";
 import { lookUp } from "../look-up.ts";
 import { OneByOne } from "../one-by-one.ts";
 import { findDemand, namespaceUse, useIn, type Finding, type NamespaceUsePorts } from "./namespace-use.ts";

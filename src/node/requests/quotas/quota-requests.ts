@@ -1,4 +1,5 @@
 /** What users ask about quotas: to see them with their use, to set them, and whether an apply would pass. */
+import type { QuotasApi } from "../../../api/namespaces.ts";
 import type { NamespaceChange, NamespaceView } from "../../../model/network/network-views.ts";
 import { ok, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
@@ -8,19 +9,6 @@ import { caughtUpWithinMs } from "../../fleet/fleet-record.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
 import type { Quotas } from "../../fleet/quotas.ts";
 import type { QuotaGate } from "./quota-gate.ts";
-
-export interface QuotasApi {
-  /** All namespaces, those with a quota with their use. Rejects with ProblemError. */
-  namespaces(): Promise<readonly NamespaceView[]>;
-  /** Undefined: the namespace has none. */
-  of(namespace: string): Promise<Quota | undefined>;
-  /** Returns the wildcard hosts that the namespace's editors may add. */
-  wildcards(namespace: string): Promise<readonly string[]>;
-  /** Replaces the quota; an empty one takes it away. Nothing that runs is stopped. */
-  set(namespace: string, quota: Quota): Promise<Outcome<NamespaceChange, Problem>>;
-  /** In which order the quota would let all of it through. Changes nothing. */
-  plan(namespace: string, intent: Intent): Promise<Outcome<QuotaOrder, Problem>>;
-}
 
 export interface QuotaRequestsPorts {
   readonly quotas: Pick<Quotas, "of" | "wildcards" | "all" | "set" | "restore">;

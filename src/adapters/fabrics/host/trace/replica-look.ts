@@ -1,10 +1,10 @@
 /** A replica of this node as packets meet it: its interface, and the programs behind it. */
 import { advise } from "../../../../model/advice-words.ts";
-import { stepAdvice } from "../../../../model/network/network-views.ts";
+import { stepAdvice, type PacketPort } from "../../../../model/network/network-views.ts";
 import type { Protocol } from "../../../../model/spec.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Endpoint, Listener } from "../../../../ports/fabric.ts";
-import type { PacketPort, PacketStep } from "../../../../ports/overlay.ts";
+import type { PacketStep } from "../../../../ports/overlay.ts";
 import { ipv6Bytes } from "../kernel/addresses.ts";
 import { heldPlaces, listenersOf, socketDiagnosis } from "../kernel/diagnosed-sockets.ts";
 import type { Ground } from "../ground.ts";

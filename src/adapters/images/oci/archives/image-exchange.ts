@@ -1,5 +1,6 @@
 /** Images in and out by archives and pushes. What comes in goes the way of every pull: nothing is taken on trust. */
-import { ImageError, type PullProgress } from "../../../../ports/image-store.ts";
+import type { PullProgress } from "../../../../model/images/image.ts";
+import { ImageError } from "../../../../ports/image-store.ts";
 import type { RegistryProcess } from "../../registry/registry-process.ts";
 import { asFiles } from "../blob-file.ts";
 import type { BlobStore } from "../blob-store.ts";

@@ -20,8 +20,9 @@ import {
   writeFile,
 } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import type { Image } from "../../../../model/images/image.ts";
 import { ownImage } from "../../../../model/images/own-image.ts";
-import { ImageError, type Image } from "../../../../ports/image-store.ts";
+import { ImageError } from "../../../../ports/image-store.ts";
 import { certificateBundle, librariesOf, sourcesOf, type Placed } from "./ingredients.ts";
 
 const program = "/usr/local/bin/muster";

@@ -1,7 +1,8 @@
 /** Reads a container's output: all that is kept or the last of it, once or for as long as it grows. */
 import { existsSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
-import type { LogLine, LogReadOptions } from "../../../../ports/container-runtime.ts";
+import type { LogLine } from "../../../../model/container/log-line.ts";
+import type { LogReadOptions } from "../../../../ports/container-runtime.ts";
 import { watchDirectory } from "../watch-directory.ts";
 import { keptPath, logFiles, openLog, type LogFile, type OpenLog } from "./log-files.ts";
 import { LogLineReader } from "./log-line.ts";

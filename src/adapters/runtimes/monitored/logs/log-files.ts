@@ -5,7 +5,7 @@
 import { fstatSync, openSync, readSync, closeSync, readdirSync, statSync } from "node:fs";
 import { basename, dirname } from "node:path";
 import { isErrno } from "../../../../linux/files.ts";
-import type { LogLine } from "../../../../ports/container-runtime.ts";
+import type { LogLine } from "../../../../model/container/log-line.ts";
 import type { LogLineReader } from "./log-line.ts";
 
 const chunkBytes = 64 * 1024;

@@ -1,5 +1,5 @@
 /** The CRI log format, as conmon writes it: `2026-01-02T03:04:05.123456789+00:00 stdout F text`. */
-import type { LogLine } from "../../../../ports/container-runtime.ts";
+import type { LogLine } from "../../../../model/container/log-line.ts";
 
 /** A line longer than this comes in parts (the port's rule). */
 export const lineBytesMax = 256 * 1024;

@@ -1,4 +1,4 @@
-import type { ExecSession } from "../../../../ports/container-runtime.ts";
+import type { ExecSession } from "../../../../model/container/exec.ts";
 
 type Output = ExecSession["output"];
 export type OutputChunk = Output extends AsyncIterable<infer Chunk> ? Chunk : never;

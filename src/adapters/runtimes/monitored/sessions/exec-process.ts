@@ -1,7 +1,7 @@
 /** The local end of an exec session: the OCI runtime's `exec` command with pipes or with a terminal. */
 import { closeSync } from "node:fs";
 import { assert } from "../../../../model/assert.ts";
-import type { ExecRequest, ExecSession } from "../../../../ports/container-runtime.ts";
+import type { ExecRequest, ExecSession } from "../../../../model/container/exec.ts";
 import { ChunkQueue, type OutputChunk } from "./chunk-queue.ts";
 import { wakeRelay } from "./exec-relay.ts";
 import { InputGuard } from "./input-guard.ts";

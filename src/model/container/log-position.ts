@@ -2,7 +2,7 @@
  * Where a reader of one log has come to. A log is read again from a time on, and several lines bear one time: of
  * those of the last one, as many are left out as have been passed.
  */
-import type { LogLine } from "../../ports/container-runtime.ts";
+import type { LogLine } from "./log-line.ts";
 
 export class LogPosition {
   #lastMs: number | undefined;

@@ -2,9 +2,12 @@
  * When a schedule is due in a time zone; times are milliseconds since 1970. Clocks change as in Debian's cron: a fixed time that does
  * not exist is due when the gap ends, and one that exists twice is due the first time. With a star for the minute or the hour, each
  * moment counts at which a clock shows the time.
+ *
+ * Cores must not import this file: its results depend on the node's time zone database.
  */
-import type { Calendar } from "../../model/jobs/job.ts";
-import { lastDay, parseSchedule, type Schedule } from "../../model/jobs/schedule.ts";
+// oxlint-disable no-restricted-globals -- Date only converts the given times and never reads the clock.
+import type { Calendar } from "./job.ts";
+import { lastDay, parseSchedule, type Schedule } from "./schedule.ts";
 
 export interface Timetable {
   readonly schedule?: string | undefined;

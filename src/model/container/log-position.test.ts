@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
-import type { LogLine } from "../../ports/container-runtime.ts";
+import type { LogLine } from "./log-line.ts";
 import { LogPosition } from "./log-position.ts";
 
 const line = (atMs: number, text: string): LogLine => ({ stream: "stdout", atMs, text });

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { parseSchedule } from "../../model/jobs/schedule.ts";
+import { parseSchedule } from "./schedule.ts";
 import { isTimeZone, lastDue, nextDue } from "./calendar.ts";
 
 function times(schedule: string, timeZone: string, from: string, count: number): string {

@@ -1,0 +1,38 @@
+/** The API for configs and secrets. */
+import type { ConfigAnswer, ConfigKind, ConfigVersion, ConfigView } from "../model/config.ts";
+import type { FileContent } from "../model/container/file-content.ts";
+import type { Outcome } from "../model/outcome.ts";
+import type { Problem } from "../model/problem.ts";
+import type { Confinement } from "../model/rights/confinement.ts";
+import type { DiscardOption } from "../model/unnamed-data.ts";
+import type { WriteOptions } from "./writes.ts";
+
+export type Asked<T> = Promise<Outcome<T, Problem>>;
+
+export interface KindedKey extends ConfigKey {
+  readonly kind: ConfigKind;
+}
+
+export type ConfigWriteOptions = WriteOptions & DiscardOption;
+
+export interface ConfigsApi {
+  list(kind: ConfigKind, namespace: string): Asked<readonly ConfigView[]>;
+  /** The newest first. */
+  history(key: KindedKey): Asked<readonly ConfigVersion[]>;
+  /** Of a config, never of a secret. */
+  content(key: ConfigKey, version: number | undefined): Asked<FileContent & { readonly version: number }>;
+  /** `again`: a new version also where the content is the same. */
+  set(
+    key: KindedKey,
+    given: FileContent & { readonly again: boolean },
+    options: ConfigWriteOptions,
+  ): Asked<ConfigAnswer>;
+  /** A new version with the content of an earlier one: `versionToUndoTo`, unless `to` names another. */
+  undo(key: KindedKey, to: number | undefined, options: ConfigWriteOptions): Asked<ConfigAnswer>;
+  remove(key: KindedKey, confinement?: Confinement): Asked<undefined>;
+}
+
+export interface ConfigKey {
+  readonly namespace: string;
+  readonly name: string;
+}

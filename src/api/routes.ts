@@ -1,0 +1,260 @@
+/**
+ * The request and response types of every route. The client's calls are checked against this table, and so are the server's
+ * endpoints (`server/routes.ts`).
+ */
+import type { ConfigVersion, ConfigView, ConfigAnswer } from "../model/config.ts";
+import type { FileContent } from "../model/container/file-content.ts";
+import type { HistoryEvent } from "../model/event.ts";
+import type { StoredImage, ImageDetails, PruneReport } from "../model/images/image.ts";
+import type { TagAnswer } from "../model/images/pin.ts";
+import type { RunsView } from "../model/jobs/job.ts";
+import type { LockLine } from "../model/lock.ts";
+import type { Availability } from "../model/member.ts";
+import type { MoveRequest, MoveView, MovesView } from "../model/move.ts";
+import type {
+  NamespaceView,
+  NamespaceChange,
+  NetworkView,
+  NameView,
+  TraceView,
+} from "../model/network/network-views.ts";
+import type { MarksChange } from "../model/node-marks.ts";
+import type { Quota, Intent } from "../model/quota/quota.ts";
+import type { QuotaOrder } from "../model/quota/verdict.ts";
+import type { ProblemReport, ProblemReceipt } from "../model/reported-problems.ts";
+import type { AccessView, AccessChange } from "../model/rights/access.ts";
+import type { Role, SelfView } from "../model/rights/caller.ts";
+import type { Protocol, PullPolicy, DeploymentSpec } from "../model/spec.ts";
+import type {
+  ValuesView,
+  ReadValue,
+  ValueWritten,
+  StoreView,
+  RecoveryConsent,
+  SavedStore,
+} from "../model/store.ts";
+import type { JudgedDeployment } from "../model/trouble.ts";
+import type { DiscardOption } from "../model/unnamed-data.ts";
+import type { PastUsageView, PastUsageQuery } from "../model/usage/past-usage.ts";
+import type { Gauge } from "../model/usage/program-gauge.ts";
+import type { UsageView } from "../model/usage/usage.ts";
+import type {
+  NodeView,
+  StatusView,
+  CohortView,
+  VolumeView,
+  InvitesView,
+  VolumesView,
+} from "../model/views.ts";
+import type { WatchRequest, WatchLine } from "../model/watch.ts";
+import type { LogQuery, ReplicaLogLine, ContainerChoice } from "./containers.ts";
+import type { RolloutChange } from "./deployments.ts";
+import type { NodeAvailability, MarkedNode, ForgottenView, FleetApi } from "./fleet.ts";
+import type { ImageEvent } from "./images.ts";
+import type { TraceRequest } from "./network.ts";
+import type { StoreReading } from "./stores.ts";
+import type { VolumeKey } from "./volumes.ts";
+import type { WriteAnswer } from "./writes.ts";
+
+/** A route whose request has a path and nothing else. */
+interface Bare<Response> {
+  readonly request: object;
+  readonly response: Response;
+}
+
+interface WithQuery<Query, Response> {
+  readonly request: { readonly query: Readonly<Query> };
+  readonly response: Response;
+}
+
+interface WithBody<Body, Response> {
+  readonly request: { readonly body: Readonly<Body> };
+  readonly response: Response;
+}
+
+/** The body is a tar archive. */
+interface WithArchive<Query, Response> {
+  readonly request: { readonly query: Readonly<Query>; readonly archive: ReadableStream<Uint8Array> };
+  readonly response: Response;
+}
+
+/** The body is raw bytes. */
+interface WithContent<Query, Response> {
+  readonly request: { readonly query: Readonly<Query>; readonly content: Uint8Array };
+  readonly response: Response;
+}
+
+/** The connection is upgraded to a WebSocket, which carries exec frames. */
+type Session<Query> = WithQuery<Query, unknown>;
+
+type Empty = Readonly<Record<never, never>>;
+type Scope = { scope: "fleet" | "node" };
+type Reference = { reference: string };
+type ImageEvents = AsyncIterable<ImageEvent>;
+
+interface FleetRoutes {
+  "GET /metrics": Bare<string>;
+  "GET /v1/openapi.json": Bare<string>;
+  "GET /v1/status": Bare<StatusView>;
+  "GET /v1/nodes": Bare<readonly NodeView[]>;
+  "PUT /v1/nodes": WithBody<{ node: string; availability: Availability }, NodeAvailability>;
+  "DELETE /v1/nodes": WithQuery<{ node: string; force: boolean }, ForgottenView>;
+  "POST /v1/nodes/labels": WithBody<{ node: string } & MarksChange, MarkedNode>;
+  "POST /v1/invites": WithBody<{ ttlMs: number; once?: boolean }, Awaited<ReturnType<FleetApi["invite"]>>>;
+  "GET /v1/invites": Bare<InvitesView>;
+  "DELETE /v1/invites": WithQuery<{ invite: string }, Awaited<ReturnType<FleetApi["invites"]["takeBack"]>>>;
+  "GET /v1/promises": WithQuery<Scope, Awaited<ReturnType<FleetApi["promises"]>>>;
+  "GET /v1/usage": WithQuery<Scope, UsageView>;
+  "GET /v1/usage/past": WithQuery<Scope & PastUsageQuery, PastUsageView>;
+  "POST /v1/down": WithBody<{ keep: boolean; force?: boolean; halt?: boolean }, Empty>;
+}
+
+interface CallerRoutes {
+  "GET /v1/self": Bare<SelfView>;
+  "PUT /v1/self/problems": WithBody<Omit<ProblemReport, "ttlMs"> & { ttlMs?: number }, ProblemReceipt>;
+  "PUT /v1/self/gauges": WithBody<{ gauges: readonly Gauge[] }, Empty>;
+  "GET /v1/access": Bare<AccessView>;
+  "POST /v1/access": WithBody<
+    { name: string; role: Role; namespaces?: readonly string[]; token?: boolean; ttlMs?: number },
+    AccessChange
+  >;
+  "DELETE /v1/access": WithQuery<{ name: string }, AccessChange>;
+}
+
+interface NetworkRoutes {
+  "GET /v1/network": WithQuery<Scope, NetworkView>;
+  "GET /v1/network/trace": WithQuery<
+    Omit<TraceRequest, "port"> & { port?: number; protocol: Protocol },
+    TraceView
+  >;
+  "GET /v1/names": WithQuery<{ name: string; namespace: string }, NameView>;
+  "GET /v1/namespaces": Bare<readonly NamespaceView[]>;
+  "PUT /v1/namespaces": WithBody<{ name: string; isOpen?: boolean; quota?: Quota }, NamespaceChange>;
+  "POST /v1/namespaces/:namespace/quota-plan": WithBody<Intent, QuotaOrder>;
+}
+
+interface ImageRoutes {
+  "GET /v1/images": Bare<readonly StoredImage[]>;
+  "DELETE /v1/images": WithQuery<Reference, PruneReport>;
+  "GET /v1/images/ports": WithQuery<Reference, Pick<ImageDetails, "exposedPorts">>;
+  "GET /v1/images/details": WithQuery<Reference, ImageDetails>;
+  "POST /v1/images/pull": WithBody<Reference & { pull: PullPolicy }, ImageEvents>;
+  "POST /v1/images/tags": WithBody<{ references: readonly string[] }, readonly TagAnswer[]>;
+  "POST /v1/images/load": WithBody<{ path: string; name?: string }, ImageEvents>;
+  "POST /v1/images/upload": WithArchive<{ name?: string }, ImageEvents>;
+  "POST /v1/images/save": WithBody<{ references: readonly string[] }, AsyncIterable<Uint8Array>>;
+  "POST /v1/images/push": WithBody<Reference & { destination?: string }, ImageEvents>;
+  "POST /v1/images/prune": WithBody<{ all: boolean }, PruneReport>;
+}
+
+interface VolumeRoutes {
+  "GET /v1/volumes": Bare<readonly VolumeView[]>;
+  "GET /v1/volumes/all": Bare<VolumesView>;
+  "DELETE /v1/volumes": WithQuery<VolumeKey & { volume: string }, Empty>;
+  "DELETE /v1/volumes/old": WithQuery<VolumeKey & { volume: string }, Empty>;
+  "POST /v1/volumes/moves": WithBody<MoveRequest, MoveView>;
+  "GET /v1/volumes/moves": WithQuery<{ from?: string }, MovesView>;
+  "DELETE /v1/volumes/moves": WithQuery<{ from: string; id: string }, MoveView>;
+}
+
+interface StoreRoutes {
+  "GET /v1/stores": WithQuery<{ namespace?: string }, { readonly stores: readonly StoreView[] }>;
+  "DELETE /v1/stores/:namespace/:name": Bare<{ readonly changed: boolean }>;
+  "GET /v1/stores/:namespace/:name/backup": WithQuery<
+    StoreReading,
+    { readonly store: SavedStore; readonly isStale: boolean }
+  >;
+  "POST /v1/stores/:namespace/:name/recovery": WithBody<RecoveryConsent, StoreView>;
+  "GET /v1/stores/:namespace/:name/values": WithQuery<StoreReading & { prefix?: string }, ValuesView>;
+  "GET /v1/stores/:namespace/:name/values/:key": WithQuery<StoreReading, ReadValue>;
+  "PUT /v1/stores/:namespace/:name/values/:key": WithContent<{ secret?: boolean }, ValueWritten>;
+  "DELETE /v1/stores/:namespace/:name/values/:key": Bare<ValueWritten>;
+  "GET /v1/stores/:namespace/:name/locks/:lock": WithQuery<
+    { keep?: boolean; confirm?: boolean },
+    AsyncIterable<LockLine>
+  >;
+  "POST /v1/stores/:namespace/:name/locks/:lock": WithQuery<{ holder: string }, Empty>;
+  "DELETE /v1/stores/:namespace/:name/locks/:lock": WithQuery<{ fence: number }, Empty>;
+}
+
+type Named = { name: string };
+type SetConfig = WithBody<Named & FileContent & DiscardOption & { again?: boolean }, ConfigAnswer>;
+type UndoConfig = WithBody<Named & DiscardOption & { to?: number }, ConfigAnswer>;
+
+interface ConfigRoutes {
+  "GET /v1/secrets/:namespace": Bare<readonly ConfigView[]>;
+  "PUT /v1/secrets/:namespace": SetConfig;
+  "DELETE /v1/secrets/:namespace": WithQuery<Named, Empty>;
+  "GET /v1/secrets/:namespace/history": WithQuery<Named, readonly ConfigVersion[]>;
+  "POST /v1/secrets/:namespace/undo": UndoConfig;
+  "GET /v1/configs/:namespace": Bare<readonly ConfigView[]>;
+  "PUT /v1/configs/:namespace": SetConfig;
+  "DELETE /v1/configs/:namespace": WithQuery<Named, Empty>;
+  "GET /v1/configs/:namespace/history": WithQuery<Named, readonly ConfigVersion[]>;
+  "POST /v1/configs/:namespace/undo": UndoConfig;
+  "GET /v1/configs/:namespace/content": WithQuery<
+    Named & { version?: string },
+    FileContent & { readonly version: number }
+  >;
+}
+
+interface DeploymentRoutes {
+  "GET /v1/deployments": WithQuery<{ namespace?: string }, readonly JudgedDeployment[]>;
+  "GET /v1/deployments/:namespace/:name": Bare<JudgedDeployment>;
+  "PUT /v1/deployments/:namespace/:name": WithBody<DeploymentSpec, WriteAnswer>;
+  "DELETE /v1/deployments/:namespace/:name": Bare<WriteAnswer>;
+  "POST /v1/deployments/:namespace/:name/sealed": WithBody<DeploymentSpec, DeploymentSpec>;
+  "DELETE /v1/deployments/:namespace/:name/data": WithQuery<{ node: string }, Empty>;
+  "POST /v1/deployments/:namespace/:name/restart": WithQuery<ContainerChoice, WriteAnswer | Empty>;
+  "POST /v1/deployments/:namespace/:name/rollout": WithBody<RolloutChange, WriteAnswer>;
+  "POST /v1/deployments/:namespace/:name/recovery": WithBody<{ mayRunTwice: boolean }, WriteAnswer>;
+  "PUT /v1/deployments/:namespace/:name/scale": WithBody<{ replicas: number }, WriteAnswer>;
+  "GET /v1/deployments/:namespace/:name/runs": Bare<RunsView>;
+  "POST /v1/deployments/:namespace/:name/runs": Bare<WriteAnswer>;
+  "POST /v1/deployments/:namespace/:name/runs/end": Bare<WriteAnswer>;
+  "GET /v1/deployments/:namespace/:name/cohort": Bare<CohortView>;
+  "GET /v1/deployments/:namespace/:name/events": WithQuery<
+    { follow: boolean; since?: number; tail?: number },
+    AsyncIterable<HistoryEvent>
+  >;
+}
+
+interface ContainerRoutes {
+  "GET /v1/deployments/:namespace/:name/logs": WithQuery<
+    Omit<LogQuery, "signal" | "sinceMs"> & { since?: number },
+    AsyncIterable<ReplicaLogLine>
+  >;
+  "GET /v1/deployments/:namespace/:name/exec": Session<ContainerChoice>;
+  "GET /v1/deployments/:namespace/:name/attach": Session<ContainerChoice>;
+  "GET /v1/deployments/:namespace/:name/forward": Session<{ replica?: number; port: number }>;
+  "GET /v1/deployments/:namespace/:name/files": WithQuery<
+    ContainerChoice & { path: string },
+    AsyncIterable<Uint8Array>
+  >;
+  "PUT /v1/deployments/:namespace/:name/files": WithArchive<ContainerChoice & { path: string }, Empty>;
+}
+
+interface WatchRoutes {
+  "GET /v1/watch": WithQuery<
+    Pick<WatchRequest, "kinds" | "namespace" | "program" | "tail">,
+    AsyncIterable<WatchLine>
+  >;
+  "POST /v1/watch": WithBody<WatchRequest, AsyncIterable<WatchLine>>;
+  "POST /v1/watch/took": WithBody<{ n: number }, { readonly isKnown: boolean }>;
+}
+
+export interface RouteTable
+  extends
+    FleetRoutes,
+    CallerRoutes,
+    NetworkRoutes,
+    ImageRoutes,
+    VolumeRoutes,
+    StoreRoutes,
+    ConfigRoutes,
+    DeploymentRoutes,
+    ContainerRoutes,
+    WatchRoutes {}
+
+/** A method and a path, such as `GET /v1/status`. */
+export type Route = keyof RouteTable;

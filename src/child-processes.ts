@@ -1,0 +1,36 @@
+/** The child processes that Muster starts from its own binary. The first command-line argument selects one. */
+import { launchWord } from "./cli/addons/launch.ts";
+import { programMain } from "./cli/addons/program-child.ts";
+import { lockGuardMain } from "./cli/locks/lock-guard.ts";
+import { processConsole } from "./cli/terminal/process-console.ts";
+import { copyMain } from "./adapters/runtimes/copy/copy-child.ts";
+import { guardMain } from "./adapters/runtimes/guard/guard-child.ts";
+import { launchMain } from "./adapters/runtimes/process/launch.ts";
+import { moveMain } from "./adapters/volumes/passes/move-child.ts";
+import { registryMain } from "./adapters/images/registry/registry-child.ts";
+import { askToJoin } from "./adapters/transports/tls/tls-join.ts";
+import { restoreMain } from "./backup/restore-child.ts";
+import { unpackMain } from "./adapters/images/oci/layers/unpack.ts";
+
+type ChildMain = (args: readonly string[]) => number | Promise<number>;
+
+export const childProcesses = new Map<string | undefined, ChildMain>([
+  // Copies files into or out of a container.
+  ["internal-copy", copyMain],
+  // Stops containers whose lease has expired.
+  ["internal-guard", guardMain],
+  // Becomes a replica's process under the process runtime.
+  ["internal-launch", launchMain],
+  // Stops a command that has lost its lock.
+  ["internal-lock", lockGuardMain],
+  // Sends or receives a volume that moves between nodes.
+  ["internal-move", moveMain],
+  // Talks to image registries.
+  ["internal-registry", registryMain],
+  // Restores a fleet from a backup, after checking whether the fleet still runs.
+  ["internal-restore", () => restoreMain(askToJoin)],
+  // Unpacks an image layer.
+  ["internal-unpack", unpackMain],
+  // Runs an add-on.
+  [launchWord, (args) => programMain(args, { console: processConsole(), env: process.env, exitCode: 0 })],
+]);
