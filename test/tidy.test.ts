@@ -58,15 +58,28 @@ const arrows: Readonly<Record<string, readonly string[]>> = {
   ports: ["model", "core"],
   "adapters/*": ["ports", "model", "linux", "wire", "core"],
   api: ["model"],
-  node: ["api", "ports", "wire", "core", "core/*", "model"],
-  manifest: ["api", "wire", "model"],
-  server: ["manifest", "node", "api", "ports", "wire", "model"],
-  client: ["manifest", "api", "model"],
-  applying: ["client", "manifest", "api", "wire", "model"],
-  addons: ["applying", "client", "api", "model"],
+  format: ["model"],
+  node: ["api", "ports", "wire", "core", "core/*", "format", "model"],
+  manifest: ["api", "wire", "format", "model"],
+  server: ["manifest", "node", "api", "ports", "wire", "format", "model"],
+  client: ["manifest", "api", "format", "model"],
+  applying: ["client", "manifest", "api", "wire", "format", "model"],
+  addons: ["applying", "client", "api", "format", "model"],
   backup: ["server", "client", "manifest", "node", "wire", "model"],
-  doctor: ["client", "manifest", "model"],
-  cli: ["addons", "applying", "backup", "doctor", "server", "client", "manifest", "node", "api", "model"],
+  doctor: ["client", "manifest", "format", "model"],
+  cli: [
+    "addons",
+    "applying",
+    "backup",
+    "doctor",
+    "server",
+    "client",
+    "manifest",
+    "node",
+    "api",
+    "format",
+    "model",
+  ],
   lab: ["cli", "client", "manifest", "api", "model"],
   main: ["cli", "backup"],
 };
@@ -79,6 +92,11 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     to: "src/wire/",
     why: "a kind of record has its schema beside its rules",
   },
+  ...["bytes", "cpu", "counting"].map((name) => ({
+    from: "src/core/",
+    to: `src/format/${name}.ts`,
+    why: "cores write numbers into replicated reasons and events",
+  })),
   { from: "src/child-processes.ts", to: "src/adapters/", why: "the table of child processes" },
   {
     from: "src/adapters/images/registry/registry-child.ts",
@@ -113,7 +131,7 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
 const wildcard = (layer: string): string => layer.replace(/^(core|adapters)\/.*/, "$1/*");
 
 /** Tests in these layers may start a node, a server and a client, whichever layer they test. */
-const aboveNode = ["manifest", "server", "client", "applying", "backup", "doctor", "cli"];
+const aboveNode = ["format", "manifest", "server", "client", "applying", "backup", "doctor", "cli"];
 
 function isAllowed(path: string, target: string): boolean {
   const from = layerOf(path);
@@ -158,7 +176,7 @@ function importChains(from: RegExp, to: RegExp): readonly string[] {
 }
 
 test("the API's types and clients do not import the agent, even transitively or for types", () => {
-  const clients = /^src\/(api|client|manifest|applying|addons)\//;
+  const clients = /^src\/(api|format|client|manifest|applying|addons)\//;
   expect(importChains(clients, /^src\/(node|core|server|ports|adapters|linux|cli)\//)).toEqual([]);
 });
 
@@ -171,7 +189,7 @@ test("an add-on imports nothing of the agent, and a small one has 900 lines at m
   const folders = importsOf("src/addons/table.ts").flatMap((path) => folderOf(path) ?? []);
   const breaches = folders.flatMap((folder) => {
     const files = code.filter((path) => folderOf(path) === folder && !isTest(path));
-    const allowed = /^src\/((model|api|client|applying)\/|addons\/shipped\.ts$)/;
+    const allowed = /^src\/((model|format|api|client|applying)\/|addons\/shipped\.ts$)/;
     const lines = files.reduce((sum, path) => sum + textOf(path).split("\n").length, 0);
     return [
       ...files.flatMap((path) =>

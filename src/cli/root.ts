@@ -2,6 +2,7 @@
 import { Command, Help } from "@commander-js/extra-typings";
 import type { Option } from "commander";
 import { join, resolve } from "node:path";
+import { formatSpan } from "../format/duration.ts";
 import { namespaceDefault } from "../model/declaration.ts";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import { MusterClient } from "../client/muster-client.ts";
@@ -10,7 +11,6 @@ import { withEscapes } from "../manifest/plain-text.ts";
 import { withoutUnseen } from "../model/unseen.ts";
 import type { AgentFlags } from "./remote/destination.ts";
 import type { CliContext } from "./terminal/console.ts";
-import { formatSpan } from "../manifest/quantity.ts";
 import { usageFailure } from "./terminal/failure.ts";
 import { flag } from "./terminal/flags.ts";
 import { parseAskedName } from "./terminal/target.ts";

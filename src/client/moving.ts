@@ -1,5 +1,5 @@
 /** Moves data from a client's side: begins each move, follows it, and waits until the replicas run again. */
-import { joined } from "../model/counting.ts";
+import { joined } from "../format/counting.ts";
 import { isOver, type MoveRequest, type MoveView } from "../model/move.ts";
 import { ProblemError } from "../model/problem.ts";
 import { allKnown, isKnown, type ListedDeployment } from "../model/listed-deployment.ts";

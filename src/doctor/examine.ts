@@ -1,5 +1,5 @@
 /** What the facts of a machine mean for an agent on it. Pure. */
-import { formatBytes } from "../manifest/quantity.ts";
+import { formatBytes } from "../format/bytes.ts";
 import { causeOf, failed, install, ok, warning, type Finding } from "./finding.ts";
 import type { DiskFacts, MachineFacts } from "./machine-facts.ts";
 import { arrivals, moduleAdvice, neighbours, packetFilter, tunnel } from "./network-findings.ts";

@@ -1,5 +1,5 @@
 /** What keeps replicas of one machine from those of others, as far as a look at this machine tells. Pure. */
-import { brokenWays } from "../client/broken-ways.ts";
+import { brokenWays } from "../format/broken-ways.ts";
 import { causeOf, failed, install, ok, warning, type Finding } from "./finding.ts";
 import type { MachineFacts } from "./machine-facts.ts";
 import { distributionIds, modulesAdvice } from "./packages.ts";

@@ -1,4 +1,6 @@
 /** What is wrong with fields that are right one by one. Paths are those of manifests and of resolved specs alike. */
+import { exactBytes } from "../format/bytes.ts";
+import { formatCpu } from "../format/cpu.ts";
 import { isHealthCheck } from "../model/container/health-check.ts";
 import { devicePartsOf } from "../model/container/device.ts";
 import { areOne, placeOf, type PortPlace } from "../model/network/port-place.ts";
@@ -23,7 +25,6 @@ import {
 } from "../model/template.ts";
 import { isPlaceFor, isSystemPath } from "../model/container/system-paths.ts";
 import { isWithin } from "../model/container/tree-path.ts";
-import { exactBytes, formatCpu } from "./quantity.ts";
 import { containerSharingConflicts, sharingConflicts } from "./sharing-conflicts.ts";
 import { allRows, containerRows } from "./tables/spec-fields.ts";
 import { socketDirectoryInside, socketName } from "../model/rights/program.ts";

@@ -1,8 +1,8 @@
 /** What is different between two specs, field by field, in the words of manifests. */
+import { exactBytes } from "../format/bytes.ts";
 import type { ContainerTemplate, DeploymentSpec, Mount } from "../model/spec.ts";
 import { mainContainerName } from "../model/template.ts";
 import { withoutHashes } from "../model/rights/password-hash.ts";
-import { exactBytes } from "./quantity.ts";
 import { formatPath, type PathKey } from "./field-path.ts";
 import { writtenMode } from "./schemas/mount-schema.ts";
 import { writtenContainer, writtenSpec } from "./tables/spec-fields.ts";

@@ -1,12 +1,12 @@
 /** A spec as somebody would write it: a manifest in YAML that says what is not so anyway. */
 import * as v from "valibot";
+import { exactBytes } from "../format/bytes.ts";
 import { namespaceDefault } from "../model/declaration.ts";
 import type { DeploymentSpec, Mount } from "../model/spec.ts";
 import { mainContainerName } from "../model/template.ts";
 import { tmpfsSource } from "./container-values.ts";
 import { deploymentSchema } from "./schemas/deployment-schema.ts";
 import { hasOnlyMain } from "./differences.ts";
-import { exactBytes } from "./quantity.ts";
 import { everyField, manualOfSpec } from "./manual.ts";
 import { writtenMount } from "./schemas/mount-schema.ts";
 import { writtenSpec } from "./tables/spec-fields.ts";

@@ -1,6 +1,8 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
-import { formatBytes, formatCpu, parseCpu, parseMemory, parseQuantity, parseSpan } from "./quantity.ts";
+import { formatBytes } from "../format/bytes.ts";
+import { formatCpu } from "../format/cpu.ts";
+import { parseCpu, parseMemory, parseQuantity, parseSpan } from "./quantity.ts";
 
 const Mi = 2 ** 20;
 

@@ -3,6 +3,7 @@
  * spans of time (`10s`, `500ms`, `2m`, `1h`). Arithmetic is exact; a fraction that is left is rounded
  * up, as Kubernetes does, so that nothing asked for becomes nothing.
  */
+import { binaryPowers, exactBytes } from "../format/bytes.ts";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 
 const quantityPattern =
@@ -19,16 +20,6 @@ const decimalPowers: ReadonlyMap<string, number> = new Map([
   ["T", 12],
   ["P", 15],
   ["E", 18],
-]);
-
-/** Powers of two of the binary suffixes. */
-const binaryPowers: ReadonlyMap<string, bigint> = new Map([
-  ["Ki", 10n],
-  ["Mi", 20n],
-  ["Gi", 30n],
-  ["Ti", 40n],
-  ["Pi", 50n],
-  ["Ei", 60n],
 ]);
 
 const safeMax = BigInt(Number.MAX_SAFE_INTEGER);
@@ -138,38 +129,4 @@ export function parseSpan(text: string): Outcome<number, string> {
     before = size;
   }
   return ok(Math.round(spanMs));
-}
-
-/** A span of time as it would be typed: whole days, hours or minutes as such, but `60s`. */
-export function formatSpan(spanMs: number): string {
-  if (spanMs > 0 && spanMs % 86_400_000 === 0) return `${spanMs / 86_400_000}d`;
-  if (spanMs > 0 && spanMs % 3_600_000 === 0) return `${spanMs / 3_600_000}h`;
-  if (spanMs > 60_000 && spanMs % 60_000 === 0) return `${spanMs / 60_000}m`;
-  return spanMs % 1000 === 0 ? `${spanMs / 1000}s` : `${spanMs}ms`;
-}
-
-/** `1500` as `1500m`, `2000` as `2`. */
-export function formatCpu(cpuMillis: number): string {
-  return cpuMillis % 1000 === 0 ? `${cpuMillis / 1000}` : `${cpuMillis}m`;
-}
-
-/** The nearest binary unit with at most one decimal: `64Mi`, `1.5Gi`. */
-export function formatBytes(bytes: number): string {
-  const units = ["", "Ki", "Mi", "Gi", "Ti", "Pi"];
-  let value = bytes;
-  let unit = 0;
-  while (value >= 1024 && unit < units.length - 1) {
-    value /= 1024;
-    unit += 1;
-  }
-  return `${Math.round(value * 10) / 10}${units[unit] ?? ""}`;
-}
-
-/** With nothing rounded away: `64Mi`, `1536Mi`, `1000`. */
-export function exactBytes(bytes: number): string {
-  for (const [unit, power] of [...binaryPowers].toReversed()) {
-    const size = 2 ** Number(power);
-    if (bytes >= size && bytes % size === 0) return `${bytes / size}${unit}`;
-  }
-  return `${bytes}`;
 }

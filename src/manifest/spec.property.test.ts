@@ -1,4 +1,7 @@
 /** What holds for every spec there can be: all of its forms say the same, and each of them is understood. */
+import { exactBytes } from "../format/bytes.ts";
+import { formatCpu } from "../format/cpu.ts";
+import { formatSpan } from "../format/duration.ts";
 import { apiScopes } from "../model/rights/program.ts";
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
@@ -39,7 +42,7 @@ import { manifestText, shortManifest } from "./manifest-text.ts";
 import { deploymentsIn } from "../model/declaration.ts";
 import { parseManifests } from "../applying/manifests.ts";
 import { prerequisitesOf } from "./order.ts";
-import { exactBytes, formatSpan, formatCpu, parseCpu, parseMemory, parseSpan } from "./quantity.ts";
+import { parseCpu, parseMemory, parseSpan } from "./quantity.ts";
 import { canonicalSpec, canonicalTemplate, writtenSpec } from "./tables/spec-fields.ts";
 import { otherWriting } from "./other-writing-bench.ts";
 

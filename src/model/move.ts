@@ -2,7 +2,6 @@
 import type { DeploymentId, DeploymentName, NodeId } from "./ids.ts";
 import type { SharedVolume } from "./template.ts";
 import type { Told } from "./told.ts";
-import { tookWords } from "./story/episode.ts";
 import type { DiscardOption } from "./unnamed-data.ts";
 
 /** What a user asks for. Either `name` or `volume` says whose data it is. */
@@ -121,9 +120,4 @@ export function volumeLabel({ owner, volume }: CargoVolume): string {
 /** Such as `shop/db/data`. */
 export function volumeWords(volume: CargoVolume): DeploymentName {
   return `${volume.owner.namespace}/${volumeLabel(volume)}`;
-}
-
-/** A pass often takes less than the tenth of a second that stories count in. */
-export function passWords(ms: number): string {
-  return ms < 1_000 ? `${ms} ms` : tookWords(ms);
 }

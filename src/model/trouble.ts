@@ -1,6 +1,6 @@
 /**
  * What is wrong with a deployment, as data: the one judgement that tables, waits and metrics ask. A deployment is well when it has
- * no trouble. The words for people are in src/client/trouble-words.ts.
+ * no trouble. The words for people are in src/format/trouble-words.ts.
  */
 import type { Advice } from "./advice.ts";
 import type { DeploymentName } from "./ids.ts";

@@ -2,9 +2,9 @@
 import { mkdtemp, open, rm, statfs } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { formatBytes } from "../format/bytes.ts";
 import { packingOf } from "../model/images/packing.ts";
 import { ProblemError } from "../model/problem.ts";
-import { formatBytes } from "../manifest/quantity.ts";
 
 const spoolBytesMax = 64_000_000_000;
 /** Of the room on its disk: others write there, too. */

@@ -1,6 +1,6 @@
 /** The one value in the program's store: its memory, and what people are shown. */
 import * as v from "valibot";
-import { formatAge } from "../../client/age.ts";
+import { formatAge } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { Instance } from "../shipped.ts";

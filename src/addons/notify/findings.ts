@@ -1,9 +1,9 @@
 /** How each machine and deployment stands, in the words of the views. Pure. */
-import { details, plainSymptomWords, troubleWords } from "../../client/trouble-words.ts";
-import { counted } from "../../model/counting.ts";
+import { details, plainSymptomWords, troubleWords } from "../../format/trouble-words.ts";
+import { counted } from "../../format/counting.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
-import { isDeath } from "../../model/story/causes.ts";
-import { episodesOf } from "../../model/story/episodes.ts";
+import { isDeath } from "../../format/story/causes.ts";
+import { episodesOf } from "../../format/story/episodes.ts";
 import { troublesOfWatched, type Trouble } from "../../model/trouble.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { Picture } from "./picture.ts";

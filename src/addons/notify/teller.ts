@@ -2,7 +2,7 @@
  * What is told, and when. Pure. News is the difference between how things stand and what was told of them, so a successor
  * with the same memory finds what its predecessor did not live to tell.
  */
-import { counted, joined } from "../../model/counting.ts";
+import { counted, joined } from "../../format/counting.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { death, fatesOf, findingsOf, reportedMark, type Finding } from "./findings.ts";
 import { messageOf, type Item, type Message } from "./message.ts";

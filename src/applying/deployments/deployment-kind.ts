@@ -1,6 +1,6 @@
 /** Deployments as a kind of declaration. Each lives in the log of its cohort. */
 import type { JobSpec } from "../../model/jobs/job.ts";
-import { nextRunWords } from "../../client/next-run.ts";
+import { nextRunWords } from "../../format/next-run.ts";
 import { deploymentsIn } from "../../model/declaration.ts";
 import { ok } from "../../model/outcome.ts";
 import { shortManifest } from "../../manifest/manifest-text.ts";

@@ -14,7 +14,7 @@ import {
 import { bytesOfContent } from "../../model/container/file-content.ts";
 import { stopsFirstWarning } from "../../model/stop-first.ts";
 import { discardOption } from "../terminal/discard-option.ts";
-import { formatAge } from "../../client/age.ts";
+import { formatAge } from "../../format/duration.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { poll, waitUntilWhole, type WaitOptions } from "../../client/waiting/wait.ts";

@@ -4,7 +4,7 @@ import { stopsFirstWarning } from "../../model/stop-first.ts";
 import type { Key, Write } from "../../applying/kind.ts";
 import type { Note } from "../../applying/note.ts";
 import { formatBlock } from "../../client/entrance/blocked-names.ts";
-import { symptomWords, troubleWords } from "../../client/trouble-words.ts";
+import { symptomWords, troubleWords } from "../../format/trouble-words.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { commandOf } from "../../model/advice-words.ts";
 

@@ -1,7 +1,8 @@
 /** `muster events --story`: histories as episodes. */
+import { formatOffset, formatElapsed } from "../../format/duration.ts";
 import type { HistoryEvent } from "../../model/event.ts";
-import { afterWords, tookWords, type Episode, type NodeNames } from "../../model/story/episode.ts";
-import { episodesOf } from "../../model/story/episodes.ts";
+import type { Episode, NodeNames } from "../../format/story/episode.ts";
+import { episodesOf } from "../../format/story/episodes.ts";
 import { harmless } from "../../model/unseen.ts";
 
 /** Of all deployments in `events`, by time. */
@@ -20,11 +21,11 @@ export function formatEpisode(
     new Date(atMs).toISOString(),
     ...(isNamed ? [harmless(deployment).padEnd(16)] : []),
     `${isBad ? "! " : ""}${headline}`,
-    ...(tookMs === undefined ? [] : [tookWords(tookMs)]),
+    ...(tookMs === undefined ? [] : [formatElapsed(tookMs)]),
   ];
   const lines =
     steps.length < 2
       ? []
-      : steps.map(({ afterMs, words }) => `${afterWords(afterMs).padStart(24)}  ${words}`);
+      : steps.map(({ afterMs, words }) => `${formatOffset(afterMs).padStart(24)}  ${words}`);
   return `${[columns.join("  "), ...lines].join("\n")}\n`;
 }

@@ -5,7 +5,7 @@ import { waitFor } from "../../../test/wait-for.ts";
 import { defined } from "../../model/assert.ts";
 import { troublesOf } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { statusWords } from "../../client/trouble-words.ts";
+import { statusWords } from "../../format/trouble-words.ts";
 
 test("killed workers and refused processes are an event, a figure and, for a while, a word", async () => {
   const node = await createMemoryNode();

@@ -1,9 +1,10 @@
 import type { MusterClient } from "../../client/muster-client.ts";
-import { formatBytes, formatCpu } from "../../manifest/quantity.ts";
+import { formatBytes } from "../../format/bytes.ts";
+import { formatCpu } from "../../format/cpu.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { connect, show, type Program } from "../root.ts";
 import { formatTable } from "../terminal/table.ts";
-import { formatAge } from "../../client/age.ts";
+import { formatAge } from "../../format/duration.ts";
 
 export function registerPromises(program: Program, context: CliContext): void {
   program

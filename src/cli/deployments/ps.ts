@@ -1,10 +1,10 @@
-import { publishedWords } from "../../model/network/published-words.ts";
+import { publishedWords } from "../../format/published-words.ts";
 import { imageWords, portsOf } from "../../model/template.ts";
 import { withTroubles, type JudgedDeployment } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { circumstancesOf } from "../../client/circumstances.ts";
-import { statusWords } from "../../client/trouble-words.ts";
+import { statusWords } from "../../format/trouble-words.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { formatTable } from "../terminal/table.ts";

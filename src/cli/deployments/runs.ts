@@ -6,9 +6,9 @@ import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
 import { noteUnknown } from "./unknown-note.ts";
-import { formatAge } from "../../client/age.ts";
+import { formatAge, formatRunTime } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { dueWords, resultWords, tookWords } from "../../client/run-words.ts";
+import { dueWords, resultWords } from "../../format/run-words.ts";
 import { runFailure } from "../../client/waiting/job-fulfilment.ts";
 import { waitUntilOver } from "../../client/waiting/run-wait.ts";
 import { parseSpan } from "../../manifest/quantity.ts";
@@ -126,7 +126,7 @@ function cellsOf(run: RunView, zone: string): readonly string[] {
   return [
     `${number}`,
     dueWords(dueMs, zone),
-    begunMs === undefined ? "" : `+${tookWords(begunMs - dueMs)}`,
+    begunMs === undefined ? "" : `+${formatRunTime(begunMs - dueMs)}`,
     begunMs === undefined ? "" : tookOf(run),
     tries === 0 ? "" : `${tries}`,
     [...new Set(nodeNames)].join(","),
@@ -135,5 +135,5 @@ function cellsOf(run: RunView, zone: string): readonly string[] {
 }
 
 function tookOf({ dueMs, begunMs = dueMs, endedMs = Date.now() }: RunView): string {
-  return tookWords(endedMs - begunMs);
+  return formatRunTime(endedMs - begunMs);
 }

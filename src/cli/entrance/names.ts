@@ -1,5 +1,5 @@
 /** The words of `muster entrance`: all names in a table, or one host machine by machine. */
-import { joined } from "../../model/counting.ts";
+import { joined } from "../../format/counting.ts";
 import {
   certificateWords,
   counterTitles,
@@ -9,7 +9,7 @@ import {
   readyWords,
   withDown,
 } from "../../client/entrance/cells.ts";
-import { formatAge } from "../../client/age.ts";
+import { formatAge } from "../../format/duration.ts";
 import type { EntranceReading, NameRow } from "../../client/entrance/overview.ts";
 import { addingHelp, type EntranceTrouble } from "../../client/entrance/troubles.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";

@@ -7,7 +7,7 @@ import { registerImagePull } from "./image-pull.ts";
 import { formatSize, shortDigest } from "./image-words.ts";
 import { connect, type Program, show } from "../root.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";
-import { formatAge } from "../../client/age.ts";
+import { formatAge } from "../../format/duration.ts";
 
 export function registerImage(program: Program, context: CliContext): void {
   const image = createImageCommand(program);

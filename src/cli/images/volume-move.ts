@@ -1,11 +1,11 @@
 /** `muster volume move`, and the moves of a drain. */
-import { joined } from "../../model/counting.ts";
-import { passWords, type MoveRequest, type MoveView } from "../../model/move.ts";
+import { joined } from "../../format/counting.ts";
+import { formatElapsed, passWords } from "../../format/duration.ts";
+import type { MoveRequest, MoveView } from "../../model/move.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { sharedVolumesOf } from "../../model/template.ts";
-import { tookWords } from "../../model/story/episode.ts";
 import { isEverywhere } from "../../model/place.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { CommandFailure } from "../../client/failures.ts";
@@ -289,6 +289,6 @@ export function movedWords(move: Moved): string {
   const away =
     outageMs === undefined
       ? ""
-      : `; ${joined(deployments.map(({ name }) => name))} away for ${tookWords(outageMs)}`;
+      : `; ${joined(deployments.map(({ name }) => name))} away for ${formatElapsed(outageMs)}`;
   return `${cargoWords(move)}: moved from ${fromName} to ${toName}${away}\n`;
 }

@@ -10,7 +10,7 @@ import { confirm } from "../terminal/confirm.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { formatSize } from "./image-words.ts";
 import { connect, type Program, show } from "../root.ts";
-import { formatAge } from "../../client/age.ts";
+import { formatAge } from "../../format/duration.ts";
 import { formatTable } from "../terminal/table.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { registerMove } from "./volume-move.ts";

@@ -1,10 +1,11 @@
+import { formatSpan } from "../../format/duration.ts";
 import { sinceBootMs } from "../../linux/since-boot.ts";
 import { lockNamePattern, lockNameWords } from "../../model/lock.ts";
 import { CommandFailure, Interrupted } from "../../client/failures.ts";
 import { LockLost, withLock } from "../../client/locks/with-lock.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { namePattern } from "../../manifest/fields.ts";
-import { formatSpan, parseSpan } from "../../manifest/quantity.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
 import { connect, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { formatProblem, usageFailure } from "../terminal/failure.ts";

@@ -3,8 +3,8 @@ import { isSameRight, rightWords, type AccessChange, type Grant } from "../../mo
 import { hasNamespace, roles, type Role } from "../../model/rights/caller.ts";
 import { isExpired, tokenTtlMsMax, tokenTtlMsMin, type KeptToken } from "../../model/rights/token.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { formatAge } from "../../client/age.ts";
-import { formatSpan, parseSpan } from "../../manifest/quantity.ts";
+import { formatAge, formatSpan } from "../../format/duration.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";

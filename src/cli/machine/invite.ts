@@ -1,9 +1,9 @@
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { InvitesView } from "../../model/views.ts";
 import { inviteTtlMsMax, inviteTtlMsMin, parseInvite } from "../../node/identity/invite.ts";
-import { formatSpan, parseSpan } from "../../manifest/quantity.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { formatAge } from "../../client/age.ts";
+import { formatAge, formatSpan } from "../../format/duration.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { connect, show, type Program } from "../root.ts";

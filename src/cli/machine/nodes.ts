@@ -1,8 +1,9 @@
+import { formatBytes } from "../../format/bytes.ts";
+import { formatCpu } from "../../format/cpu.ts";
 import { shortId } from "../../model/ids.ts";
 import { isOutdated, outdatedWords } from "../../model/protocol.ts";
 import type { NodeView } from "../../model/views.ts";
 import { withoutUnseen } from "../../model/unseen.ts";
-import { formatBytes, formatCpu } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { connect, show, type Program } from "../root.ts";
 import { formatTable } from "../terminal/table.ts";

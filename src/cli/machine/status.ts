@@ -1,9 +1,9 @@
+import { formatBytes } from "../../format/bytes.ts";
 import type { StatusView } from "../../model/views.ts";
-import { formatBytes } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { connect, show, type Program } from "../root.ts";
 import { formatFacts } from "../terminal/table.ts";
-import { formatAge } from "../../client/age.ts";
+import { formatAge } from "../../format/duration.ts";
 
 export function registerStatus(program: Program, context: CliContext): void {
   program.command("status").action(async (_options, command) => {

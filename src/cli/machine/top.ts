@@ -1,4 +1,5 @@
-import { formatBytes, parseSpan } from "../../manifest/quantity.ts";
+import { formatBytes } from "../../format/bytes.ts";
+import { parseSpan } from "../../manifest/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { readRates, redraw } from "../replicas/readings.ts";

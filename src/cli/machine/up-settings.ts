@@ -1,11 +1,12 @@
 /** The settings of an agent, out of their layers: each value from the last layer that gives one, and known by where it is from. */
 import { hostname } from "node:os";
+import { formatBytes } from "../../format/bytes.ts";
+import { formatCpu } from "../../format/cpu.ts";
 import { formatIpv4Range } from "../../model/network/ipv4-range.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { usualRange } from "../../node/network/blocks.ts";
 import type { NodeOptions } from "../../node/options.ts";
 import { peopleDirectoryDefault } from "../../api/socket-names.ts";
-import { formatBytes, formatCpu } from "../../manifest/quantity.ts";
 import { defaultPort, parseRecoverAfter } from "../terminal/flags.ts";
 import { readSetting } from "../terminal/input.ts";
 import { clashOfRanges } from "./address-ranges.ts";

@@ -1,9 +1,9 @@
 /** `muster namespace ...`: whose replicas reach each other, and how much each may declare. */
+import { formatSpan } from "../../format/duration.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
-import { resourceWords } from "../../model/quota/quota-words.ts";
+import { resourceWords } from "../../format/quota-words.ts";
 import { quotaResources } from "../../model/quota/quota.ts";
 import { parseAskedName } from "../terminal/target.ts";
-import { formatSpan } from "../../manifest/quantity.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";

@@ -1,8 +1,8 @@
 import { placeWords } from "../../model/network/port-place.ts";
 import type { NetworkView, NodeNetworkView } from "../../model/network/network-views.ts";
-import { formatAge } from "../../client/age.ts";
-import { brokenWays } from "../../client/broken-ways.ts";
-import { symptomWords } from "../../client/trouble-words.ts";
+import { formatAge } from "../../format/duration.ts";
+import { brokenWays } from "../../format/broken-ways.ts";
+import { symptomWords } from "../../format/trouble-words.ts";
 import { parsePacketPort, showTrace } from "./trace.ts";
 import { connect, show, type Program } from "../root.ts";
 import { formatMissing } from "../replicas/stats.ts";

@@ -1,9 +1,10 @@
 /** `muster namespace quota`: how much a namespace may declare, and how much of that it uses. */
 import type { Command } from "@commander-js/extra-typings";
+import { formatSpan } from "../../format/duration.ts";
 import { parseHost } from "../../model/entrance/site-values.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { amountWords, resourceWords } from "../../model/quota/quota-words.ts";
+import { amountWords, resourceWords } from "../../format/quota-words.ts";
 import {
   limitedResources,
   quotaResources,
@@ -12,7 +13,7 @@ import {
   type Quota,
   type QuotaResource,
 } from "../../model/quota/quota.ts";
-import { formatSpan, parseCpu, parseMemory } from "../../manifest/quantity.ts";
+import { parseCpu, parseMemory } from "../../manifest/quantity.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";

@@ -1,7 +1,7 @@
 /** Messages about a host name that belongs to somebody else, for `muster entrance`, `plan` and `apply`. */
 import type { Blocked } from "../../model/entrance/owners.ts";
 import { hostReleaseMs } from "../../model/entrance/status.ts";
-import { formatAge } from "../age.ts";
+import { formatAge } from "../../format/duration.ts";
 
 export interface BlockMessage {
   readonly cause: string;

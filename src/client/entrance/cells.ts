@@ -1,7 +1,7 @@
 /** The table of names, in the same words for the command line and both views. */
-import { joined } from "../../model/counting.ts";
+import { joined } from "../../format/counting.ts";
 import type { Counters } from "../../model/entrance/status.ts";
-import { formatAge } from "../age.ts";
+import { formatAge } from "../../format/duration.ts";
 import type { Certificate, NameRow } from "./overview.ts";
 
 export const counterTitles = ["Requests", "4xx", "Errors", "Mean", "Longest"] as const;

@@ -2,7 +2,7 @@
  * The entrance as people are shown it: what deployments declare, and what the feeders say of it, summed over the machines.
  * The command line and the views share it, so it needs no runtime. All texts are harmless.
  */
-import { joined } from "../../model/counting.ts";
+import { joined } from "../../format/counting.ts";
 import type { Blocked } from "../../model/entrance/owners.ts";
 import { readSites, type Site, type Sites } from "../../model/entrance/site.ts";
 import {
@@ -20,7 +20,7 @@ import { withheld } from "../../model/rights/withheld.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { harmless } from "../../model/unseen.ts";
 import type { WatchedDeployment } from "../../model/watch.ts";
-import { formatAge } from "../age.ts";
+import { formatAge } from "../../format/duration.ts";
 
 /** `silence` says why there is no status. `isExpected`: its machine is dead or its replica does not run, so it was not asked. */
 export type FeederReading =

@@ -1,10 +1,10 @@
 /** What of the entrance needs a person, and what helps. All texts are harmless. */
-import { joined } from "../../model/counting.ts";
+import { joined } from "../../format/counting.ts";
 import { faultWords } from "../../model/entrance/site.ts";
 import { entranceName } from "../../model/entrance/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import { harmless } from "../../model/unseen.ts";
-import { formatAge } from "../age.ts";
+import { formatAge } from "../../format/duration.ts";
 import { formatBlock, quoted } from "./blocked-names.ts";
 import { dayWords } from "./cells.ts";
 import { answersOf, type Declarer, type EntranceReading, type NameRow } from "./overview.ts";

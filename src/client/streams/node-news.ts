@@ -3,7 +3,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { MemberCondition } from "../../model/member.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { NodeLine } from "../../model/watch.ts";
-import { formatAge } from "../age.ts";
+import { formatAge } from "../../format/duration.ts";
 
 export interface NodeEvent {
   readonly node: NodeId;

@@ -8,7 +8,7 @@ import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { CommandFailure } from "../failures.ts";
 import { isJobFulfilled } from "./job-fulfilment.ts";
 import { Settling } from "./settling.ts";
-import { briefWords, dismissalWords, statusWords, troubleWords } from "../trouble-words.ts";
+import { briefWords, dismissalWords, statusWords, troubleWords } from "../../format/trouble-words.ts";
 
 /** What is judged from other machines and deployments may lag behind a change that was made there a moment ago. */
 const hearsayMs = 1_000;

@@ -4,7 +4,7 @@ import type { JobView, Run } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { CommandFailure } from "../failures.ts";
-import { resultWords } from "../run-words.ts";
+import { resultWords } from "../../format/run-words.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 

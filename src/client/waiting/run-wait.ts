@@ -5,7 +5,7 @@ import type { RunView } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { CommandFailure } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
-import { resultWords } from "../run-words.ts";
+import { resultWords } from "../../format/run-words.ts";
 import { poll, type WaitOptions } from "./wait.ts";
 
 /** Resolves with the run, however it has ended. */

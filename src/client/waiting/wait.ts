@@ -8,8 +8,8 @@ import { AgentUnreachable, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { CommandFailure } from "../failures.ts";
 import { dismissal, Fulfilment } from "./fulfilment.ts";
-import { formatAge } from "../age.ts";
-import { symptomWords } from "../trouble-words.ts";
+import { formatAge } from "../../format/duration.ts";
+import { symptomWords } from "../../format/trouble-words.ts";
 
 export interface WaitOptions {
   readonly timeoutMs: number;

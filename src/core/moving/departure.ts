@@ -1,5 +1,6 @@
 /** One move at the machine that has the data: which step follows which. */
-import { passWords, type Move, type MoveStage } from "../../model/move.ts";
+import { passWords } from "../../format/duration.ts";
+import type { Move, MoveStage } from "../../model/move.ts";
 import type { Instant } from "../machine.ts";
 import { haveSameVolumes, type DepartureStep } from "./ledger.ts";
 import type { Standing, StepResult } from "./messages.ts";

@@ -1,8 +1,9 @@
 /** Why nothing could be placed, counted by reason. */
+import { formatMemory } from "../../format/bytes.ts";
+import { formatCpu } from "../../format/cpu.ts";
 import { mostPerNode } from "../../model/place.ts";
 import type { CommonRefusal } from "../../model/obstacle.ts";
 import type { Offer, PlacementRequest, Refusal } from "../../model/placement.ts";
-import { formatCpu, formatMemory } from "../../model/amounts.ts";
 import { isFixed } from "./book.ts";
 import { resourceRefusal } from "./quote.ts";
 

@@ -2,6 +2,8 @@
  * A node's own word: what it would take (a quote reserves nothing), and what it takes (the award is
  * the one atomic step). Both follow the same rules, so a quote that is still true is never refused.
  */
+import { formatMemory } from "../../format/bytes.ts";
+import { formatCpu } from "../../format/cpu.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "../../model/ids.ts";
 import {
   isApart,
@@ -22,7 +24,6 @@ import type { PromiseTerms } from "../../model/promise.ts";
 import { areOne, placeOf, placeWords } from "../../model/network/port-place.ts";
 import { policyRefusal } from "../../model/node-policy.ts";
 import { deploymentName, type Resources } from "../../model/spec.ts";
-import { formatCpu, formatMemory } from "../../model/amounts.ts";
 import { displacedBy } from "./displacement.ts";
 import { freeOf, isFixed, portsInUse, promisesMax, type BookSummary } from "./book.ts";
 import { needsOf, type PortNeeds } from "../../model/template.ts";

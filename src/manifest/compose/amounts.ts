@@ -1,6 +1,7 @@
 /** Sizes, spans of time and command lines as Compose has them, written as a manifest does. */
+import { exactBytes } from "../../format/bytes.ts";
+import { formatSpan } from "../../format/duration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { exactBytes, formatSpan } from "../quantity.ts";
 
 const units = ["", "k", "m", "g", "t", "p"];
 

@@ -1,5 +1,6 @@
 /** `job`: work that ends, as a manifest writes it; and what cannot stand beside it. */
 import * as v from "valibot";
+import { formatSpan } from "../../format/duration.ts";
 import {
   completionsMax,
   jobDefaults,
@@ -16,7 +17,7 @@ import { isTimeZone } from "../../model/jobs/calendar.ts";
 import { closedObject } from "../check.ts";
 import type { Conflict } from "../conflicts.ts";
 import { nearest } from "../nearest.ts";
-import { formatSpan, parseSpan } from "../quantity.ts";
+import { parseSpan } from "../quantity.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { choice, field, parsedText, type Written } from "./text-schemas.ts";
 

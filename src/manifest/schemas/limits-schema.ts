@@ -1,11 +1,13 @@
 /** How a manifest and flags write what a container may use, and how much of its output is kept. */
 import * as v from "valibot";
+import { exactBytes } from "../../format/bytes.ts";
+import { formatCpu } from "../../format/cpu.ts";
 import type { ContainerResources, LogLimits } from "../../model/spec.ts";
 import { pidsDefault } from "../../model/template.ts";
 import { closedObject } from "../check.ts";
 import { parsePids, parseUlimit } from "../container-values.ts";
 import { logFilesMax, parseLogFiles } from "../fields.ts";
-import { exactBytes, formatCpu, logBytesMin, parseCpu, parseLogBytes, parseMemory } from "../quantity.ts";
+import { logBytesMin, parseCpu, parseLogBytes, parseMemory } from "../quantity.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { field, parsedText, type NamedTexts } from "./text-schemas.ts";
 

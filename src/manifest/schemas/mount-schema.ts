@@ -1,5 +1,6 @@
 /** Mounts and files of a container as a manifest and flags write them. */
 import * as v from "valibot";
+import { exactBytes } from "../../format/bytes.ts";
 import { ok } from "../../model/outcome.ts";
 import { toldContent } from "../../model/container/secret-file.ts";
 import type { FileSpec, Mount } from "../../model/spec.ts";
@@ -19,7 +20,7 @@ import {
   parseVolumeName,
   tmpfsSource,
 } from "../container-values.ts";
-import { exactBytes, parseSize } from "../quantity.ts";
+import { parseSize } from "../quantity.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { field, listOf, parsedText, shortOrLong, textOf, type Written } from "./text-schemas.ts";
 import { configName } from "./variable-schema.ts";

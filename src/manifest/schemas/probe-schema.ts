@@ -1,11 +1,12 @@
 /** Probes and hooks as a manifest writes them. Defaults are those of Kubernetes. */
 import * as v from "valibot";
+import { formatSpan } from "../../format/duration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Probe, ProbeAction, Probes, StopHook } from "../../model/container/probe.ts";
 import { closedObject } from "../check.ts";
 import { parseHttpTarget, parseThreshold } from "../container-values.ts";
 import { headerNamePattern, httpPathPattern, parsePortNumber, spanMsMax } from "../fields.ts";
-import { formatSpan, parseSpan } from "../quantity.ts";
+import { parseSpan } from "../quantity.ts";
 import {
   choice,
   expected,

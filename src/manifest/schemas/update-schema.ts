@@ -1,12 +1,13 @@
 /** `update`: how a new version comes out, as a manifest writes it. */
 import * as v from "valibot";
+import { formatSpan } from "../../format/duration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { replicasMax, type DeploymentSpec, type ReplicaTemplate } from "../../model/spec.ts";
 import { canUpdateBeside } from "../../model/template.ts";
 import { failureActions, readyWithinMsDefault, updateOrders, type UpdatePolicy } from "../../model/update.ts";
 import { closedObject } from "../check.ts";
 import { spanMsMax } from "../fields.ts";
-import { formatSpan, parseSpan } from "../quantity.ts";
+import { parseSpan } from "../quantity.ts";
 import type { Form } from "../tables/field.ts";
 import { choice, field, parsedText, type Written } from "./text-schemas.ts";
 

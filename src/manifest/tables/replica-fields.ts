@@ -1,5 +1,7 @@
 /** The fields of a whole replica, beside its containers. */
 import * as v from "valibot";
+import { exactBytes } from "../../format/bytes.ts";
+import { formatSpan } from "../../format/duration.ts";
 import {
   networkModes,
   nodeAsHost,
@@ -11,7 +13,7 @@ import { apiScopes } from "../../model/rights/program.ts";
 import { sharedMemoryBytesDefault, stopTimeoutMsDefault } from "../../model/template.ts";
 import { parseHostname, parseRuntime, parseThreshold } from "../container-values.ts";
 import { deploymentLabelPattern, stopTimeoutMsMax } from "../fields.ts";
-import { exactBytes, formatSpan, parseSharedMemory, parseSpan } from "../quantity.ts";
+import { parseSharedMemory, parseSpan } from "../quantity.ts";
 import {
   parseExtraHost,
   parseLabelLine,

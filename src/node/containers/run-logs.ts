@@ -5,7 +5,7 @@
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { advise } from "../../model/advice-words.ts";
-import { joined } from "../../model/counting.ts";
+import { joined } from "../../format/counting.ts";
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import { hasFailed } from "../../model/jobs/job-trouble.ts";
 import { outputBytesKept, type RunsView, type RunView } from "../../model/jobs/job.ts";

@@ -1,7 +1,7 @@
 /** The last failover of each deployment that this node leads, from the episodes that the views tell. */
 import type { HistoryEvent } from "../../model/event.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
-import { episodesOf } from "../../model/story/episodes.ts";
+import { episodesOf } from "../../format/story/episodes.ts";
 
 interface Cohort {
   readonly charter: { readonly namespace: string; readonly name: string };

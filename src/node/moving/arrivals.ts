@@ -1,8 +1,8 @@
 /** The steps of a move at the machine that gets the data, and its answers to the source. */
 import { volumeKey, type ArrivalStep } from "../../core/moving/ledger.ts";
 import type { StepResult } from "../../core/moving/messages.ts";
+import { formatMemory } from "../../format/bytes.ts";
 import { removeVolumeCommand } from "../../model/advice-words.ts";
-import { formatMemory } from "../../model/amounts.ts";
 import { isOver, volumeWords, type Move } from "../../model/move.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";

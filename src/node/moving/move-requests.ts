@@ -2,7 +2,7 @@
 import type { Asker, MovesApi } from "../../api/volumes.ts";
 import { isRevocable, type Departure } from "../../core/moving/departure.ts";
 import { advise } from "../../model/advice-words.ts";
-import { joined } from "../../model/counting.ts";
+import { joined } from "../../format/counting.ts";
 import { byField } from "../../model/event.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { calledSo, type MemberRecord } from "../../model/member.ts";

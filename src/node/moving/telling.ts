@@ -3,7 +3,7 @@ import type { DeploymentKey } from "../../api/deployments.ts";
 import type { WriteOptions } from "../../api/writes.ts";
 import type { UserChange } from "../../core/cohort/commands.ts";
 import type { DataMove } from "../../core/cohort/places/moved-homes.ts";
-import { joined } from "../../model/counting.ts";
+import { joined } from "../../format/counting.ts";
 import { byField } from "../../model/event.ts";
 import type { Move } from "../../model/move.ts";
 import type { Outcome } from "../../model/outcome.ts";

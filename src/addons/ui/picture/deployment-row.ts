@@ -1,9 +1,9 @@
 /** One deployment as both views show it. All texts are harmless; `name` and `key` are for requests, and `label` is for people. */
-import { formatAge } from "../../../client/age.ts";
+import { formatAge } from "../../../format/duration.ts";
 import type { NameRow } from "../../../client/entrance/overview.ts";
 import type { EntranceTrouble } from "../../../client/entrance/troubles.ts";
-import { details, plainSymptomWords, statusWords, troubleWords } from "../../../client/trouble-words.ts";
-import { joined } from "../../../model/counting.ts";
+import { details, plainSymptomWords, statusWords, troubleWords } from "../../../format/trouble-words.ts";
+import { joined } from "../../../format/counting.ts";
 import type { DeploymentName, NodeId, PromiseId } from "../../../model/ids.ts";
 import {
   needs,
@@ -17,7 +17,7 @@ import { harmless } from "../../../model/unseen.ts";
 import type { ContainerRate } from "../../../model/usage/usage-rates.ts";
 import type { NodeView, ReplicaView } from "../../../model/views.ts";
 import type { WatchedDeployment } from "../../../model/watch.ts";
-import { publishedWords } from "../../../model/network/published-words.ts";
+import { publishedWords } from "../../../format/published-words.ts";
 import { jobRow, type JobRow } from "./job-row.ts";
 import type { Picture } from "./picture.ts";
 

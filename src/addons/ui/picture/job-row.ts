@@ -1,6 +1,6 @@
 /** A job as both dashboards show it. All texts are harmless. */
-import { formatAge } from "../../../client/age.ts";
-import { resultWords } from "../../../client/run-words.ts";
+import { formatAge } from "../../../format/duration.ts";
+import { resultWords } from "../../../format/run-words.ts";
 import { hasFailed } from "../../../model/jobs/job-trouble.ts";
 import type { JobView, RunView } from "../../../model/jobs/job.ts";
 import { harmless } from "../../../model/unseen.ts";

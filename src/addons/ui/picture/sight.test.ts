@@ -1,11 +1,12 @@
 import { expect, test } from "bun:test";
+import { bytesWords } from "../../../format/bytes.ts";
+import { cpuWords } from "../../../format/cpu.ts";
 import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
-import { statusWords } from "../../../client/trouble-words.ts";
+import { statusWords } from "../../../format/trouble-words.ts";
 import { watchFleet } from "../../../client/watch-fleet.ts";
 import { troublesOf } from "../../../model/trouble.ts";
-import { bytesWords, cpuWords } from "./figures.ts";
 import { eventsKeptMax, Picture } from "./picture.ts";
 import { sightOf, type Sight } from "./sight.ts";
 

@@ -1,6 +1,6 @@
 /** A picture made fit to be drawn: the terminal and the page show the same rows in the same words. All texts are harmless. */
-import { formatAge } from "../../../client/age.ts";
-import { counted, joined } from "../../../model/counting.ts";
+import { formatAge } from "../../../format/duration.ts";
+import { counted, joined } from "../../../format/counting.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { deploymentName, type Resources } from "../../../model/spec.ts";
 import { harmless } from "../../../model/unseen.ts";

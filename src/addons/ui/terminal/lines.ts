@@ -1,8 +1,8 @@
 /** The fleet without a screen: each change is a line. For screen readers, and for output that is no terminal. */
-import { tookWords } from "../../../model/story/episode.ts";
 import { dayWords, leadsToWords } from "../../../client/entrance/cells.ts";
 import type { NameRow } from "../../../client/entrance/overview.ts";
-import { resultWords } from "../../../client/run-words.ts";
+import { formatElapsed } from "../../../format/duration.ts";
+import { resultWords } from "../../../format/run-words.ts";
 import { hasFailed } from "../../../model/jobs/job-trouble.ts";
 import type { JobView } from "../../../model/jobs/job.ts";
 import { harmless } from "../../../model/unseen.ts";
@@ -88,7 +88,7 @@ function factsOf({ sight, stories, aimed }: Fleet): ReadonlyMap<string, Fact> {
     facts.set(`deployment ${row.name}`, deploymentFact(row, aimed));
     const [episode] = stories.story(row.name);
     if (episode === undefined) continue;
-    const took = episode.tookMs === undefined ? "" : `, in ${tookWords(episode.tookMs)}`;
+    const took = episode.tookMs === undefined ? "" : `, in ${formatElapsed(episode.tookMs)}`;
     const gist = `${episode.key} ${episode.times > 1 ? "again" : `${episode.headline}${took}`}`;
     facts.set(`episode ${row.name}`, { gist, words: `${row.label}: ${episode.headline}${took}.` });
   }

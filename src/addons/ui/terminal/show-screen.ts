@@ -2,7 +2,7 @@
 import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
 import { Interrupted } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { counted } from "../../../model/counting.ts";
+import { counted } from "../../../format/counting.ts";
 import { failureWords } from "./failure-words.ts";
 import { followLog } from "./logs/follow.ts";
 import { withNews } from "./logs/log-keys.ts";

@@ -1,7 +1,7 @@
 /** All that the terminal view knows. `frameOf` draws it, `step` takes a key; both are pure. */
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { SelfView } from "../../../model/rights/caller.ts";
-import type { Episode } from "../../../model/story/episode.ts";
+import type { Episode } from "../../../format/story/episode.ts";
 import type { DeploymentRow, ReplicaRow } from "../picture/deployment-row.ts";
 import type { Sight } from "../picture/sight.ts";
 import { patternOf } from "./logs/log.ts";

@@ -1,7 +1,7 @@
 /** Scaling and restarting. Any part of the page proposes a change, and one dialog asks once before it is made. */
 import { createContext, type ComponentChildren } from "preact";
 import { useContext, useEffect, useState } from "preact/hooks";
-import { counted } from "../../../model/counting.ts";
+import { counted } from "../../../format/counting.ts";
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { Problem } from "../../../model/problem.ts";
 import { followsLoadWords, keepingNumber } from "../../../model/scale.ts";

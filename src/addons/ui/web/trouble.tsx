@@ -1,6 +1,6 @@
 /** What is wrong, and beneath it what helps: a button where the page can do it, else the words with the command to copy. */
 import type { ComponentChildren } from "preact";
-import { helpWords } from "../../../client/trouble-words.ts";
+import { helpWords } from "../../../format/trouble-words.ts";
 import { adviceCommands, commandOf } from "../../../model/advice-words.ts";
 import type { Advice } from "../../../model/advice.ts";
 import type { Help } from "../../../model/trouble.ts";

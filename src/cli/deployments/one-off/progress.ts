@@ -5,7 +5,7 @@ import { deploymentName } from "../../../model/spec.ts";
 import { troublesOf, type Trouble } from "../../../model/trouble.ts";
 import type { ReplicaView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { symptomWords } from "../../../client/trouble-words.ts";
+import { symptomWords } from "../../../format/trouble-words.ts";
 
 /** A deployment would wait for these to pass. The caller of a one-off is told at once. */
 const hindrances: ReadonlySet<Trouble["kind"]> = new Set([

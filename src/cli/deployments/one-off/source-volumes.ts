@@ -3,7 +3,7 @@ import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import { keepsData } from "../../../model/template.ts";
 import { troublesOf } from "../../../model/trouble.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { symptomWords } from "../../../client/trouble-words.ts";
+import { symptomWords } from "../../../format/trouble-words.ts";
 import { poll, type WaitOptions } from "../../../client/waiting/wait.ts";
 
 /** Resolves when the source's replica has started a container, or is not on its way to one. */

@@ -1,5 +1,5 @@
 /** A step by load, applied to the replicated state. */
-import { counted } from "../../../model/counting.ts";
+import { counted } from "../../../format/counting.ts";
 import { followsLoad, withinRange } from "../../../model/scale.ts";
 import type { StewardChange } from "../commands.ts";
 import { note, type Draft } from "../draft.ts";

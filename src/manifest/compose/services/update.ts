@@ -1,8 +1,8 @@
 /** How a new version of a service comes out: `update_config`, as Swarm reads it. */
+import { formatSpan } from "../../../format/duration.ts";
 import { replicasMax, type DeploymentSpec } from "../../../model/spec.ts";
 import { allVolumeMountsOf } from "../../../model/template.ts";
 import { describe } from "../../check.ts";
-import { formatSpan } from "../../quantity.ts";
 import { canonicalUpdate, orderConflict } from "../../schemas/update-schema.ts";
 import { spanMsOf } from "../amounts.ts";
 import type { Draft, Made } from "./draft.ts";

@@ -1,5 +1,5 @@
 /** A log on the screen. */
-import { counted } from "../../../../model/counting.ts";
+import { counted } from "../../../../format/counting.ts";
 import { apart, bad, bold, dim, paragraph, span, type Line } from "../line.ts";
 import type { Frame, Size } from "../screen.ts";
 import type { Logs } from "../state.ts";

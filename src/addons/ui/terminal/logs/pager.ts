@@ -1,5 +1,5 @@
 /** Which part of a log is on the screen. Only the lines in sight are folded, so their number and length cost nothing. */
-import { counted } from "../../../../model/counting.ts";
+import { counted } from "../../../../format/counting.ts";
 import { dim, folded, gap, span, type Line } from "../line.ts";
 import type { Size } from "../screen.ts";
 import { clockWords } from "../clock-words.ts";

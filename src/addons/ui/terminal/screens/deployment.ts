@@ -1,9 +1,11 @@
 /** One deployment: what is wrong and what helps, who leads it, its replicas, and its story. */
-import { counted, joined } from "../../../../model/counting.ts";
-import { afterWords, tookWords, type Episode } from "../../../../model/story/episode.ts";
+import { bytesWords } from "../../../../format/bytes.ts";
+import { counted, joined } from "../../../../format/counting.ts";
+import { cpuWords } from "../../../../format/cpu.ts";
+import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
+import type { Episode } from "../../../../format/story/episode.ts";
 import type { Help } from "../../../../model/trouble.ts";
 import type { DeploymentRow, TroubleRow } from "../../picture/deployment-row.ts";
-import { bytesWords, cpuWords } from "../../picture/figures.ts";
 import type { JobRow } from "../../picture/job-row.ts";
 import { momentWords } from "../clock-words.ts";
 import { bad, beside, bold, dim, gap, paragraph, span, table, type Line } from "../line.ts";
@@ -151,7 +153,7 @@ function storyLines({ fleet }: State, row: DeploymentRow, { columns, rows }: Siz
       ...told([span(`${momentWords(episode.atMs, fleet.sight.nowMs)}  `)], headlineOf(episode, isWrongNow)),
     );
     const steps = episode.steps.map(({ afterMs, words }) =>
-      told([dim(`${afterWords(afterMs).padStart(8)}  `)], [dim(words)]),
+      told([dim(`${formatOffset(afterMs).padStart(8)}  `)], [dim(words)]),
     );
     const room = rows - lines.length;
     const later = episodes.length - at - 1;
@@ -171,6 +173,6 @@ function storyLines({ fleet }: State, row: DeploymentRow, { columns, rows }: Siz
 function headlineOf({ headline, tookMs }: Episode, isWrongNow: boolean): Line {
   return [
     span(headline, isWrongNow ? "bad" : undefined),
-    ...(tookMs === undefined ? [] : [dim(`  ${tookWords(tookMs)}`)]),
+    ...(tookMs === undefined ? [] : [dim(`  ${formatElapsed(tookMs)}`)]),
   ];
 }

@@ -1,6 +1,7 @@
 /** All deployments, and beside them the matrix: which one runs where, who votes for it and who leads it. */
+import { bytesWords } from "../../../../format/bytes.ts";
+import { cpuWords } from "../../../../format/cpu.ts";
 import type { Cell, DeploymentRow, ReplicaRow } from "../../picture/deployment-row.ts";
-import { bytesWords, cpuWords } from "../../picture/figures.ts";
 import type { MachineRow } from "../../picture/sight.ts";
 import { apart, bad, bold, dim, fit, gap, span, styled, widthOf, type Line, type Span } from "../line.ts";
 import type { Frame, Size } from "../screen.ts";

@@ -1,6 +1,6 @@
 /** The whole screen: a sentence about the fleet, a page, and the last line. */
-import { formatAge } from "../../../../client/age.ts";
-import { counted } from "../../../../model/counting.ts";
+import { formatAge } from "../../../../format/duration.ts";
+import { counted } from "../../../../format/counting.ts";
 import { apart, bad, bold, dim, paragraph, span, styled, widthOf, type Line } from "../line.ts";
 import { logPage } from "../logs/log-page.ts";
 import type { Frame, Size } from "../screen.ts";

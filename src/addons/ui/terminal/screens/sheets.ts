@@ -1,7 +1,7 @@
 /** The pages that are only read: machines, promises, the entrance and keys. */
 import { namesTable } from "../../../../client/entrance/cells.ts";
 import { addingHelp } from "../../../../client/entrance/troubles.ts";
-import { bytesWords } from "../../picture/figures.ts";
+import { bytesWords } from "../../../../format/bytes.ts";
 import type { Share } from "../../picture/sight.ts";
 import { bad, bold, dim, paragraph, span, table, widthOf, type Line } from "../line.ts";
 import { listedRows, type State } from "../state.ts";

@@ -1,6 +1,8 @@
 /** The last hour of a deployment's CPU and memory. */
 import { useEffect, useState } from "preact/hooks";
-import { joined } from "../../../../model/counting.ts";
+import { bytesWords } from "../../../../format/bytes.ts";
+import { joined } from "../../../../format/counting.ts";
+import { cpuWords } from "../../../../format/cpu.ts";
 import {
   pastSeries,
   pastStepMs,
@@ -11,7 +13,6 @@ import {
 import type { Problem } from "../../../../model/problem.ts";
 import { harmless } from "../../../../model/unseen.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
-import { bytesWords, cpuWords } from "../../picture/figures.ts";
 import { ask, problemOf } from "../connection.ts";
 import { problemWords } from "../sentences.ts";
 import { clockWords } from "../words.tsx";

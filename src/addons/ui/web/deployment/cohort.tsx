@@ -1,8 +1,9 @@
 /** Who leads a deployment, who votes, and what runs where. */
 import { useState } from "preact/hooks";
-import { counted } from "../../../../model/counting.ts";
+import { bytesWords } from "../../../../format/bytes.ts";
+import { counted } from "../../../../format/counting.ts";
+import { cpuWords } from "../../../../format/cpu.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
-import { bytesWords, cpuWords } from "../../picture/figures.ts";
 import type { MachineRow } from "../../picture/sight.ts";
 import { hrefOf } from "../route.ts";
 import { sentence } from "../sentences.ts";

@@ -1,5 +1,5 @@
 /** One deployment: what is wrong with it, and beneath that its story, its logs or a shell. */
-import { counted, joined } from "../../../../model/counting.ts";
+import { counted, joined } from "../../../../format/counting.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import { usePropose } from "../changes.tsx";
 import { Name } from "../fleet/names.tsx";

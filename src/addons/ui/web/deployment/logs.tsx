@@ -1,6 +1,6 @@
 /** The logs of all replicas by time. They are text, and no terminal: people select and search them. */
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { counted } from "../../../../model/counting.ts";
+import { counted } from "../../../../format/counting.ts";
 import type { Ending } from "../../page-messages.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import { followLogs } from "../connection.ts";

@@ -1,8 +1,9 @@
 /** What happened to a deployment, newest first: each episode with its timeline and its steps. */
 import { useEffect, useState } from "preact/hooks";
+import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
 import type { Problem } from "../../../../model/problem.ts";
-import { afterWords, tookWords, type Episode, type Lane } from "../../../../model/story/episode.ts";
-import { episodesOf } from "../../../../model/story/episodes.ts";
+import type { Episode, Lane } from "../../../../format/story/episode.ts";
+import { episodesOf } from "../../../../format/story/episodes.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import type { Picture } from "../../picture/picture.ts";
 import { ask, problemOf } from "../connection.ts";
@@ -84,14 +85,14 @@ function Told({ episode, isNewest, isWrong, nowMs }: ToldProps) {
         <summary data-row>
           <Moment atMs={episode.atMs} nowMs={nowMs} />
           <span class={isWrong ? "bad" : undefined}>{episode.headline}</span>
-          <small>{episode.tookMs !== undefined && tookWords(episode.tookMs)}</small>
+          <small>{episode.tookMs !== undefined && formatElapsed(episode.tookMs)}</small>
         </summary>
         {isOpen && <Timeline episode={episode} />}
         {isOpen && (
           <ol class="steps">
             {episode.steps.map(({ afterMs, words }, at) => (
               <li key={at}>
-                <small>{afterWords(afterMs)} s</small>
+                <small>{formatOffset(afterMs)} s</small>
                 <span>{words}</span>
               </li>
             ))}

@@ -1,5 +1,5 @@
 /** The columns of the matrix: one for each machine while they fit, then one for each zone, then one for all. */
-import { counted } from "../../../../model/counting.ts";
+import { counted } from "../../../../format/counting.ts";
 import { byName } from "../../picture/deployment-row.ts";
 import type { MachineRow } from "../../picture/sight.ts";
 

@@ -1,5 +1,5 @@
 /** What machines use, and what they have promised. */
-import { bytesWords } from "../../picture/figures.ts";
+import { bytesWords } from "../../../../format/bytes.ts";
 import type { MachineRow, Share } from "../../picture/sight.ts";
 
 /** Below the matrix, where its heads have no room for meters. */

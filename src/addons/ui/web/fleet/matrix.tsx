@@ -1,8 +1,9 @@
 /** Deployments by machines: a dot is a replica, a shaded cell a vote, an underline the leader. */
 import { useMemo, useState } from "preact/hooks";
-import { counted } from "../../../../model/counting.ts";
+import { bytesWords } from "../../../../format/bytes.ts";
+import { counted } from "../../../../format/counting.ts";
+import { cpuWords } from "../../../../format/cpu.ts";
 import { byName, type DeploymentRow, type ReplicaRow } from "../../picture/deployment-row.ts";
-import { bytesWords, cpuWords } from "../../picture/figures.ts";
 import { hrefOf } from "../route.ts";
 import { More } from "../words.tsx";
 import type { Column, Layout } from "./layout.ts";

@@ -1,7 +1,7 @@
 /** The one line of an episode, made of what it holds: deaths first, then failures and exits, changes by people, moves. */
 import { counted, joined } from "../counting.ts";
-import type { HistoryEvent } from "../event.ts";
-import type { PromiseId } from "../ids.ts";
+import type { HistoryEvent } from "../../model/event.ts";
+import type { PromiseId } from "../../model/ids.ts";
 import { endBefore, endWords, hasEndedBadly, isDeath, isRestart } from "./causes.ts";
 import type { Episode, Lane, NodeNames } from "./episode.ts";
 import type { Scene } from "./scenes.ts";

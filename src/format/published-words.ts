@@ -1,6 +1,6 @@
-import { anyPort, type PortSpec } from "../spec.ts";
-import type { ReplicaView } from "../views.ts";
-import { placeOf, placeWords } from "./port-place.ts";
+import { anyPort, type PortSpec } from "../model/spec.ts";
+import type { ReplicaView } from "../model/views.ts";
+import { placeOf, placeWords } from "../model/network/port-place.ts";
 
 /** Where a deployment is reached from outside: on every machine, but for ports that a replica's own machine has chosen. */
 export function publishedWords(

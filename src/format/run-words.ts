@@ -1,8 +1,8 @@
 /** Jobs and their runs, in words for people. */
-import { counted } from "../model/counting.ts";
+import { counted } from "./counting.ts";
 import type { JobView, Run } from "../model/jobs/job.ts";
 import { isOverdue, type RunAtWork } from "../model/jobs/job-trouble.ts";
-import { formatAge } from "./age.ts";
+import { formatAge } from "./duration.ts";
 
 /** `22 Dec 02:30 CET`; a zone without a short name has its offset. */
 export function dueWords(atMs: number, timeZone: string): string {
@@ -13,14 +13,6 @@ export function dueWords(atMs: number, timeZone: string): string {
   const of = (kind: Intl.DateTimeFormatPartTypes): string =>
     parts.find(({ type }) => type === kind)?.value ?? "";
   return `${of("day")} ${of("month").slice(0, 3)} ${of("hour")}:${of("minute")} ${of("timeZoneName")}`;
-}
-
-/** The two largest units: `12s`, `4m10s`, `26h5m`. */
-export function tookWords(spanMs: number): string {
-  const seconds = Math.max(0, Math.round(spanMs / 1_000));
-  if (seconds < 60) return `${seconds}s`;
-  const [whole, units] = seconds < 3_600 ? [seconds, "ms"] : [Math.floor(seconds / 60), "hm"];
-  return `${Math.floor(whole / 60)}${units[0]}${whole % 60 === 0 ? "" : `${whole % 60}${units[1]}`}`;
 }
 
 /** `ok`, `failed: exited with 7`, `at work: 3 of 10 done`. */

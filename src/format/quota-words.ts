@@ -1,9 +1,10 @@
 /** What people are told of quotas. */
-import { advise, brieflyForEach } from "../advice-words.ts";
-import { formatCpu, formatMemory } from "../amounts.ts";
-import type { Problem } from "../problem.ts";
-import { sumOf, type QuotaResource } from "./quota.ts";
-import type { Breach } from "./verdict.ts";
+import { advise, brieflyForEach } from "../model/advice-words.ts";
+import type { Problem } from "../model/problem.ts";
+import { sumOf, type QuotaResource } from "../model/quota/quota.ts";
+import type { Breach } from "../model/quota/verdict.ts";
+import { formatMemory } from "./bytes.ts";
+import { formatCpu } from "./cpu.ts";
 
 const namedMax = 3;
 

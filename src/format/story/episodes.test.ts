@@ -1,10 +1,11 @@
 /** The transcripts are histories of the shipping agent, with the names of machines in place of their ids. */
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
+import { formatOffset, formatElapsed } from "../duration.ts";
 import { cpuMsOf } from "../../../test/cpu-time.ts";
 import { seeds } from "../../../test/rounds.ts";
-import { historyKinds, type HistoryEvent } from "../event.ts";
-import { afterWords, tookWords, type Episode } from "./episode.ts";
+import { historyKinds, type HistoryEvent } from "../../model/event.ts";
+import type { Episode } from "./episode.ts";
 import { episodesOf } from "./episodes.ts";
 
 function transcript(name: string): readonly HistoryEvent[] {
@@ -17,7 +18,7 @@ function transcript(name: string): readonly HistoryEvent[] {
 
 const told = (history: readonly HistoryEvent[]): readonly Episode[] => episodesOf(history, String);
 const lineOf = ({ isBad, headline, tookMs }: Episode): string =>
-  `${isBad ? "! " : ""}${headline}${tookMs === undefined ? "" : ` (${tookWords(tookMs)})`}`;
+  `${isBad ? "! " : ""}${headline}${tookMs === undefined ? "" : ` (${formatElapsed(tookMs)})`}`;
 
 test.each([
   [
@@ -61,7 +62,7 @@ test.each([
 
 test("a failover is timed from the machine's last word, in steps and in a lane", () => {
   const death = told(transcript("steward-dies")).at(-1);
-  expect(death?.steps.map(({ afterMs, words }) => `${afterWords(afterMs)} ${words}`)).toEqual([
+  expect(death?.steps.map(({ afterMs, words }) => `${formatOffset(afterMs)} ${words}`)).toEqual([
     "+0.00 n1 was last heard",
     "+1.05 n4 was elected and leads",
     "+1.05 replica 0: n1's promise is broken, n1 is dead",

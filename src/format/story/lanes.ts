@@ -1,9 +1,9 @@
 /** What each replica was at during an episode. */
-import { harmless } from "../unseen.ts";
+import { harmless } from "../../model/unseen.ts";
 import { hasEndedBadly } from "./causes.ts";
 import type { Lane, NodeNames, Stretch } from "./episode.ts";
 import { heardAfterMs, type Moment } from "./scenes.ts";
-import { moveCause } from "../promise.ts";
+import { moveCause } from "../../model/promise.ts";
 
 const states = new Map<string, Stretch["state"]>([
   ["broken", "lost"],

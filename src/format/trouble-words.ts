@@ -18,7 +18,7 @@ import { deploymentName } from "../model/spec.ts";
 import type { Symptom, Help, Trouble } from "../model/trouble.ts";
 import type { DeploymentView } from "../model/views.ts";
 import { circleWords } from "../model/order.ts";
-import { formatAge } from "./age.ts";
+import { formatAge } from "./duration.ts";
 import { listed } from "./broken-ways.ts";
 import { jobStatusWords, workWords } from "./run-words.ts";
 

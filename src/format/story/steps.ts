@@ -1,10 +1,10 @@
 /** The events of an episode, each as a sentence. */
-import type { HistoryEvent } from "../event.ts";
-import { harmless } from "../unseen.ts";
+import type { HistoryEvent } from "../../model/event.ts";
+import { harmless } from "../../model/unseen.ts";
 import { endBefore, endWords, isDeath, newsIn } from "./causes.ts";
 import type { NodeNames, Step } from "./episode.ts";
 import { heardAfterMs, type Moment } from "./scenes.ts";
-import { moveCause } from "../promise.ts";
+import { moveCause } from "../../model/promise.ts";
 
 /** A step that repeats stands where it came last, so that the last word on a replica is the one that holds. */
 export function stepsOf(moments: readonly Moment[], names: NodeNames): readonly Step[] {

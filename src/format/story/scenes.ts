@@ -1,5 +1,5 @@
 /** Which events belong together, and when each one came. */
-import type { HistoryEvent } from "../event.ts";
+import type { HistoryEvent } from "../../model/event.ts";
 import { beginsUpdate, isDeath } from "./causes.ts";
 
 /** Quiet that ends an episode. */

@@ -1,6 +1,6 @@
 /** What happened to a deployment, told as episodes. All words in them are harmless. */
-import type { HistoryEvent } from "../event.ts";
-import type { DeploymentName, NodeId } from "../ids.ts";
+import type { HistoryEvent } from "../../model/event.ts";
+import type { DeploymentName, NodeId } from "../../model/ids.ts";
 
 export type NodeNames = (node: NodeId) => string;
 
@@ -50,16 +50,4 @@ export interface Stretch {
   /** Since the episode's `atMs`. */
   readonly fromMs: number;
   readonly untilMs: number;
-}
-
-/** `0.9 s`, `42 s`, `3 min 5 s`. */
-export function tookWords(ms: number): string {
-  if (ms < 9_950) return `${(ms / 1000).toFixed(1)} s`;
-  const seconds = Math.round(ms / 1000);
-  return seconds < 120 ? `${seconds} s` : `${Math.floor(seconds / 60)} min ${seconds % 60} s`;
-}
-
-/** `+0.32`, in seconds. */
-export function afterWords(ms: number): string {
-  return `+${(ms / 1000).toFixed(2)}`;
 }

@@ -1,6 +1,6 @@
 /** From a deployment's history to its episodes: the one account of what happened that the command line and both views give. */
-import type { HistoryEvent } from "../event.ts";
-import { harmless } from "../unseen.ts";
+import type { HistoryEvent } from "../../model/event.ts";
+import { harmless } from "../../model/unseen.ts";
 import { isDeath } from "./causes.ts";
 import type { Episode, NodeNames } from "./episode.ts";
 import { headlineOf } from "./headline.ts";

@@ -2,8 +2,8 @@
  * The few facts that a history has only in the words of a cause. Cohorts of all releases must write a history alike, so these words
  * stay; where one is not recognized, the story is plainer and still true.
  */
-import type { HistoryEvent } from "../event.ts";
-import { askedRestartCause, haltCause } from "../promise.ts";
+import type { HistoryEvent } from "../../model/event.ts";
+import { askedRestartCause, haltCause } from "../../model/promise.ts";
 
 export function isDeath({ kind, heardMs, cause }: HistoryEvent): boolean {
   return (

@@ -1,0 +1,46 @@
+/** Byte counts as text. Cores use `formatMemory` in the reasons that they give for a placement. */
+
+/** Powers of two of the binary suffixes. */
+export const binaryPowers: ReadonlyMap<string, bigint> = new Map([
+  ["Ki", 10n],
+  ["Mi", 20n],
+  ["Gi", 30n],
+  ["Ti", 40n],
+  ["Pi", 50n],
+  ["Ei", 60n],
+]);
+
+/** The nearest binary unit with at most one decimal: `64Mi`, `1.5Gi`. */
+export function formatBytes(bytes: number): string {
+  const units = ["", "Ki", "Mi", "Gi", "Ti", "Pi"];
+  let value = bytes;
+  let unit = 0;
+  while (value >= 1024 && unit < units.length - 1) {
+    value /= 1024;
+    unit += 1;
+  }
+  return `${Math.round(value * 10) / 10}${units[unit] ?? ""}`;
+}
+
+/** With nothing rounded away: `64Mi`, `1536Mi`, `1000`. */
+export function exactBytes(bytes: number): string {
+  for (const [unit, power] of [...binaryPowers].toReversed()) {
+    const size = 2 ** Number(power);
+    if (bytes >= size && bytes % size === 0) return `${bytes / size}${unit}`;
+  }
+  return `${bytes}`;
+}
+
+/** `300Mi`; rounded down, so that what is called free is free. */
+export function formatMemory(bytes: number): string {
+  return `${Math.floor(bytes / (1024 * 1024))}Mi`;
+}
+
+/** `820 KiB`, `1.3 MiB`; empty for an unknown value. */
+export function bytesWords(bytes: number | undefined): string {
+  if (bytes === undefined) return "";
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  const power = Math.min(units.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  const value = bytes / 1024 ** power;
+  return `${value >= 100 ? Math.round(value) : Math.round(value * 10) / 10} ${units[power]}`;
+}

@@ -1,0 +1,45 @@
+/** Durations as text. */
+
+/** The two largest units at most: `45s`, `3m`, `2h5m`, `4d`. */
+export function formatAge(ageMs: number): string {
+  const seconds = Math.max(0, Math.floor(ageMs / 1000));
+  if (seconds < 120) return `${seconds}s`;
+  const minutes = Math.floor(seconds / 60);
+  if (minutes < 120) return `${minutes}m`;
+  const hours = Math.floor(minutes / 60);
+  if (hours < 24) return minutes % 60 === 0 ? `${hours}h` : `${hours}h${minutes % 60}m`;
+  return `${Math.floor(hours / 24)}d`;
+}
+
+/** A span of time as it would be typed: whole days, hours or minutes as such, but `60s`. */
+export function formatSpan(spanMs: number): string {
+  if (spanMs > 0 && spanMs % 86_400_000 === 0) return `${spanMs / 86_400_000}d`;
+  if (spanMs > 0 && spanMs % 3_600_000 === 0) return `${spanMs / 3_600_000}h`;
+  if (spanMs > 60_000 && spanMs % 60_000 === 0) return `${spanMs / 60_000}m`;
+  return spanMs % 1000 === 0 ? `${spanMs / 1000}s` : `${spanMs}ms`;
+}
+
+/** The two largest units: `12s`, `4m10s`, `26h5m`. */
+export function formatRunTime(spanMs: number): string {
+  const seconds = Math.max(0, Math.round(spanMs / 1_000));
+  if (seconds < 60) return `${seconds}s`;
+  const [whole, units] = seconds < 3_600 ? [seconds, "ms"] : [Math.floor(seconds / 60), "hm"];
+  return `${Math.floor(whole / 60)}${units[0]}${whole % 60 === 0 ? "" : `${whole % 60}${units[1]}`}`;
+}
+
+/** `0.9 s`, `42 s`, `3 min 5 s`. */
+export function formatElapsed(ms: number): string {
+  if (ms < 9_950) return `${(ms / 1000).toFixed(1)} s`;
+  const seconds = Math.round(ms / 1000);
+  return seconds < 120 ? `${seconds} s` : `${Math.floor(seconds / 60)} min ${seconds % 60} s`;
+}
+
+/** `+0.32`, in seconds. */
+export function formatOffset(ms: number): string {
+  return `+${(ms / 1000).toFixed(2)}`;
+}
+
+/** A pass often takes less than the tenth of a second that stories count in. */
+export function passWords(ms: number): string {
+  return ms < 1_000 ? `${ms} ms` : formatElapsed(ms);
+}
