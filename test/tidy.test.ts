@@ -92,7 +92,7 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     to: "src/wire/",
     why: "a kind of record has its schema beside its rules",
   },
-  ...["bytes", "cpu", "counting"].map((name) => ({
+  ...["bytes", "cpu", "duration", "counting"].map((name) => ({
     from: "src/core/",
     to: `src/format/${name}.ts`,
     why: "cores write numbers into replicated reasons and events",
@@ -139,7 +139,7 @@ function isAllowed(path: string, target: string): boolean {
   if (from === to) return true;
   // A test may wire what it tests to other cores and to the parsers of test data; the arrows of adapters hold for it too.
   const isOfTests = isTest(path) || path.includes("/testing/");
-  if (isOfTests && (to === "test" || wildcard(to) === "core/*")) return true;
+  if (isOfTests && (to === "test" || to === "format" || wildcard(to) === "core/*")) return true;
   if (isOfTests && aboveNode.includes(from) && [...aboveNode, "node", "ports", "wire"].includes(to))
     return true;
   if ((arrows[wildcard(from)] ?? []).includes(wildcard(to))) return true;
@@ -269,6 +269,17 @@ test("what is never shipped says so by its place: a core's testing/, an adapter 
     .filter((path) => /^src\/(core|adapters)\//.test(path) && !isTest(path))
     .filter((path) => says.test(path) === shipped.has(path));
   expect(breaches).toEqual([]);
+});
+
+test("errorMessage and sleep have no copies", () => {
+  const sources = code.filter((path) => path.startsWith("src/") && !isTest(path));
+  const copies =
+    /instanceof Error \? \w+\.message : String\(|, undefined, \{ signal.*\}\)\.catch\(\(\) => \{\}\)/;
+  const files = linesWith(sources, copies).map((line) => line.split(":", 1)[0]);
+  expect(files, "use errorMessage() or sleep()").toEqual([
+    "src/client/sleep.ts",
+    "src/model/error-message.ts",
+  ]);
 });
 
 test("one file opens libraries", () => {

@@ -5,6 +5,7 @@
  */
 import { closeSync, constants, fstatSync, openSync, readFileSync } from "node:fs";
 import * as v from "valibot";
+import { errorMessage } from "../model/error-message.ts";
 import { ProblemError, type Problem } from "../model/problem.ts";
 import { issueNodeCertificate } from "../node/identity/certificates.ts";
 import { fingerprintOf, saveIdentity, type IdentityFiles } from "../node/identity/identity.ts";
@@ -37,9 +38,7 @@ export async function restoreMain(dial: JoinDial): Promise<number> {
     return 0;
   } catch (error) {
     const problem: Problem =
-      error instanceof ProblemError
-        ? error.problem
-        : { code: "internal", message: error instanceof Error ? error.message : String(error) };
+      error instanceof ProblemError ? error.problem : { code: "internal", message: errorMessage(error) };
     await Bun.write(Bun.stdout, JSON.stringify(problem));
     return 1;
   }
@@ -53,7 +52,7 @@ function readAll(path: string): Uint8Array {
   } catch (error) {
     throw new ProblemError({
       code: "invalid-request",
-      message: `cannot read the backup: ${error instanceof Error ? error.message : String(error)}`,
+      message: `cannot read the backup: ${errorMessage(error)}`,
       next: "name a file that muster backup wrote with --restore",
     });
   }

@@ -1,5 +1,6 @@
 /** Moves data from a client's side: begins each move, follows it, and waits until the replicas run again. */
 import { joined } from "../format/counting.ts";
+import { errorMessage } from "../model/error-message.ts";
 import { isOver, type MoveRequest, type MoveView } from "../model/move.ts";
 import { ProblemError } from "../model/problem.ts";
 import { allKnown, isKnown, type ListedDeployment } from "../model/listed-deployment.ts";
@@ -111,7 +112,7 @@ async function cancelled(client: MusterClient, move: MoveView): Promise<CommandF
   } catch (error) {
     return new CommandFailure({
       code: "interrupted",
-      message: `no longer waiting, and the move to ${move.toName} goes on: ${error instanceof Error ? error.message : String(error)}`,
+      message: `no longer waiting, and the move to ${move.toName} goes on: ${errorMessage(error)}`,
       next: "muster volume ls shows where the data is",
     });
   }

@@ -1,6 +1,7 @@
 /** The disk below the data directory: how much room it has, and whether an overlay can lie on it. */
 import { existsSync, mkdirSync, mkdtempSync, rmSync, statfsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
+import { errorMessage } from "../model/error-message.ts";
 import type { Answer, DiskFacts } from "./machine-facts.ts";
 import { tryProgram } from "./try-program.ts";
 
@@ -32,7 +33,7 @@ async function tryOverlay(existing: string): Promise<Answer | undefined> {
   try {
     directory = mkdtempSync(join(existing, ".muster-doctor-"));
   } catch (error) {
-    return { exitCode: 1, out: "", said: error instanceof Error ? error.message : String(error) };
+    return { exitCode: 1, out: "", said: errorMessage(error) };
   }
   try {
     const [lower, upper, work, merged] = ["lower", "upper", "work", "merged"].map((name) => {

@@ -1,4 +1,4 @@
-/** Durations as text. */
+/** Durations as text. Cores use `passWords` in the text of a volume move. */
 
 /** The two largest units at most: `45s`, `3m`, `2h5m`, `4d`. */
 export function formatAge(ageMs: number): string {

@@ -1,5 +1,6 @@
 import { existsSync, mkdirSync, readdirSync } from "node:fs";
 import { join } from "node:path";
+import { errorMessage } from "../model/error-message.ts";
 import { ProblemError } from "../model/problem.ts";
 
 /** What agents make in their data directory, and what a fresh file system has. */
@@ -42,7 +43,7 @@ export function claimDataDirectory(path: string): void {
     });
   } catch (error) {
     if (error instanceof ProblemError) throw error;
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = errorMessage(error);
     throw new ProblemError(
       {
         code: "internal",

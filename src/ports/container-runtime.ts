@@ -9,6 +9,7 @@
 import type { Advice } from "../model/advice.ts";
 import type { TerminalSize, ExecRequest, ExecSession } from "../model/container/exec.ts";
 import type { LogLine } from "../model/container/log-line.ts";
+import { errorMessage } from "../model/error-message.ts";
 import type { LimitCounts } from "../model/limit-hits.ts";
 import type {
   FileSpec,
@@ -215,7 +216,7 @@ export type RuntimeErrorInfo =
 /** What went wrong, without the container's id, which says nothing to whoever knows it by its deployment. */
 export function reasonOf(error: unknown): string {
   if (error instanceof RuntimeError && "detail" in error.info) return error.info.detail;
-  return error instanceof Error ? error.message : String(error);
+  return errorMessage(error);
 }
 
 export class RuntimeError extends Error {

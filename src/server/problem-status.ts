@@ -1,4 +1,5 @@
 /** Which HTTP status stands for which problem. The code in the body is what programs should look at. */
+import { errorMessage } from "../model/error-message.ts";
 import { ProblemError, type Problem, type ProblemCode } from "../model/problem.ts";
 
 const statuses: Readonly<Record<ProblemCode, number>> = {
@@ -36,7 +37,7 @@ export function problemOf(error: unknown): Problem {
   if (error instanceof ProblemError) return error.problem;
   return {
     code: "internal",
-    message: `the agent failed: ${error instanceof Error ? error.message : String(error)}`,
+    message: `the agent failed: ${errorMessage(error)}`,
     next: "look into the agent's log, and report it with that",
   };
 }

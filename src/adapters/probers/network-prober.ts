@@ -1,4 +1,5 @@
 /** Probes over the machine's network. Certificates are not checked: a probe asks for health, not for identity. */
+import { errorMessage } from "../../model/error-message.ts";
 import type { NetworkAction, ProbeAnswer, Prober } from "../../ports/prober.ts";
 import { askGrpcHealth } from "./grpc-health.ts";
 import { askTcp } from "./tcp-connect.ts";
@@ -84,7 +85,7 @@ const refusals: ReadonlySet<unknown> = new Set(["ECONNREFUSED", "ConnectionRefus
 function failureOf(error: unknown): Attempt {
   const code = error instanceof Error && "code" in error ? error.code : undefined;
   if (refusals.has(code)) return { isWell: false, detail: "connection refused", isRefused: true };
-  const words = error instanceof Error ? error.message : String(error);
+  const words = errorMessage(error);
   return { isWell: false, detail: words.split("\n")[0] ?? "" };
 }
 

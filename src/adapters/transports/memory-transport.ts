@@ -1,5 +1,6 @@
 /** A transport inside one process, for the simulator and for tests. Calls time out on the network's clock only. */
 import { assert } from "../../model/assert.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import {
   TransportError,
@@ -282,7 +283,7 @@ function tooLarge(bytes: number, bytesMax: number): TransportError {
 }
 
 function remoteError(peer: NodeId, error: unknown): TransportError {
-  const detail = error instanceof Error ? error.message : String(error);
+  const detail = errorMessage(error);
   return new TransportError(`the peer answered with an error: ${detail}`, { code: "remote", peer, detail });
 }
 

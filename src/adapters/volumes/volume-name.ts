@@ -1,3 +1,4 @@
+import { errorMessage } from "../../model/error-message.ts";
 import { idPattern, type DeploymentId } from "../../model/ids.ts";
 import { VolumeError } from "../../ports/volume-store.ts";
 
@@ -19,6 +20,6 @@ export function checkPlace(deployment: DeploymentId, volume: string): void {
 
 /** `what` could not be done. */
 export function volumeFailure(what: string, volume: string, cause: unknown): VolumeError {
-  const detail = cause instanceof Error ? cause.message : String(cause);
+  const detail = errorMessage(cause);
   return new VolumeError(`${what}: ${detail}`, { code: "failed", volume, detail }, { cause });
 }

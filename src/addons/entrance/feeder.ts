@@ -1,8 +1,9 @@
 /** The feeder beside each proxy. Routes, certificates, the store and the proxy have a loop each, so none waits for another. */
-import { setTimeout as sleep } from "node:timers/promises";
+import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
 import type { Site } from "../../model/entrance/site.ts";
 import type { FeederStatus, NameStatus } from "../../model/entrance/status.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { Running } from "../shipped.ts";
 import { backendFields, healthOf, type SiteHealth } from "./backend-health.ts";
@@ -13,7 +14,7 @@ import { keepCertificates } from "./certificates/keep.ts";
 import { settingsOf } from "./certificates/parameters.ts";
 import { certificateStatus, nothingServed, type Served } from "./certificates/served.ts";
 import { readCounters } from "./counters.ts";
-import { Driver, wordsOf } from "./haproxy/driver.ts";
+import { Driver } from "./haproxy/driver.ts";
 import { proxySettingsOf } from "./haproxy/settings.ts";
 import { Knowledge } from "./knowledge.ts";
 import { listeningOf } from "./listening.ts";
@@ -143,7 +144,7 @@ class Feeder {
         }
       }
       const pauseMs = isInForce ? restMs : this.#driver.fault === undefined ? againMs : 4 * againMs;
-      await pause(pauseMs, AbortSignal.any([signal, this.#wake.signal]));
+      await sleep(pauseMs, AbortSignal.any([signal, this.#wake.signal]));
     }
   }
 
@@ -166,7 +167,7 @@ class Feeder {
   async #keepOwners(): Promise<void> {
     const { signal } = this.#running;
     const textOf = (owners = this.#known.owners) => ownersText(owners);
-    for (let readMs = -Infinity; !signal.aborted; await pause(500, signal)) {
+    for (let readMs = -Infinity; !signal.aborted; await sleep(500, signal)) {
       const [storedBefore, before] = [this.#store.owners, textOf()];
       try {
         const isBlocked = this.#known.claims.some((claim) => !has(this.#known.owners, claim));
@@ -185,9 +186,9 @@ class Feeder {
         if (signal.aborted || (error instanceof ProblemError && error.problem.code === "changed")) continue;
         this.#sayOnce(
           "store",
-          `new hosts are served, but their owners are not remembered: ${wordsOf(error)}`,
+          `new hosts are served, but their owners are not remembered: ${errorMessage(error)}`,
         );
-        await pause(2_000, signal);
+        await sleep(2_000, signal);
       }
     }
   }
@@ -278,6 +279,3 @@ class Feeder {
     };
   }
 }
-
-const pause = (ms: number, signal: AbortSignal): Promise<void> =>
-  sleep(ms, undefined, { signal }).catch(() => {});

@@ -1,6 +1,6 @@
 /** The loop that reports one replica's problems and gauges to its agent. */
-import { setTimeout as sleep } from "node:timers/promises";
 import { ProblemReporter, type ProgramProblem } from "../../client/problem-reporter.ts";
+import { sleep } from "../../client/sleep.ts";
 import { gaugeTtlMs, type Gauge } from "../../model/usage/program-gauge.ts";
 import type { Running } from "../shipped.ts";
 
@@ -18,7 +18,7 @@ export async function keepReporting(
 ): Promise<void> {
   const reporter = new ProblemReporter(client, { signal, log: say });
   let sent: { readonly gauges: readonly Gauge[]; readonly atMs: number } | undefined;
-  for (; !signal.aborted; await sleep(pollMs, undefined, { signal }).catch(() => {})) {
+  for (; !signal.aborted; await sleep(pollMs, signal)) {
     const report = current();
     if (report === undefined) continue;
     const { problems, gauges } = report;

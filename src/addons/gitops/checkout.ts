@@ -7,7 +7,7 @@
 import { constants } from "node:fs";
 import { open, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { setTimeout as pause } from "node:timers/promises";
+import { setTimeout as delay } from "node:timers/promises";
 import { parentsOf } from "../../applying/needed-paths.ts";
 
 export const exchangeFolder = "/dev/shm/gitops";
@@ -118,7 +118,7 @@ async function soon<T>(seconds: number, signal: AbortSignal, attempt: () => Prom
   for (const endMs = performance.now() + seconds * 1000; performance.now() < endMs;) {
     const result = await attempt().catch(() => undefined);
     if (result !== undefined) return result;
-    await pause(50, undefined, { signal });
+    await delay(50, undefined, { signal });
   }
   throw new Error("the container git does not answer");
 }

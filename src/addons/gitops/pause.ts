@@ -2,7 +2,7 @@
  * The pause of the add-on: a value in its store, which editors may set. The add-on copies the value's version into its status
  * between two rounds, so that copy proves that no apply is in flight.
  */
-import { setTimeout as sleep } from "node:timers/promises";
+import { sleep } from "../../client/sleep.ts";
 import { pauseKey } from "../../model/store.ts";
 import type { Running } from "../shipped.ts";
 
@@ -19,6 +19,6 @@ export async function watchPause(running: Running, onChange: () => void): Promis
     const version = await readPause(running).catch(() => seen);
     if (version !== seen) onChange();
     seen = version;
-    await sleep(pollMs, undefined, { signal: running.signal }).catch(() => {});
+    await sleep(pollMs, running.signal);
   }
 }

@@ -8,6 +8,7 @@ import { hostMovesOf, type HostMove } from "../../applying/deployments/host-move
 import { isRunning, standingOf } from "../../applying/deployments/standing.ts";
 import { unusable } from "../../applying/failures.ts";
 import { CommandFailure } from "../../client/failures.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -203,7 +204,7 @@ export function linesOf(error: unknown): readonly string[] {
     next,
   } = error instanceof ProblemError || error instanceof CommandFailure
     ? error.problem
-    : { message: error instanceof Error ? error.message : String(error), places: [], next: undefined };
+    : { message: errorMessage(error), places: [], next: undefined };
   const placed = places.map(({ file, line, column, path, message: cause }) =>
     [[file, line, column].filter(Boolean).join(":"), path, cause].filter(Boolean).join(": "),
   );

@@ -1,6 +1,6 @@
 /** The main loop of the add-on: one round after the other. */
-import { setTimeout as sleep } from "node:timers/promises";
 import { ProblemReporter } from "../../client/problem-reporter.ts";
+import { sleep } from "../../client/sleep.ts";
 import type { Running } from "../shipped.ts";
 import type { Checkout } from "./checkout.ts";
 import { watchPause } from "./pause.ts";
@@ -31,7 +31,7 @@ export async function run(
     reporter.report(problemsOf(self, status, Date.now()));
     if (failure !== logged) say(failure || "goes on");
     logged = failure;
-    await sleep(failure ? Math.min(everyMs, retryMs) : everyMs, undefined, { signal }).catch(() => {});
+    await sleep(failure ? Math.min(everyMs, retryMs) : everyMs, signal);
   }
   await watching;
 }

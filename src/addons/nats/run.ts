@@ -2,10 +2,11 @@
  * The stream is the only memory: each message says where the program stood, so a successor, or this program after a break,
  * reads the last ones and goes on. While the server is away, the deployments' own histories are the queue.
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import { ProblemReporter } from "../../client/problem-reporter.ts";
+import { sleep } from "../../client/sleep.ts";
 import { NodeNews } from "../../client/streams/node-news.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import type { NodeLine } from "../../model/watch.ts";
 import { namespacesIn, type Running } from "../shipped.ts";
 import { ofDeployment, ofMachine, type Message, type Standing } from "./messages.ts";
@@ -41,7 +42,7 @@ export async function publishEvents(running: Running): Promise<void> {
         await Promise.race([tellDeployments(session, stream), tellWaiting(session, stream, waiting), closed]);
       } catch (error) {
         if (error instanceof Unfit) throw error;
-        const why = error instanceof Error ? error.message : String(error);
+        const why = errorMessage(error);
         if (failures++ === 0) say(`${values["server"]} takes no events, and they wait for it: ${why}`);
         const message = `events are not published to ${values["server"]}: ${why}`;
         if (failures >= failuresReported)
@@ -50,7 +51,7 @@ export async function publishEvents(running: Running): Promise<void> {
         broken.abort();
         await stream?.close();
       }
-      await sleep(Math.min(5_000, 250 * 2 ** failures), undefined, { signal }).catch(() => {});
+      await sleep(Math.min(5_000, 250 * 2 ** failures), signal);
     }
     over.signal.throwIfAborted();
   } finally {

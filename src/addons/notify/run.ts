@@ -1,8 +1,10 @@
 /** Watching, each receiver and the store have a loop of their own, so that none of them waits for another. */
 import { createHash } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setTimeout as delay } from "node:timers/promises";
 import { ProblemReporter, type ProgramProblem } from "../../client/problem-reporter.ts";
+import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import type { Running } from "../shipped.ts";
 import { onlyFor, posted, settled, type Outbox } from "./outbox.ts";
 import { linesKept, Picture } from "./picture.ts";
@@ -33,7 +35,7 @@ export async function notify(running: Running, settings: Settings): Promise<void
   const { client, self, say } = running;
   const failed = new AbortController();
   const signal = AbortSignal.any([running.signal, failed.signal]);
-  const pause = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {});
+  const pause = (ms: number): Promise<void> => sleep(ms, signal);
   const receivers = new Map(settings.receivers.map((one) => [idOf(one), one]));
   const ids = [...receivers.keys()];
   const memory = await recall(running);
@@ -114,7 +116,8 @@ export async function notify(running: Running, settings: Settings): Promise<void
       if (isRefused) say("its store takes writes again");
       [kept, isRefused] = [text, false];
     } catch (error) {
-      if (!isRefused) say(`its store takes no writes, so a successor may repeat messages: ${wordsOf(error)}`);
+      if (!isRefused)
+        say(`its store takes no writes, so a successor may repeat messages: ${errorMessage(error)}`);
       isRefused = true;
     }
   }
@@ -128,7 +131,7 @@ export async function notify(running: Running, settings: Settings): Promise<void
     await Promise.all([watch(), ...[...receivers].map(([id, one]) => deliver(id, one))]);
   } finally {
     failed.abort();
-    await Promise.race([keeping, sleep(2_000, undefined, { ref: false })]);
+    await Promise.race([keeping, delay(2_000, undefined, { ref: false })]);
   }
 }
 
@@ -146,7 +149,7 @@ async function recall({ client, self, say, signal }: Running): Promise<Memory | 
     } catch (error) {
       if (tries < 3 && !signal.aborted) await sleep(1_000);
       else {
-        say(`its store cannot be read, so all that is wrong now is told: ${wordsOf(error)}`);
+        say(`its store cannot be read, so all that is wrong now is told: ${errorMessage(error)}`);
         return { outbox: { letters: [], dropped: {} } };
       }
     }
@@ -177,8 +180,4 @@ async function send(
     const why = /^[A-Za-z_]+$/.test(code) ? ` (${code})` : "";
     return { words: late.aborted ? `does not answer in ${answerMs / 1_000} s` : `cannot be reached${why}` };
   }
-}
-
-function wordsOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

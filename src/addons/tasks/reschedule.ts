@@ -2,7 +2,7 @@
  * The rescheduling of tasks without a restart policy. Such a task is a deployment with `restart: never`, which the fleet leaves
  * lost when its machine dies. In Orion the policy is only about the program's exit, so the add-on restarts the deployment.
  */
-import { setTimeout as sleep } from "node:timers/promises";
+import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
 import type { Running } from "../shipped.ts";
 import { isInterrupted, taskIn } from "./task.ts";
@@ -33,7 +33,7 @@ export async function rescheduleTasks(running: Running): Promise<void> {
         );
         if (isDone && pending.get(deployment) === version) pending.delete(deployment);
       }
-      await sleep(retryMs, undefined, { signal }).catch(() => {});
+      await sleep(retryMs, signal);
     }
   };
   await Promise.all([watch(), work()]);

@@ -3,6 +3,7 @@ import { createHash, timingSafeEqual } from "node:crypto";
 import { apply } from "../../applying/apply.ts";
 import { parseManifests } from "../../applying/manifests.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError, type ProblemCode } from "../../model/problem.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
 import type { Running } from "../shipped.ts";
@@ -54,8 +55,7 @@ export class TaskApi {
     try {
       return await this.#route(request);
     } catch (error) {
-      if (!(error instanceof ProblemError))
-        return line(500, error instanceof Error ? error.message : String(error));
+      if (!(error instanceof ProblemError)) return line(500, errorMessage(error));
       const { code, message, places = [] } = error.problem;
       return line(statuses[code] ?? 500, places.map((place) => place.message).join("; ") || message);
     }

@@ -2,7 +2,7 @@
  * Host names that move between deployments in one apply. The old deployment keeps a name until the new one has a ready replica.
  * Both claim the name meanwhile, so the ingress switches in one step when the old claim ends.
  */
-import { setTimeout as sleep } from "node:timers/promises";
+import { sleep } from "../../client/sleep.ts";
 import { claimsOfSpec, hostItemsOf, withHosts } from "../../model/entrance/claims.ts";
 import { namespaceOf, placeOf, wildcardOver, type Claim } from "../../model/entrance/owners.ts";
 import { readSites } from "../../model/entrance/site.ts";

@@ -3,6 +3,7 @@ import { closeSync, openSync, realpathSync, renameSync, rmSync, statSync, writeS
 import { resolve } from "node:path";
 import type { ImageEvent } from "../../api/images.ts";
 import { defined } from "../../model/assert.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import { spool } from "../../server/spooled-archive.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
@@ -102,7 +103,7 @@ async function written(
     if (isFile) rmSync(target, { force: true });
     if (interrupted.aborted)
       throw new CommandFailure({ code: "interrupted", message: `writing ${path} was given up` });
-    const detail = error instanceof Error ? error.message : String(error);
+    const detail = errorMessage(error);
     throw new CommandFailure({ code: "internal", message: `${path} could not be written: ${detail}` });
   }
 }

@@ -1,3 +1,4 @@
+import { errorMessage } from "../../model/error-message.ts";
 import type { JobView } from "../../model/jobs/job.ts";
 import {
   closeSync,
@@ -277,7 +278,7 @@ function writeWhole(name: string, bytes: Uint8Array): void {
     closeSync(directory);
   } catch (error) {
     rmSync(staged, { force: true });
-    const detail = error instanceof Error ? error.message : String(error);
+    const detail = errorMessage(error);
     throw new CommandFailure({ code: "internal", message: `${name} could not be written: ${detail}` });
   }
 }

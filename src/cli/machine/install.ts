@@ -3,6 +3,7 @@ import { chmod, mkdir, readFile, rename, unlink, writeFile } from "node:fs/promi
 import { existsSync } from "node:fs";
 import { dirname, isAbsolute, join, resolve } from "node:path";
 import { runProgram } from "../../linux/run-program.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
@@ -134,7 +135,7 @@ async function install(unit: string, path: string, isToStart: boolean): Promise<
     throw new ProblemError(
       {
         code: "internal",
-        message: `cannot write ${path}: ${error instanceof Error ? error.message : String(error)}`,
+        message: `cannot write ${path}: ${errorMessage(error)}`,
         next: "run it as root, or print the unit with --dry-run and put it where it belongs",
       },
       { cause: error },

@@ -16,6 +16,7 @@ import { dirname, isAbsolute, join, resolve } from "node:path";
 import { isMap, isNode, isScalar, isSeq, LineCounter, parseDocument, YAMLMap, type Document } from "yaml";
 import { CommandFailure } from "../../client/failures.ts";
 import { readText } from "../../manifest/plain-text.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { mixtureFault, parseAnyHost, type AnyHost } from "./any-host.ts";
@@ -165,7 +166,7 @@ export class ContextsFile {
     } catch (error) {
       throw new CommandFailure({
         code: "internal",
-        message: `${this.path} could not be written: ${wordsOf(error)}`,
+        message: `${this.path} could not be written: ${errorMessage(error)}`,
       });
     }
   }
@@ -186,13 +187,9 @@ function textIn(path: string): string {
   try {
     bytes = readFileSync(path);
   } catch (error) {
-    throw unusable(`cannot be read: ${wordsOf(error)}`);
+    throw unusable(`cannot be read: ${errorMessage(error)}`);
   }
   const { text, unreadable } = readText(bytes);
   if (unreadable !== undefined) throw unusable("is no text in UTF-8");
   return text.replace(/^\ufeff/, "");
-}
-
-function wordsOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

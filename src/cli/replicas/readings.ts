@@ -1,5 +1,6 @@
 /** Readings of what is used, a pause apart: once, or until the caller has seen enough. */
 import type { MusterClient } from "../../client/muster-client.ts";
+import { sleep } from "../../client/sleep.ts";
 import type { TerminalSize } from "../../model/container/exec.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { ratesBetween, type Rates } from "../../model/usage/usage-rates.ts";
@@ -19,27 +20,14 @@ export async function* readRates(
   { scope, follow, intervalMs }: ReadingOptions,
 ): AsyncGenerator<Rates> {
   let before = await client.usage(scope);
-  await pause(Math.min(firstPauseMs, intervalMs), interrupted);
+  await sleep(Math.min(firstPauseMs, intervalMs), interrupted);
   while (!interrupted.aborted) {
     const after = await client.usage(scope);
     yield ratesBetween(before, after);
     if (!follow) return;
     before = after;
-    await pause(intervalMs, interrupted);
+    await sleep(intervalMs, interrupted);
   }
-}
-
-function pause(ms: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const done = (): void => {
-      clearTimeout(timer);
-      signal.removeEventListener("abort", done);
-      resolve();
-    };
-    const timer = setTimeout(done, ms);
-    signal.addEventListener("abort", done);
-    if (signal.aborted) done();
-  });
 }
 
 /**

@@ -1,5 +1,6 @@
 /** Joins a session with a program to the caller's console, until the program ends or the caller lets go. */
 import type { ExecSession } from "../../model/container/exec.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { CliContext, ConsoleTerminal } from "../terminal/console.ts";
 import { RunFailure, usageFailure } from "../terminal/failure.ts";
@@ -44,7 +45,7 @@ export async function attend(
     session.kill();
   };
   const abortInput = (error: unknown): void => {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = errorMessage(error);
     left.inputFailure = usageFailure(`standard input cannot be read: ${reason}`);
     session.kill();
   };

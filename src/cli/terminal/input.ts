@@ -1,6 +1,7 @@
 /** Small files that flags name. */
 import { readAtMost } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";
+import { errorMessage } from "../../model/error-message.ts";
 
 /** Far over what settings, an invite or a passphrase take. */
 const settingBytesMax = 8 * 1024 * 1024;
@@ -19,7 +20,7 @@ export async function readSetting(
     new CommandFailure({ code, message: `cannot read ${what}: ${why}`, next });
   const bytes = await readAtMost(path, settingBytesMax, interrupted).catch((error: unknown) => {
     if (error instanceof CommandFailure) throw error;
-    throw failure(error instanceof Error ? error.message : String(error));
+    throw failure(errorMessage(error));
   });
   if (bytes === undefined) throw failure(`${path} is larger than 8 MiB`);
   return bytes;

@@ -1,5 +1,5 @@
 import { constants, openSync, writeSync } from "node:fs";
-import { setTimeout as pause } from "node:timers/promises";
+import { sleep } from "../../client/sleep.ts";
 import type { Console } from "./console.ts";
 
 const retryMs = 10;
@@ -22,7 +22,7 @@ export function unblockedWriter(): Console["write"] | undefined {
         at += writeSync(descriptor, bytes, at);
       } catch (error) {
         if (!(error instanceof Error && "code" in error && error.code === "EAGAIN")) throw error;
-        await pause(retryMs);
+        await sleep(retryMs);
       }
     }
   }

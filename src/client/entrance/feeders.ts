@@ -1,6 +1,7 @@
 /** Asks the feeder of each machine for its status, by the API's `forward`. That needs neither a steward nor the store. */
 import * as v from "valibot";
 import { entranceKey, statusPort, type FeederStatus } from "../../model/entrance/status.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import type { ReplicaView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
 import type { FeederReading } from "./overview.ts";
@@ -131,7 +132,7 @@ export class Feeders {
       const asking = kept === undefined ? anew() : this.#ask(promise, kept, signal).catch(anew);
       return { node, status: await Promise.race([asking, late.promise]) };
     } catch (error) {
-      return { node, silence: error instanceof Error ? error.message : String(error) };
+      return { node, silence: errorMessage(error) };
     } finally {
       signal.removeEventListener("abort", giveUp);
     }

@@ -1,6 +1,7 @@
 /** What the environment gives a command for HTTPS: the token that it shows, and the authorities that it trusts. */
 import { readFileSync } from "node:fs";
 import { createSecureContext, getCACertificates, type SecureContext } from "node:tls";
+import { errorMessage } from "../../model/error-message.ts";
 import { tokenBytes, tokenPattern, tokenPrefix } from "../../model/rights/token.ts";
 import { readText } from "../../manifest/plain-text.ts";
 import { CommandFailure } from "../failures.ts";
@@ -60,7 +61,7 @@ function authoritiesIn(env: Env, variable: string): readonly string[] | undefine
   try {
     bytes = readFileSync(path);
   } catch (error) {
-    throw unusable(`cannot be read: ${error instanceof Error ? error.message : String(error)}`);
+    throw unusable(`cannot be read: ${errorMessage(error)}`);
   }
   const found = readText(bytes).text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g);
   if (found === null) throw unusable("has no certificate");

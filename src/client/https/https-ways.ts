@@ -1,12 +1,13 @@
 /** The addresses of one name: the first at which the API answers is taken, and one that fails goes to the end. */
 import { lookup } from "node:dns/promises";
 import { join } from "node:path";
-import { setTimeout as pause } from "node:timers/promises";
+import { setTimeout as delay } from "node:timers/promises";
 import type { SecureContext } from "node:tls";
 import * as v from "valibot";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import { AgentUnreachable } from "../failures.ts";
 import { ownProblemIn } from "../responses.ts";
+import { sleep } from "../sleep.ts";
 import { refuseInterrupted } from "../ssh/login.ts";
 import { PrivateDirectory } from "../ssh/private-directory.ts";
 import { brokenOff } from "../ssh/ssh-failures.ts";
@@ -115,10 +116,10 @@ export class HttpsWays implements Ways {
         return this.#greet(tunnel, address, near.token, over);
       });
       turn = begun
-        .then(() => Promise.race([attempt, pause(headStartMs, undefined, { signal: over })]))
+        .then(() => Promise.race([attempt, delay(headStartMs, undefined, { signal: over })]))
         .then(
           // The answer has to win before the next attempt begins.
-          () => pause(0),
+          () => sleep(0),
           () => {},
         );
       return attempt;

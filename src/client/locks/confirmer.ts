@@ -1,6 +1,6 @@
 /** The confirmations by which a lock's holder shows its agent that it is not frozen. */
-import { setTimeout as sleep } from "node:timers/promises";
 import { lockConfirmMs } from "../../model/lock.ts";
+import { sleep } from "../sleep.ts";
 
 /** Without renewals, as during an election, the holder confirms at this interval. */
 const idleMs = lockConfirmMs / 2;
@@ -26,7 +26,7 @@ export class Confirmer {
     // The first lease needs no confirmation.
     this.#woken = new AbortController();
     for (let waitMs = idleMs; !signal.aborted;) {
-      await sleep(waitMs, undefined, { signal: this.#woken.signal }).catch(() => {});
+      await sleep(waitMs, this.#woken.signal);
       if (signal.aborted) return;
       this.#woken = new AbortController();
       waitMs = await this.#send(AbortSignal.timeout(idleMs)).then(

@@ -1,8 +1,9 @@
 /** A piece of work that runs while a lock is held, and is told in time when it has to stop. */
-import { setTimeout as pause } from "node:timers/promises";
+import { errorMessage } from "../../model/error-message.ts";
 import type { Holding, LockLine } from "../../model/lock.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
+import { sleep } from "../sleep.ts";
 import { Confirmer } from "./confirmer.ts";
 
 interface Store {
@@ -171,10 +172,10 @@ function watchLease(
     lose("the agent has ended its answer");
   };
   const look = async (): Promise<void> => {
-    while (!isOver()) await pause(lookMs);
+    while (!isOver()) await sleep(lookMs);
   };
   onLease?.(until);
-  read().catch((error: unknown) => lose(error instanceof Error ? error.message : String(error)));
+  read().catch((error: unknown) => lose(errorMessage(error)));
   void look();
   return lost.signal;
 }

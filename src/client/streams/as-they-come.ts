@@ -1,7 +1,7 @@
 /** What follows all deployments of a namespace, those that begin later too. */
-import { setTimeout as pause } from "node:timers/promises";
 import type { MusterClient } from "../muster-client.ts";
 import type { ListedDeployment } from "../../model/listed-deployment.ts";
+import { sleep } from "../sleep.ts";
 
 /** How often it is looked for deployments that are new. */
 const lookPauseMs = 500;
@@ -34,7 +34,7 @@ export async function followAsTheyCome<T>(client: MusterClient, what: Followed<T
       // One that breaks off is taken up again at the next look, which also finds out when the agent is gone.
       void followOne(view, isNew).catch(() => followed.delete(lineage));
     }
-    await pause(lookPauseMs, undefined, { signal }).catch(() => {});
+    await sleep(lookPauseMs, signal);
   }
   if (failed.signal.aborted) throw failed.signal.reason;
 }

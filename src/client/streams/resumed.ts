@@ -1,8 +1,8 @@
 /** A stream of the API that goes on when it breaks: at the next machine where the client has several, else at the same agent. */
-import { setTimeout as pause } from "node:timers/promises";
 import { ProblemError } from "../../model/problem.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
+import { sleep } from "../sleep.ts";
 import type { Way } from "../ways.ts";
 
 export interface Resuming {
@@ -57,7 +57,7 @@ export async function* resumed<T>(
       if (way !== undefined) client.passOver(way);
     }
     const drawnMs = pauseMs.least + Math.random() * (pauseMs.most - pauseMs.least);
-    await pause(drawnMs, undefined, { signal }).catch(() => {});
+    await sleep(drawnMs, signal);
   }
 }
 

@@ -1,6 +1,7 @@
 /** One attempt to have a change made, by a node that may be the steward. */
 import type { WriteAnswer } from "../../api/writes.ts";
 import type { UserChange } from "../../core/cohort/commands.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
@@ -44,7 +45,7 @@ export async function askForChange(
 
 export function failedAsking(error: unknown): Extract<StewardAnswer<never>, { readonly kind: "failed" }> {
   const mayBeDone = error instanceof TransportError && mayHaveArrived.has(error.info.code);
-  return { kind: "failed", reason: error instanceof Error ? error.message : String(error), mayBeDone };
+  return { kind: "failed", reason: errorMessage(error), mayBeDone };
 }
 
 /** A refusal is remembered with the id of what it refused: each further attempt has its own, the same when a request is repeated. */

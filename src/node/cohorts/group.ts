@@ -5,6 +5,7 @@
  * Bulkhead: what fails on behalf of this group quarantines it, loudly; the node goes on. So does what cannot be read: a
  * newer release may have written it, and the next start of one that knows it takes the group up again.
  */
+import { errorMessage } from "../../model/error-message.ts";
 import { LockAsks } from "./lock-asks.ts";
 import { CohortMachine } from "../../core/cohort/machine.ts";
 import type { UserChange } from "../../core/cohort/commands.ts";
@@ -456,7 +457,7 @@ export class Group {
   /** Quarantines it: nothing is taken, said or written for it any more by this life of the agent. */
   setAside(error: unknown): void {
     if (this.#standing.kind === "set-aside") return;
-    const cause = error instanceof Error ? error.message : String(error);
+    const cause = errorMessage(error);
     const reason = `the deployment's cohort is quarantined on this node: ${cause}`;
     this.#standing = { kind: "set-aside", reason };
     this.#end();

@@ -1,5 +1,6 @@
 /** Connections to ports of replicas, wherever they run: made by the node that has the replica, and passed on as a session. */
 import type { ExecSession } from "../../model/container/exec.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import { replicaAddress } from "../../model/network/address.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -57,7 +58,7 @@ export class Forwards {
       throw new ProblemError(
         {
           code: "conflict",
-          message: `nothing takes connections at port ${port}: ${cause instanceof Error ? cause.message : String(cause)}`,
+          message: `nothing takes connections at port ${port}: ${errorMessage(cause)}`,
           next: "its program may listen on 127.0.0.1 only, or at another port",
         },
         { cause },

@@ -1,5 +1,6 @@
 /** Users say of any node what it is to be; each node takes it down itself. */
 import { advise } from "../../model/advice-words.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import { calledSo, type MemberRecord } from "../../model/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
@@ -27,7 +28,7 @@ export async function tellNode<Answer>(
   } catch (error) {
     return refused({
       code: "unreachable",
-      message: `${member.name} does not answer: ${error instanceof Error ? error.message : String(error)}`,
+      message: `${member.name} does not answer: ${errorMessage(error)}`,
       next: "what a machine takes it says itself; its replicas go to others when it is dead",
     });
   }

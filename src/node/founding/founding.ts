@@ -13,6 +13,7 @@ import { toleranceNotes, votersTarget } from "../../core/cohort/voters.ts";
 import type { Obstacle } from "../../core/founding/protocol.ts";
 import { defined } from "../../model/assert.ts";
 import type { Charter, CharterDeclaration } from "../../model/charter.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { protocolOfSpec } from "../../model/protocol.ts";
@@ -198,7 +199,7 @@ class Sponsor {
         () => this.#lane.feed({ kind: "durable", node }),
         (error: unknown) => {
           logger.debug("a voter has not made a founding durable", { node, error: String(error) });
-          const reason = error instanceof Error ? error.message : String(error);
+          const reason = errorMessage(error);
           this.#lane.feed({ kind: "not-durable", node, reason });
         },
       );

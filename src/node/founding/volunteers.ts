@@ -2,6 +2,7 @@
 import type { Members } from "../../core/cohort/messages.ts";
 import type { PlacementPolicy } from "../../core/cohort/places/placement-policy.ts";
 import { resourceRefusal } from "../../core/placement/quote.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import { misfit } from "../../model/place.ts";
@@ -59,7 +60,7 @@ export async function callForVolunteers(
     try {
       answers.set(node, await ports.peers.call(node, methods.call, request, timeoutMs));
     } catch (error) {
-      failure ??= error instanceof Error ? error.message : String(error);
+      failure ??= errorMessage(error);
       ports.logger.debug("no answer to a call", { node, error: String(error) });
     }
   });

@@ -1,4 +1,5 @@
 /** Founding a fleet: its keys, its root, and the identity of its first member. */
+import { errorMessage } from "../../model/error-message.ts";
 import { createRootCertificate, issueNodeCertificate } from "./certificates.ts";
 import { IdentityError } from "./identity-error.ts";
 import { saveIdentity, type Identity, type IdentityFiles } from "./identity.ts";
@@ -15,7 +16,7 @@ export async function foundFleet(dataDirectory: string, options: FleetOptions): 
   try {
     return saveIdentity(dataDirectory, await createFleet(options));
   } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : String(cause);
+    const reason = errorMessage(cause);
     throw new IdentityError("failed", `no fleet could be founded in ${dataDirectory}: ${reason}`, { cause });
   }
 }

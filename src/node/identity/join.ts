@@ -1,6 +1,7 @@
 /** Joining a fleet, both ends: the machine that asks, and any member, which can admit it. */
 import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
+import { errorMessage } from "../../model/error-message.ts";
 import { outdatedWords } from "../../model/protocol.ts";
 import { commandName } from "../../model/advice-words.ts";
 import type { Admitter } from "../../model/views.ts";
@@ -154,7 +155,7 @@ async function unopposedAnswer(
       answers.push({ address, answer: await ask(address) });
       setTimeout(enough.resolve, objectionMs).unref();
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error);
+      const reason = errorMessage(error);
       failures.push({ code: codeOf(error), text: `${address}: ${reason}` });
       isOpposed ||= isObjection(error);
       if (isOpposed) enough.resolve();

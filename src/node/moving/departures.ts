@@ -2,6 +2,7 @@
 import type { DepartureStep } from "../../core/moving/ledger.ts";
 import type { StepResult } from "../../core/moving/messages.ts";
 import { defined } from "../../model/assert.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import type { Move, MoveRequest } from "../../model/move.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
@@ -14,7 +15,6 @@ import { nodeNameOf } from "../cohorts/views.ts";
 import type { Transfer, VolumeCopies } from "../containers/volume-copies.ts";
 import type { DataPlaces } from "../fleet/data-places.ts";
 import { mounts, movedReason, unfinished } from "./fence.ts";
-import { reasonOf } from "./ledger-lane.ts";
 import { planMove, reasonToWait, type Plan, type PlanningPorts } from "./planning.ts";
 import { askTimeoutMs, bringImages, offersOf, type TargetPorts } from "./targets.ts";
 import { tellParties, type TellingPorts } from "./telling.ts";
@@ -153,7 +153,7 @@ export class Departures {
     } catch (error) {
       return {
         kind: "failed",
-        reason: `${target} has yet to say whether it has taken the data: ${reasonOf(error)}`,
+        reason: `${target} has yet to say whether it has taken the data: ${errorMessage(error)}`,
       };
     }
   }

@@ -3,6 +3,7 @@ import * as v from "valibot";
 import { arrivalSteps, departureSteps, emptyLedger, type Ledger } from "../../core/moving/ledger.ts";
 import { MovingMachine } from "../../core/moving/machine.ts";
 import type { MovingEffect, MovingInput, Standing, StepResult } from "../../core/moving/messages.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import { encode } from "../../wire/codec.ts";
 import { moveSchema } from "../../wire/moving.ts";
 import { countSchema, idSchema } from "../../wire/scalars.ts";
@@ -90,7 +91,7 @@ export class LedgerLane {
     logger.debug("step of a move", { move: move.id, step });
     const result = await perform(effect, work.signal).catch((error: unknown): StepResult => ({
       kind: "failed",
-      reason: reasonOf(error),
+      reason: errorMessage(error),
     }));
     if (work.signal.aborted) return;
     if (result.kind === "failed")
@@ -98,8 +99,4 @@ export class LedgerLane {
     this.#atWork.delete(move.id);
     this.#lane.feed({ kind: "stepped", id: move.id, step, result });
   }
-}
-
-export function reasonOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

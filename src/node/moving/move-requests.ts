@@ -3,6 +3,7 @@ import type { Asker, MovesApi } from "../../api/volumes.ts";
 import { isRevocable, type Departure } from "../../core/moving/departure.ts";
 import { advise } from "../../model/advice-words.ts";
 import { joined } from "../../format/counting.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import { byField } from "../../model/event.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { calledSo, type MemberRecord } from "../../model/member.ts";
@@ -25,7 +26,7 @@ import { nodeNameOf } from "../cohorts/views.ts";
 import type { Membership } from "../fleet/membership.ts";
 import { askMembers } from "../peers/ask-members.ts";
 import type { Departures } from "./departures.ts";
-import { reasonOf, type LedgerLane } from "./ledger-lane.ts";
+import type { LedgerLane } from "./ledger-lane.ts";
 import { planMove, type Plan, type PlanningPorts } from "./planning.ts";
 import { askTimeoutMs, compareOffers, offersOf, type TargetPorts } from "./targets.ts";
 
@@ -227,7 +228,7 @@ export class MoveRequests implements MovesApi {
       const move = { ...begun, to: id };
       const { refusal } = await peers
         .call(id, methods.expectMove, { move, ...(bytes === undefined ? {} : { bytes }) }, askTimeoutMs)
-        .catch((error: unknown) => ({ refusal: reasonOf(error) }));
+        .catch((error: unknown) => ({ refusal: errorMessage(error) }));
       if (refusal === undefined) return move;
       reasons.push(`${name}: ${refusal}`);
     }

@@ -1,5 +1,6 @@
 /** Which machine takes the replicas of a move, asked as a steward would ask. */
 import { commandName } from "../../model/advice-words.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { pinsField } from "../../model/images/pin.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -10,7 +11,6 @@ import type { DeploymentView } from "../../model/views.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import { methods } from "../../wire/calls.ts";
 import type { Peers } from "../peers/peers.ts";
-import { reasonOf } from "./ledger-lane.ts";
 import type { Plan } from "./planning.ts";
 
 export interface TargetPorts {
@@ -35,7 +35,7 @@ export async function offersOf(
       ({ replica, phase }) => slots.includes(replica) && phase !== "completed",
     );
     const request = { ...needsAmong(view, plan), deployment: view.id, count: Math.max(1, running.length) };
-    const answer = await peers.call(node, methods.call, request, askTimeoutMs).catch(reasonOf);
+    const answer = await peers.call(node, methods.call, request, askTimeoutMs).catch(errorMessage);
     const whose = plan.views.length === 1 ? "" : `for ${view.name}: `;
     if (typeof answer === "string") return refused(answer);
     if (answer.kind === "refusal") return refused(`${whose}${answer.refusal.detail}`);

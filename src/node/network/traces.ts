@@ -4,6 +4,7 @@
  */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { TraceRequest } from "../../api/network.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import { callersOf } from "../../model/programs.ts";
 import { nodeAddress } from "../../model/network/address.ts";
 import { advise, commandName } from "../../model/advice-words.ts";
@@ -188,7 +189,7 @@ export class Traces {
       return (await ask(this.#ports.peers, node, asked)).map((step) => ({ nodeName, ...step }));
     } catch (error) {
       return lost(
-        `its agent does not say: ${error instanceof Error ? error.message : String(error)}`,
+        `its agent does not say: ${errorMessage(error)}`,
         advise`${{ kind: "list-nodes" }} shows whether the machine is there`,
       );
     }

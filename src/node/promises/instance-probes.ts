@@ -1,5 +1,6 @@
 /** Carries out what the keeper asks of running containers: their probes, and the hooks before their stop. */
 import type { ProbeAction } from "../../model/container/probe.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 import type { Fabric } from "../../ports/fabric.ts";
@@ -47,7 +48,7 @@ export class InstanceProbes {
     try {
       return await Promise.race([this.#ask(action, target, abort.signal), late]);
     } catch (error) {
-      return { isWell: false, detail: oneLine(error instanceof Error ? error.message : String(error)) };
+      return { isWell: false, detail: oneLine(errorMessage(error)) };
     } finally {
       cancel();
       abort.abort();

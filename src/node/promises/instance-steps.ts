@@ -1,6 +1,7 @@
 /**
  * The steps that make a promise true, in the keeper's order: images, network, containers, and back.
  */
+import { errorMessage } from "../../model/error-message.ts";
 import type { Image } from "../../model/images/image.ts";
 import { withMachineFiles } from "./own-image.ts";
 import type { ContainerRun, StepEffect, StepFailure } from "../../core/keeper/messages.ts";
@@ -281,7 +282,7 @@ export function failureOf(error: unknown): StepFailure {
     const owner = specCodes.has(code) ? "spec" : "machine";
     return { code, message: toldOf(error), permanent: permanentCodes.has(code), owner };
   }
-  const message = error instanceof Error ? error.message : String(error);
+  const message = errorMessage(error);
   return { code: "failed", message, permanent: false, owner: "machine" };
 }
 

@@ -1,5 +1,6 @@
 /** What a node gets ready before a replica is awarded to it: its images. */
 import type { PreparationAnswer } from "../../core/cohort/messages.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { pinFor, type Pin } from "../../model/images/pin.ts";
 import type { ReplicaTemplate } from "../../model/spec.ts";
@@ -63,7 +64,7 @@ export class Preparations {
     for (const key of keys) this.#pulls.delete(key);
     const error = states.find((state) => state.error !== undefined)?.error;
     if (error === undefined) return { kind: "ready" };
-    const detail = error instanceof Error ? error.message : String(error);
+    const detail = errorMessage(error);
     if (error instanceof ImageError && faults.has(error.info.code)) {
       const { info } = error;
       const isMissing = info.code === "not-found" || info.code === "unauthorized";

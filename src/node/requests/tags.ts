@@ -1,5 +1,6 @@
 /** What tags mean now, as this node can know it: by their registries, and by what a person has brought here. */
 import type { CohortState } from "../../core/cohort/state.ts";
+import { errorMessage } from "../../model/error-message.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
 import { distinctPins, pinsField, taggedOf, type Pin, type TagAnswer } from "../../model/images/pin.ts";
 import type { Problem } from "../../model/problem.ts";
@@ -42,7 +43,7 @@ export async function askTags(
   const ask = async (image: string): Promise<TagAnswer> => {
     const asked = images.digestOf(image, abort.signal).then(
       (digest) => ({ digest }),
-      (error: unknown) => ({ message: error instanceof Error ? error.message : String(error) }),
+      (error: unknown) => ({ message: errorMessage(error) }),
     );
     return { image, ...(await Promise.race([asked, late.promise])) };
   };

@@ -4,6 +4,7 @@
  * A change of access is carried out at once, with the accounts as they were last seen: taking back waits for no
  * directory server. Nothing tells of a change of accounts, so they are looked up again and again.
  */
+import { errorMessage } from "../../model/error-message.ts";
 import { covers, type Grant } from "../../model/rights/access.ts";
 import { rootCaller, type Caller } from "../../model/rights/caller.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -36,7 +37,7 @@ export async function servePeople(
     directory = new PeopleDirectory(path);
   } catch (error) {
     logger.warn("this agent has no sockets for people; start it with another --people-dir, or with off", {
-      reason: wordsOf(error),
+      reason: errorMessage(error),
     });
     return undefined;
   }
@@ -151,11 +152,7 @@ export class PeopleSockets {
     } catch (error) {
       if (this.#faults.has(person)) return;
       this.#faults.add(person);
-      this.#parts.logger.warn(message, { person: person || undefined, reason: wordsOf(error) });
+      this.#parts.logger.warn(message, { person: person || undefined, reason: errorMessage(error) });
     }
   }
-}
-
-function wordsOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

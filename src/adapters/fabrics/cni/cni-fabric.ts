@@ -23,6 +23,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
+import { errorMessage } from "../../../model/error-message.ts";
 import type { AddressFamily } from "../../../model/network/endpoints.ts";
 import type { PortPlace } from "../../../model/network/port-place.ts";
 import {
@@ -208,6 +209,6 @@ function namespaceKey(path: string): string {
 
 function failed(attempt: string, error: unknown): FabricError {
   if (error instanceof FabricError) return error;
-  const detail = error instanceof Error ? error.message : String(error);
+  const detail = errorMessage(error);
   return new FabricError(`${attempt}: ${detail}`, { code: "failed", detail }, { cause: error });
 }

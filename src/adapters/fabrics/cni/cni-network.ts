@@ -2,6 +2,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
+import { errorMessage } from "../../../model/error-message.ts";
 import { FabricError } from "../../../ports/fabric.ts";
 
 /** Everything but the type is the plugin's own. A path would lead out of the directories of plugins. */
@@ -37,7 +38,7 @@ export function readCniNetwork(path: string, directories: readonly string[]): Cn
     file = v.parse(fileSchema, JSON.parse(readFileSync(path, "utf8")));
   } catch (error) {
     const place = v.isValiError(error) ? (v.getDotPath(error.issues[0]) ?? "") : "";
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = errorMessage(error);
     throw unusable(`${path} is no list of CNI plugins: ${place === "" ? "" : `${place}: `}${reason}`, error);
   }
   const { cniVersions, ...network } = file;

@@ -1,9 +1,6 @@
 /** What goes wrong in the kernel, as the port says it. */
+import { errorMessage } from "../../../model/error-message.ts";
 import { FabricError } from "../../../ports/fabric.ts";
-
-export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}
 
 export function unavailable(error: unknown): FabricError {
   return fabricError("unavailable", "prepare the network of this node", error);
@@ -15,6 +12,6 @@ export function failed(attempt: string, error: unknown): FabricError {
 
 function fabricError(code: "unavailable" | "failed", attempt: string, error: unknown): FabricError {
   if (error instanceof FabricError) return error;
-  const detail = messageOf(error);
+  const detail = errorMessage(error);
   return new FabricError(`${attempt}: ${detail}`, { code, detail }, { cause: error });
 }

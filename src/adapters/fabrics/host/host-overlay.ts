@@ -6,6 +6,7 @@
  * comes from outside or goes there. The fabric's upkeep looks after it.
  */
 import { join } from "node:path";
+import { errorMessage } from "../../../model/error-message.ts";
 import { nodeAddress } from "../../../model/network/address.ts";
 import { defined } from "../../../model/assert.ts";
 import type { DeploymentId, DeploymentName } from "../../../model/ids.ts";
@@ -332,7 +333,7 @@ export class HostOverlay implements Overlay {
       await tunnel.join(place);
       this.#problem = undefined;
     } catch (error) {
-      const problem = error instanceof Error ? error.message : String(error);
+      const problem = errorMessage(error);
       if (problem !== this.#problem)
         this.#ports.log.warn("replicas of other machines are not reached from here", { problem });
       this.#problem = problem;

@@ -5,12 +5,13 @@
  * What is there is compared with what should be every few seconds, and mended. By the same way replicas of the first release,
  * whose links ended in the machine's own namespace, move into the fabric while they run.
  */
+import { errorMessage } from "../../../model/error-message.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { replicaGateway } from "../../../ports/fabric.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { EndpointAllotment } from "./endpoints/endpoint-allotment.ts";
 import type { EndpointRecord, EndpointRecords } from "./endpoints/endpoint-records.ts";
-import { messageOf, unavailable } from "./fabric-failure.ts";
+import { unavailable } from "./fabric-failure.ts";
 import type { FleetPlace, FleetPlaceFile } from "./fleet-place.ts";
 import { openGround, type Ground, type GroundOptions } from "./ground.ts";
 import { enableForwarding } from "./kernel/machine-network.ts";
@@ -174,7 +175,7 @@ export class KeptFabric {
       if (isAnswered !== true || routing === undefined) return;
       isAdded(() => addAddress(routing, { address: `${replicaGateway.ipv4}/32`, link: loopback }));
     } catch (error) {
-      log.warn("replicas' questions for names are not answered", { detail: messageOf(error) });
+      log.warn("replicas' questions for names are not answered", { detail: errorMessage(error) });
     }
   }
 

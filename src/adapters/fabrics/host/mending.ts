@@ -1,5 +1,5 @@
 /** Parts of the network are mended one after the other, and one that fails keeps no other from it. */
-import { messageOf } from "./fabric-failure.ts";
+import { errorMessage } from "../../../model/error-message.ts";
 
 /** Puts one part right, and says in words for people what was wrong with it. */
 export type Mend = () => readonly string[] | Promise<readonly string[]>;
@@ -9,7 +9,7 @@ export class PartlyMendedError extends Error {
   readonly repairs: readonly string[];
 
   constructor(failures: readonly unknown[], repairs: readonly string[]) {
-    super([...new Set(failures.map(messageOf))].join("; "), { cause: failures[0] });
+    super([...new Set(failures.map(errorMessage))].join("; "), { cause: failures[0] });
     this.repairs = repairs;
   }
 }

@@ -15,6 +15,7 @@ import { writeSync } from "node:fs";
 import * as v from "valibot";
 import { openLibc, SystemCallError } from "../../../linux/libc.ts";
 import { ArchiveError, TarReader } from "../../../linux/tar-reader.ts";
+import { errorMessage } from "../../../model/error-message.ts";
 import { copyRequestSchema, PathRefusal, type CopyFailure } from "./copy-request.ts";
 import { packTree } from "./pack-tree.ts";
 import { TreeWriter } from "./tree-writer.ts";
@@ -31,7 +32,7 @@ export async function copyMain(args: readonly string[]): Promise<number> {
   } catch (error) {
     const failure: CopyFailure = {
       isBadPath: error instanceof PathRefusal || error instanceof ArchiveError,
-      detail: error instanceof Error ? error.message : String(error),
+      detail: errorMessage(error),
     };
     writeSync(2, `${JSON.stringify(failure)}\n`);
     return 1;

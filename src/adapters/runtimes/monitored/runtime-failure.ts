@@ -1,4 +1,5 @@
 /** What the OCI runtime says when it refuses, as an error of the port. */
+import { errorMessage } from "../../../model/error-message.ts";
 import { RuntimeError } from "../../../ports/container-runtime.ts";
 
 /** Words of runc, crun and runsc for a program or working directory that is not there or cannot be run. */
@@ -24,7 +25,7 @@ export function describeFailure(id: string, attempt: string, detail: string): Ru
 }
 
 export function unavailable(program: string, cause: unknown): RuntimeError {
-  const reason = cause instanceof Error ? cause.message : String(cause);
+  const reason = errorMessage(cause);
   const detail = `cannot run ${program}: ${reason}`;
   return new RuntimeError(detail, { code: "unavailable", detail }, { cause });
 }
@@ -74,6 +75,6 @@ export function notRunning(id: string): RuntimeError {
 
 export function asRuntimeError(id: string, attempt: string, error: unknown): RuntimeError {
   if (error instanceof RuntimeError) return error;
-  const detail = error instanceof Error ? error.message : String(error);
+  const detail = errorMessage(error);
   return new RuntimeError(`${attempt} ${id}: ${detail}`, { code: "failed", id, detail }, { cause: error });
 }

@@ -9,6 +9,7 @@ import { closeSync, openSync, readFileSync, readSync, writeFileSync, writeSync }
 import { constants } from "node:os";
 import * as v from "valibot";
 import { cString, openLibc, SystemCallError } from "../../../linux/libc.ts";
+import { errorMessage } from "../../../model/error-message.ts";
 import { openFiles } from "../monitored/open-files.ts";
 import { launchRequestSchema, type LaunchRequest } from "./launch-request.ts";
 
@@ -36,7 +37,7 @@ export function launchMain(args: readonly string[]): number {
     const text = readFileSync(args[0] ?? "", "utf8");
     launch(v.parse(launchRequestSchema, JSON.parse(text)));
   } catch (error) {
-    writeSync(2, `muster: ${error instanceof Error ? error.message : String(error)}\n`);
+    writeSync(2, `muster: ${errorMessage(error)}\n`);
     return error instanceof SystemCallError && error.errno === constants.errno.ENOENT ? notFound : cannotRun;
   }
 }

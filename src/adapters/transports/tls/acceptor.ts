@@ -4,6 +4,7 @@
  * A guest shows no certificate of this fleet. It may send one bounded `join` message and nothing else.
  */
 import type { X509Certificate } from "node:crypto";
+import { errorMessage } from "../../../model/error-message.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { TransportError, type Address, type TransportHandlers } from "../../../ports/transport.ts";
@@ -277,7 +278,7 @@ export class Acceptor {
       connection?.send("urgent", frameTypes.joined, 0, await join(request, from));
     } catch (error) {
       this.#refusals.add(from, String(error), performance.now());
-      const reason = error instanceof Error ? error.message : String(error);
+      const reason = errorMessage(error);
       const isObjection = error instanceof Error && "isObjection" in error && error.isObjection === true;
       const id = isObjection ? joinRefusals.objection : joinRefusals.ofMember;
       connection?.send("urgent", frameTypes.refuse, id, encodeText(reason));

@@ -1,4 +1,5 @@
 /** The accepting end of a connection from one authenticated peer: hands what arrives to the handlers. */
+import { errorMessage } from "../../../model/error-message.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { frameBytesMax, type TransportError, type TransportHandlers } from "../../../ports/transport.ts";
@@ -79,7 +80,7 @@ export class ServerSession {
       try {
         this.#answer(message.id, await this.#ports.handlers.call(this.#peer, name, payload));
       } catch (error) {
-        this.#refuse(message.id, error instanceof Error ? error.message : String(error));
+        this.#refuse(message.id, errorMessage(error));
       } finally {
         this.#calls -= 1;
       }

@@ -1,6 +1,7 @@
 import { constants } from "node:os";
 import { isErrno } from "../../../linux/files.ts";
 import { hasErrno } from "../../../linux/libc.ts";
+import { errorMessage } from "../../../model/error-message.ts";
 
 class PlacedError extends Error {
   override readonly name = "PlacedError";
@@ -20,6 +21,6 @@ export function failureAt(way: readonly string[], error: unknown): Error {
 function reasonOf(error: unknown): string {
   const { ENOSPC, EDQUOT, EOPNOTSUPP } = constants.errno;
   if (hasErrno(error, ENOSPC, EDQUOT) || isErrno(error, "ENOSPC", "EDQUOT")) return "the disk is full";
-  const message = error instanceof Error ? error.message : String(error);
+  const message = errorMessage(error);
   return hasErrno(error, EOPNOTSUPP) ? `the file system cannot hold this (${message})` : message;
 }

@@ -11,6 +11,7 @@ import { constants } from "node:os";
 import { isErrno } from "../../../linux/files.ts";
 import { TreeCalls } from "../../../linux/tree-calls.ts";
 import { jsonLine } from "../json-lines.ts";
+import { errorMessage } from "../../../model/error-message.ts";
 import { FileCalls } from "./file-calls.ts";
 import { RecordReader, RecordWriter } from "./records.ts";
 import { TreeReceiver } from "./tree-receiver.ts";
@@ -33,7 +34,7 @@ export function moveMain([direction, root]: readonly string[]): number {
     (direction === "send" ? send : receive)(ports, openSync("/", "r"));
     return 0;
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = errorMessage(error);
     writeSync(
       2,
       jsonLine({ failure: isErrno(error, "ENOENT") ? "this machine has no such volume" : reason }),

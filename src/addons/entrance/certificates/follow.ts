@@ -1,7 +1,8 @@
 /** What each feeder serves, from the store. Without a majority a member's copy will do, and what was served stays. */
-import { setTimeout as sleep } from "node:timers/promises";
+import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/watch-fleet.ts";
 import type { StoreFault } from "../../../model/entrance/status.ts";
+import { errorMessage } from "../../../model/error-message.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import { storeName, type StoreKey } from "../../../model/store.ts";
 import type { Running } from "../../shipped.ts";
@@ -74,6 +75,6 @@ function withoutMajority(store: StoreKey): StoreFault {
 function unreadable(store: StoreKey, error: unknown): StoreFault {
   const code = error instanceof ProblemError ? error.problem.code : "unreachable";
   if (code === "no-quorum" || code === "no-steward") return withoutMajority(store);
-  const why = error instanceof Error ? error.message : String(error);
+  const why = errorMessage(error);
   return { code, message: `the store ${storeName(store)} cannot be read: ${why}` };
 }

@@ -1,7 +1,8 @@
 /** The feeder that holds the lock carries out what decide.ts says, several names at a time. The store has all that a successor needs. */
-import { setTimeout as sleep } from "node:timers/promises";
 import { withLock, type HeldLock } from "../../../client/locks/with-lock.ts";
+import { sleep } from "../../../client/sleep.ts";
 import { httpsPort } from "../../../model/entrance/site.ts";
+import { errorMessage } from "../../../model/error-message.ts";
 import { storeBytesMax, storeKeysMax, storeName } from "../../../model/store.ts";
 import type { Running } from "../../shipped.ts";
 import { Authority, AuthorityError } from "./authority.ts";
@@ -38,7 +39,7 @@ type Job = keyof typeof places;
 /** Runs until the signal aborts. The notes that it writes reach every feeder by `followCertificates`. */
 export async function keepCertificates(running: Running, keeping: Keeping): Promise<void> {
   const { client, self, signal, say } = running;
-  for (let said = ""; !signal.aborted; await pause(2_000, signal)) {
+  for (let said = ""; !signal.aborted; await sleep(2_000, signal)) {
     try {
       await withLock(client.stores, { store: self, lock: orderLock }, { signal }, async (held) => {
         said = "";
@@ -46,9 +47,9 @@ export async function keepCertificates(running: Running, keeping: Keeping): Prom
         await keepWhileHeld(running, keeping, held).finally(() => keeping.onOrdering?.(false));
       });
     } catch (error) {
-      if (!signal.aborted && said !== wordsOf(error))
-        say(`orders no certificates for now: ${wordsOf(error)}`);
-      said = wordsOf(error);
+      if (!signal.aborted && said !== errorMessage(error))
+        say(`orders no certificates for now: ${errorMessage(error)}`);
+      said = errorMessage(error);
     }
   }
 }
@@ -64,14 +65,14 @@ async function keepWhileHeld(running: Running, keeping: Keeping, lock: HeldLock)
   if (mirror.get("account") === undefined) {
     await mirror.put("account", account, held);
     // Until the proxies have the thumbprint, a look would take them for strangers and say so.
-    await pause(refreshMs, held.signal);
+    await sleep(refreshMs, held.signal);
   }
   say(`orders the certificates, from ${settings.authority}`);
   const authority = new Authority(settings, account.key, held.signal);
   const ordering = { settings, authority, mirror, dns: new Dns(settings.resolver), held, say };
   const keeper = new Keeper(ordering, running, thumbprintOf(account.key), keeping.proofPort ?? 80);
   try {
-    for (let freshMs = -Infinity; !held.signal.aborted; await pause(tickMs, held.signal)) {
+    for (let freshMs = -Infinity; !held.signal.aborted; await sleep(tickMs, held.signal)) {
       if (performance.now() - freshMs >= refreshMs) {
         await keeper.refresh();
         // The store was deleted or restored: the proxies answer with another thumbprint.
@@ -153,7 +154,7 @@ class Keeper {
       this.#isRefused = false;
     } catch (error) {
       if (!this.#isRefused && !this.#ordering.held.signal.aborted)
-        this.#ordering.say(`the store takes no write: ${wordsOf(error)}`);
+        this.#ordering.say(`the store takes no write: ${errorMessage(error)}`);
       this.#isRefused = true;
     }
   }
@@ -261,8 +262,8 @@ class Keeper {
     if (held.signal.aborted || (askedMs === undefined && Date.now() < (this.#pause?.untilMs ?? 0))) return;
     const waitMs = Math.max(askedMs ?? 0, Math.min(2_000 * 2 ** this.#pausesInRow, 300_000));
     this.#pausesInRow += 1;
-    this.#pause = { untilMs: Date.now() + waitMs, why: wordsOf(error), next: refusal?.next };
-    say(`${wordsOf(error)}; next try in ${Math.ceil(waitMs / 1_000)} s`);
+    this.#pause = { untilMs: Date.now() + waitMs, why: errorMessage(error), next: refusal?.next };
+    say(`${errorMessage(error)}; next try in ${Math.ceil(waitMs / 1_000)} s`);
     if (askedMs !== undefined) await this.#notePace().catch(() => {});
   }
 
@@ -310,7 +311,3 @@ class Keeper {
     await mirror.put("notes", { byHost }, held);
   }
 }
-
-const pause = (ms: number, signal: AbortSignal): Promise<void> =>
-  sleep(ms, undefined, { signal }).catch(() => {});
-const wordsOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));

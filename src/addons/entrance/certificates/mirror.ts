@@ -1,5 +1,5 @@
 /** A copy of the store's values about certificates. Reads and writes take turns, so a listing never undoes a later write. */
-import { setTimeout as sleep } from "node:timers/promises";
+import { sleep } from "../../../client/sleep.ts";
 import type { StoreClient } from "../../../client/store-client.ts";
 import type { Holding } from "../../../model/lock.ts";
 import { ProblemError } from "../../../model/problem.ts";

@@ -3,7 +3,7 @@
  * further step follows from the order's status at the authority. So a successor just calls this again.
  */
 import { generateKeyPairSync } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setTimeout as delay } from "node:timers/promises";
 import type { Client, Order } from "acme-client";
 import type { Holding } from "../../../model/lock.ts";
 import { AuthorityError, loadAcme, type Authority } from "./authority.ts";
@@ -195,7 +195,7 @@ async function complete(
     }
     if ((waitMs ?? 0) > turnMs)
       throw new AuthorityError("the authority is at work on the order", 429, "", waitMs);
-    await sleep(Math.max(pauseMs, waitMs ?? 0), undefined, { signal: ordering.held.signal });
+    await delay(Math.max(pauseMs, waitMs ?? 0), undefined, { signal: ordering.held.signal });
   }
   throw lag?.status === 404 ? lag : new Error("the authority is at work on the order");
 }

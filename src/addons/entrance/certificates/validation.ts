@@ -1,5 +1,5 @@
 /** The validation of one name: by HTTP-01, which the proxies answer, or by DNS-01, whose TXT record the hook sets. */
-import { setTimeout as sleep } from "node:timers/promises";
+import { setTimeout as delay } from "node:timers/promises";
 import type { Authorization, Client, Order } from "acme-client";
 import { AuthorityError, problemOf } from "./authority.ts";
 import type { Dns } from "./dns.ts";
@@ -92,7 +92,7 @@ async function setRecord(
           ...(Date.now() - placedAtMs > propagationMs ? { challenge: "dns-01" } : {}),
         },
       );
-    await sleep(2_000, undefined, { signal: held.signal });
+    await delay(2_000, undefined, { signal: held.signal });
   }
 }
 

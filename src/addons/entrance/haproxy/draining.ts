@@ -2,7 +2,7 @@
  * The requests that are under way to a replica when it leaves service. A busy program may not have accepted their connections yet,
  * and its stop would reset them. So the stop waits until the proxy has no session with the replica.
  */
-import { setTimeout as sleep } from "node:timers/promises";
+import { sleep } from "../../../client/sleep.ts";
 import type { ServerState } from "./master.ts";
 
 /** A WebSocket ends only at the stop. Well below `tookMs`, within which the change has to come into force too. */

@@ -1,7 +1,8 @@
 /** Brings HAProxy to what is wanted: by its socket where that will do, and else by a reload. */
 import { readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
+import { sleep } from "../../../client/sleep.ts";
 import type { FeederStatus } from "../../../model/entrance/status.ts";
+import { errorMessage } from "../../../model/error-message.ts";
 import type { Backend, Certificate, Wanted } from "../wanted.ts";
 import { fileNames, replacedKey } from "./configuration.ts";
 import { Draining } from "./draining.ts";
@@ -27,8 +28,6 @@ const retryMs = 10_000;
 const refusedMs = 300_000;
 /** What fits into the buffer of a command. */
 const payloadMax = 15_000;
-
-export const wordsOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
 
 /** Nobody reads half a file, or anybody's but the proxy's user. */
 export function writeWhole(directory: string, name: string, text: string): void {
@@ -89,7 +88,7 @@ export class Driver {
       return isInForce;
     } catch (error) {
       this.servers = [];
-      this.fault = { kind: "silent", message: `HAProxy takes no changes: ${wordsOf(error)}` };
+      this.fault = { kind: "silent", message: `HAProxy takes no changes: ${errorMessage(error)}` };
       return false;
     }
   }

@@ -2,7 +2,7 @@
  * One watch of the fleet for all pages, and none while no page is open. A page gets the whole fleet first, and then what changes.
  * While no agent answers, pages are told that and nothing else: what is remembered here must not speak for a dead one.
  */
-import { setTimeout as pause } from "node:timers/promises";
+import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/watch-fleet.ts";
 import type { Problem } from "../../../model/problem.ts";
 import type { SelfView } from "../../../model/rights/caller.ts";
@@ -83,7 +83,7 @@ class Watching {
           () => {},
         );
       }
-      await pause(retryMs, undefined, { signal }).catch(() => {});
+      await sleep(retryMs, signal);
     }
   }
 

@@ -1,6 +1,7 @@
 /** What of the fleet the pages of one server get at. Within that, the agent holds them to the caller's role. */
 import * as v from "valibot";
 import { AgentUnreachable } from "../../../client/failures.ts";
+import { errorMessage } from "../../../model/error-message.ts";
 import { ProblemError, type Problem } from "../../../model/problem.ts";
 import type { Asking } from "../asking.ts";
 import type { Named } from "../page-messages.ts";
@@ -44,7 +45,7 @@ export function problemFor(
   error: unknown,
 ): Problem {
   if (!(error instanceof ProblemError || error instanceof AgentUnreachable))
-    return { code: "internal", message: error instanceof Error ? error.message : String(error) };
+    return { code: "internal", message: errorMessage(error) };
   const problem = explained(error.problem);
   return problem.next === undefined ? problem : { ...problem, next: aimed(problem.next) };
 }

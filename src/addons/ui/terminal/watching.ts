@@ -1,5 +1,5 @@
 /** Keeps a picture of the fleet up to date, for the screen and for lines. */
-import { setTimeout as pause } from "node:timers/promises";
+import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/watch-fleet.ts";
 import type { SelfView } from "../../../model/rights/caller.ts";
 import type { WatchKind } from "../../../model/watch.ts";
@@ -107,7 +107,7 @@ export class Watching {
     while (!signal.aborted) {
       if (this.#silence === undefined)
         this.#picture.take({ network: await this.#subject.client.network("fleet").catch(() => undefined) });
-      await pause(networkEveryMs, undefined, { signal }).catch(() => {});
+      await sleep(networkEveryMs, signal);
     }
   }
 }

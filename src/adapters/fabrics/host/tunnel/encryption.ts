@@ -2,6 +2,7 @@
  * WireGuard beneath the tunnel, as far as this machine has it. A peer is sent to by it once both have each other's key
  * and an answer came back that way, so a fleet goes over to it one machine after the other, and no packet is lost.
  */
+import { errorMessage } from "../../../../model/error-message.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import type { OverlayPeer, OverlayPlace } from "../../../../ports/overlay.ts";
@@ -78,7 +79,7 @@ export class Encryption {
       this.#index = index;
       return isNew;
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error);
+      const reason = errorMessage(error);
       if (reason !== this.#reason)
         this.#log.info("the network between machines is not encrypted", { reason });
       this.#reason = reason;

@@ -20,6 +20,7 @@ import {
   writeFile,
 } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { errorMessage } from "../../../../model/error-message.ts";
 import type { Image } from "../../../../model/images/image.ts";
 import { ownImage } from "../../../../model/images/own-image.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
@@ -62,7 +63,7 @@ export class OwnImage {
     const got = this.#turn.then(() => this.#get());
     this.#turn = got.catch(() => undefined);
     return got.catch((cause: unknown) => {
-      const detail = cause instanceof Error ? cause.message : String(cause);
+      const detail = errorMessage(cause);
       throw new ImageError(`${ownImage} cannot be made: ${detail}`, { code: "failed", detail }, { cause });
     });
   }

@@ -8,6 +8,7 @@
  */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { runProgram } from "../../../../linux/run-program.ts";
+import { errorMessage } from "../../../../model/error-message.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import { sendSignal, SIGKILL } from "../processes.ts";
 import { cgroupProcesses, readCgroupTree, removeNodeCgroup, type CgroupTree } from "./cgroups.ts";
@@ -46,7 +47,7 @@ export async function openGroupPlace(
   try {
     return await openScope(options);
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = errorMessage(error);
     log.warn("systemd gives no scope for control groups; they are beside its own", { group, reason });
     return place;
   }

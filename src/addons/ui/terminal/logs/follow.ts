@@ -1,6 +1,6 @@
 /** Reads a log for as long as its page is open. */
-import { setTimeout as pause } from "node:timers/promises";
 import type { MusterClient } from "../../../../client/muster-client.ts";
+import { sleep } from "../../../../client/sleep.ts";
 import { failureWords } from "../failure-words.ts";
 import type { LogSource } from "../state.ts";
 import { entryOf, logLinesMax, type LogEntry } from "./log.ts";
@@ -59,6 +59,6 @@ export async function followLog(
     } finally {
       clearTimeout(timer);
     }
-    await pause(retryMs, undefined, { signal }).catch(() => {});
+    await sleep(retryMs, signal);
   }
 }

@@ -1,0 +1,15 @@
+/** `T` with every property that may be undefined made optional instead, as `exactOptionalPropertyTypes` requires. */
+export type WithoutUndefined<T> = {
+  [Key in keyof T as undefined extends T[Key] ? never : Key]: T[Key];
+} & {
+  [Key in keyof T as undefined extends T[Key] ? Key : never]?: Exclude<T[Key], undefined>;
+};
+
+/** Returns a shallow copy without the properties whose value is undefined. The other keys keep their order. */
+export function omitUndefined<const T extends Readonly<Record<string, unknown>>>(
+  fields: T,
+): WithoutUndefined<T> {
+  return Object.fromEntries(
+    Object.entries(fields).filter(([, value]) => value !== undefined),
+  ) as WithoutUndefined<T>;
+}
