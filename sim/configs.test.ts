@@ -7,7 +7,7 @@ import type { ContainerTemplate } from "../src/model/spec.ts";
 import { singleContainer } from "../src/model/template.ts";
 import type { Agent } from "../src/node/agent.ts";
 import { logDefaults } from "../src/node/log-options.ts";
-import { lookEveryMs } from "../src/node/requests/configs/copy-watch.ts";
+import { lookEveryMs } from "../src/node/configs/copy-watch.ts";
 import { seeds } from "../test/rounds.ts";
 import { lanLink, World } from "./world/world.ts";
 

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { lanLink, World, type Doubles } from "../sim/world/world.ts";
 import { waitingProgram, type MemoryProgram } from "../src/adapters/runtimes/memory-machine.ts";
 import { createApi, type Api, type ApiOptions } from "../src/server/server.ts";
-import { runAgainst, type Ran } from "../src/cli/cli-bench.ts";
+import { runAgainst, type Ran } from "../src/cli/testing/cli-harness.ts";
 import { defined } from "../src/model/assert.ts";
 import type { Agent } from "../src/node/agent.ts";
 import { logDefaults } from "../src/node/log-options.ts";

@@ -206,15 +206,15 @@ test("an add-on imports nothing of the agent, and a small one has 900 lines at m
 });
 
 test("applying knows no command line, and nothing of the agent", () => {
-  const room = code.filter((path) => path.startsWith("src/applying/"));
-  const imports = room.flatMap((path) =>
+  const files = code.filter((path) => path.startsWith("src/applying/"));
+  const imports = files.flatMap((path) =>
     importsOf(path)
       .filter((target) => /^src\/(cli|server|node)\//.test(target))
       .map((target) => `${path} imports ${target}`),
   );
   const ofCommandLine =
     /\b(process|console|Bun\.(stdin|stdout|stderr|env|argv))\b[.[]|commander|[ "`]--[a-z]/;
-  expect([...imports, ...linesWith(room, ofCommandLine)]).toEqual([]);
+  expect([...imports, ...linesWith(files, ofCommandLine)]).toEqual([]);
 });
 
 test("the picture of a fleet needs no package and no runtime, so that a browser can have it", () => {
@@ -223,10 +223,10 @@ test("the picture of a fleet needs no package and no runtime, so that a browser 
   expect(linesWith([...needed], /^(import|\}).* from "[^.]|^[^*/]*\b(Bun|Buffer|process)\.\w/)).toEqual([]);
 });
 
-test("a room of src/node imports only the rooms that ARCHITECTURE.md lists before it", () => {
+test("a module of src/node imports only the modules that ARCHITECTURE.md lists before it", () => {
   const [, listed = ""] = /^ {2}node\/.*\n((?: {4}.*\n)+)/m.exec(textOf("ARCHITECTURE.md")) ?? [];
-  const rooms = [...listed.matchAll(/^ {4}(\w+)\//gm)].map(([, name]) => name);
-  const rankOf = (path: string): number => rooms.indexOf(/^src\/node\/(\w+)\//.exec(path)?.[1]);
+  const modules = [...listed.matchAll(/^ {4}(\w+)\//gm)].map(([, name]) => name);
+  const rankOf = (path: string): number => modules.indexOf(/^src\/node\/(\w+)\//.exec(path)?.[1]);
   const breaches = code
     .filter((path) => rankOf(path) >= 0 && !isTest(path))
     .flatMap((path) =>
@@ -234,7 +234,7 @@ test("a room of src/node imports only the rooms that ARCHITECTURE.md lists befor
         .filter((target) => rankOf(target) > rankOf(path))
         .map((target) => `${path} imports ${target}`),
     );
-  expect(rooms).toContain("requests");
+  expect(modules).toContain("requests");
   expect(breaches).toEqual([]);
 });
 
@@ -280,6 +280,10 @@ test("errorMessage and sleep have no copies", () => {
     "src/client/sleep.ts",
     "src/model/error-message.ts",
   ]);
+});
+
+test("the program imports nothing from a testing/ folder", () => {
+  expect(importChains(/^src\/main\.ts$/, /\/testing\//)).toEqual([]);
 });
 
 test("one file opens libraries", () => {
@@ -404,7 +408,7 @@ test("files that documents name exist", () => {
   expect(breaches).toEqual([]);
 });
 
-test("the tree in ARCHITECTURE.md names every room, and no other", () => {
+test("the tree in ARCHITECTURE.md names every module, and no other", () => {
   const [, tree = ""] = /^src\/\n([\s\S]*?)^```/m.exec(textOf("ARCHITECTURE.md")) ?? [];
   let layer = "";
   const named = [...tree.matchAll(/^( {2,4})(\w+)\//gm)].map(([, indent, name = ""]) => {
@@ -412,10 +416,10 @@ test("the tree in ARCHITECTURE.md names every room, and no other", () => {
     return indent === "  " ? name : `${layer}/${name}`;
   });
   const folders = code.filter((path) => path.startsWith("src/")).map((path) => path.split("/").slice(1, -1));
-  const rooms = folders
+  const modules = folders
     .filter(([top = ""]) => ["core", "node"].includes(top))
     .map((parts) => parts.slice(0, 2).join("/"));
-  const there = new Set([...folders.map(([top = ""]) => top), ...rooms].filter((name) => name !== ""));
+  const there = new Set([...folders.map(([top = ""]) => top), ...modules].filter((name) => name !== ""));
   expect(named.toSorted()).toEqual([...there].toSorted());
 });
 
@@ -441,7 +445,9 @@ test("every package is used, and what only tests use is not shipped", () => {
   } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
   const isImported = (name: string, paths: readonly string[]): boolean =>
     paths.some((path) => new RegExp(`["']${name}(["'/])`).test(textOf(path)));
-  const shipped = code.filter((path) => path.startsWith("src/") && !isTest(path));
+  const shipped = code.filter(
+    (path) => path.startsWith("src/") && !isTest(path) && !path.includes("/testing/"),
+  );
   expect(Object.keys(manifest.dependencies).filter((name) => !isImported(name, shipped))).toEqual([]);
   const versions = [...Object.values(manifest.dependencies), ...Object.values(manifest.devDependencies)];
   expect(versions.filter((version) => !/^\d+\.\d+\.\d+$/.test(String(version)))).toEqual([]);

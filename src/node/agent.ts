@@ -1,5 +1,5 @@
 /**
- * One node's life: how its rooms start and end, and how news of one room reaches the others.
+ * One node's life: how its modules start and end, and how news of one module reaches the others.
  * Everything outside comes in through ports; the simulator runs this very class.
  */
 import { renewOwnImages } from "./promises/own-image.ts";
@@ -16,7 +16,7 @@ import { goDown, type Descent } from "./requests/leaving.ts";
 import type { Requests } from "./requests/requests.ts";
 import { followingChannel } from "./following/following.ts";
 import type { NodeApi } from "./node-api.ts";
-import { Rooms } from "./rooms.ts";
+import { Modules } from "./modules.ts";
 import type { AgentOptions } from "./options.ts";
 import type { AgentPorts } from "./agent-ports.ts";
 import { readableRecords } from "./turn/stored-records.ts";
@@ -31,19 +31,19 @@ export class Agent implements NodeApi {
   readonly containers: Requests["containers"];
   readonly network: Requests["network"];
   readonly volumes: Requests["volumes"];
-  readonly moves: Rooms["moving"]["requests"];
+  readonly moves: Modules["moving"]["requests"];
   readonly quotas: Requests["quotas"];
-  readonly configs: Requests["configs"];
-  readonly images: Rooms["images"];
-  readonly namespaces: Rooms["namespaces"];
-  readonly access: Rooms["access"];
-  readonly stores: Rooms["stores"];
+  readonly configs: Modules["configs"]["requests"];
+  readonly images: Modules["images"];
+  readonly namespaces: Modules["namespaces"];
+  readonly access: Modules["access"];
+  readonly stores: Modules["stores"];
   readonly programs: NodeApi["programs"];
   readonly problems: NodeApi["problems"];
   readonly gauges: NodeApi["gauges"];
-  readonly following: Rooms["following"];
-  readonly watch: Rooms["watching"];
-  readonly #rooms: Rooms;
+  readonly following: Modules["following"];
+  readonly watch: Modules["watching"];
+  readonly #modules: Modules;
   readonly #ports: AgentPorts;
   readonly #options: AgentOptions;
   #isFleetDirty = false;
@@ -51,67 +51,67 @@ export class Agent implements NodeApi {
   readonly #ended = Promise.withResolvers<void>();
 
   constructor(ports: AgentPorts, options: AgentOptions) {
-    const rooms = new Rooms(ports, options, {
+    const modules = new Modules(ports, options, {
       conditionChanged: () => this.#conditionChanged(),
       bookChanged: () => this.#bookChanged(),
       fleetMoved: () => this.#fleetMoved(),
       isCopy: (original) => void this.#endAsCopy(original),
       down: async (how) => this.#down(how),
     });
-    this.#rooms = rooms;
-    this.#ports = rooms.ports;
+    this.#modules = modules;
+    this.#ports = modules.ports;
     this.#options = options;
-    this.deployments = rooms.requests.deployments;
-    this.fleet = rooms.requests.fleet;
-    this.containers = rooms.requests.containers;
-    this.network = rooms.requests.network;
-    this.volumes = rooms.requests.volumes;
-    this.moves = rooms.moving.requests;
-    this.quotas = rooms.requests.quotas;
-    this.configs = rooms.requests.configs;
-    this.images = rooms.images;
-    this.namespaces = rooms.namespaces;
-    this.access = rooms.access;
-    this.stores = rooms.stores;
-    this.programs = rooms.book.sockets;
-    this.problems = rooms.book.problems;
-    this.gauges = rooms.meters.programs;
-    this.following = rooms.following;
-    this.watch = rooms.watching;
+    this.deployments = modules.requests.deployments;
+    this.fleet = modules.requests.fleet;
+    this.containers = modules.requests.containers;
+    this.network = modules.requests.network;
+    this.volumes = modules.requests.volumes;
+    this.moves = modules.moving.requests;
+    this.quotas = modules.requests.quotas;
+    this.configs = modules.configs.requests;
+    this.images = modules.images;
+    this.namespaces = modules.namespaces;
+    this.access = modules.access;
+    this.stores = modules.stores;
+    this.programs = modules.book.sockets;
+    this.problems = modules.book.problems;
+    this.gauges = modules.meters.programs;
+    this.following = modules.following;
+    this.watch = modules.watching;
   }
 
   /** Reads what is on disk, takes up what runs, and joins the fleet. */
   async start(): Promise<void> {
-    const rooms = this.#rooms;
-    rooms.membership.listen((event) => this.#fleetEvent(event));
+    const modules = this.#modules;
+    modules.membership.listen((event) => this.#fleetEvent(event));
     this.#ports.keyring.listen(() => this.#keysChanged());
-    await rooms.directory.start();
+    await modules.directory.start();
     await this.namespaces.start();
     await this.access.start();
-    await rooms.quotas.start();
+    await modules.quotas.start();
     this.images.start();
-    await rooms.network?.start();
-    await rooms.moving.start();
-    await rooms.book.start();
-    await renewOwnImages(rooms.book, this.#ports.images);
-    await rooms.groups.load();
-    await rooms.condition.start();
+    await modules.network?.start();
+    await modules.moving.start();
+    await modules.book.start();
+    await renewOwnImages(modules.book, this.#ports.images);
+    await modules.groups.load();
+    await modules.condition.start();
     const handlers: TransportHandlers = {
-      datagram: (from, payload) => rooms.membership.receiveDatagram(from, payload),
+      datagram: (from, payload) => modules.membership.receiveDatagram(from, payload),
       post: (from, channel, payload) => this.#receivePost(from, channel, payload),
-      call: async (from, method, payload) => rooms.peers.receive(from, method, payload),
-      open: (from, method, header, stream) => rooms.peers.receiveStream(from, method, header, stream),
+      call: async (from, method, payload) => modules.peers.receive(from, method, payload),
+      open: (from, method, header, stream) => modules.peers.receiveStream(from, method, header, stream),
     };
-    await rooms.transport.start(rooms.membership.outdated.turnAway(handlers, pushPullMethod));
-    rooms.membership.start();
+    await modules.transport.start(modules.membership.outdated.turnAway(handlers, pushPullMethod));
+    modules.membership.start();
     this.#keysChanged();
     const cached = await readableRecords(this.#ports, "members", memberRecordSchema);
-    await rooms.membership.resume([...cached.values()], this.#options.seeds, this.#options.joinAt);
-    rooms.network?.open();
+    await modules.membership.resume([...cached.values()], this.#options.seeds, this.#options.joinAt);
+    modules.network?.open();
     this.#fleetChanged();
-    rooms.recovery.start();
-    rooms.enteredVolumes.start();
-    rooms.moving.open();
+    modules.recovery.start();
+    modules.enteredVolumes.start();
+    modules.moving.open();
     this.containers.past.start();
     this.containers.outputSweep.start();
   }
@@ -119,28 +119,28 @@ export class Agent implements NodeApi {
   /** The agent ends; containers go on. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
-    const rooms = this.#rooms;
+    const modules = this.#modules;
     this.#isClosed = true;
-    rooms.watching.close();
-    rooms.metaGossip.close();
+    modules.watching.close();
+    modules.metaGossip.close();
     this.fleet.close();
     this.containers.past.close();
     this.containers.outputSweep.close();
-    const networkClosed = rooms.network?.close();
-    rooms.condition.close();
-    for (const part of [rooms.recovery, rooms.enteredVolumes, rooms.moving, rooms.following]) part.close();
-    rooms.groups.close();
-    rooms.requests.mail.close();
-    rooms.requests.copyWatch.close();
-    rooms.requests.configDelivery.close();
+    const networkClosed = modules.network?.close();
+    modules.condition.close();
+    for (const part of [modules.recovery, modules.enteredVolumes, modules.moving, modules.following])
+      part.close();
+    modules.groups.close();
+    modules.requests.mail.close();
+    modules.configs.close();
     this.namespaces.close();
     this.access.close();
-    rooms.quotas.close();
-    rooms.directory.close();
-    rooms.book.close();
-    rooms.membership.close();
-    await rooms.turn.close();
-    await rooms.transport.close();
+    modules.quotas.close();
+    modules.directory.close();
+    modules.book.close();
+    modules.membership.close();
+    await modules.turn.close();
+    await modules.transport.close();
     await this.#ports.guard.close();
     await this.#ports.runtime.close();
     await this.#ports.nameServer?.close();
@@ -157,7 +157,7 @@ export class Agent implements NodeApi {
 
   /** Other members that are alive, for those who join. */
   livePeers(): readonly PeerAddress[] {
-    return this.#rooms.membership
+    return this.#modules.membership
       .members()
       .filter(({ id, status }) => status === "alive" && id !== this.#options.id)
       .slice(0, seedsMax)
@@ -166,16 +166,16 @@ export class Agent implements NodeApi {
 
   /** The cohorts that this node is a member of. */
   cohorts(): readonly Group[] {
-    return this.#rooms.groups.all();
+    return this.#modules.groups.all();
   }
 
   /** What this node has promised and what it has. */
   bookSummary(): BookSummary {
-    return this.#rooms.book.summary();
+    return this.#modules.book.summary();
   }
 
   async #down(how: Descent): Promise<void> {
-    const { book, condition, following, groups, membership, network, peers } = this.#rooms;
+    const { book, condition, following, groups, membership, network, peers } = this.#modules;
     const all = { ...this.#ports, book, condition, following, groups, membership, network, peers };
     await goDown(all, this.#options.name, how);
     await this.close();
@@ -183,7 +183,7 @@ export class Agent implements NodeApi {
 
   /** Says nothing more in the original's name, then stops what it has started as its double. */
   async #endAsCopy(original: Address): Promise<void> {
-    const { book, groups, membership, network, transport } = this.#rooms;
+    const { book, groups, membership, network, transport } = this.#modules;
     if (this.#isClosed) return;
     this.#ports.disown(original);
     // The answer to the one that asked goes first.
@@ -199,18 +199,18 @@ export class Agent implements NodeApi {
   #keysChanged(): void {
     const { keyring } = this.#ports;
     if (keyring.forgotten.length === 0) return;
-    this.#rooms.membership.shutOut(keyring.forgotten.map(({ id }) => id));
-    this.#rooms.metaGossip.keysAre(keyring.mark);
+    this.#modules.membership.shutOut(keyring.forgotten.map(({ id }) => id));
+    this.#modules.metaGossip.keysAre(keyring.mark);
     this.#fleetChanged();
   }
 
   #conditionChanged(): void {
-    this.#rooms.metaGossip.conditionIs(this.#rooms.condition.told);
+    this.#modules.metaGossip.conditionIs(this.#modules.condition.told);
     this.#fleetChanged();
   }
 
   #receivePost(from: NodeId, channel: string, payload: Uint8Array): void {
-    const { directory, following, requests, turn } = this.#rooms;
+    const { directory, following, requests, turn } = this.#modules;
     if (turn.isFull) return;
     try {
       if (requests.mail.receive(from, channel, payload)) return;
@@ -222,13 +222,13 @@ export class Agent implements NodeApi {
   }
 
   #bookChanged(): void {
-    this.#rooms.metaGossip.changed();
-    this.#rooms.network?.bookChanged();
-    this.#rooms.moving.fence.bookChanged();
+    this.#modules.metaGossip.changed();
+    this.#modules.network?.bookChanged();
+    this.#modules.moving.fence.bookChanged();
   }
 
   #fleetEvent(event: MembershipEvent): void {
-    if (event.kind === "self-elsewhere") void this.#rooms.twins.ask(event.addresses);
+    if (event.kind === "self-elsewhere") void this.#modules.twins.ask(event.addresses);
     if (
       event.kind === "self-elsewhere" ||
       event.kind === "message-rejected" ||
@@ -236,7 +236,7 @@ export class Agent implements NodeApi {
       event.kind === "self-left"
     )
       return;
-    this.#rooms.network?.fleetEvent(event);
+    this.#modules.network?.fleetEvent(event);
     this.#fleetMoved();
   }
 
@@ -250,8 +250,8 @@ export class Agent implements NodeApi {
   }
 
   #fleetChanged(): void {
-    const { directory, following, groups, metaGossip, recovery, requests } = this.#rooms;
-    const snapshot = this.#rooms.fleetSnapshot();
+    const { directory, following, groups, metaGossip, recovery, requests } = this.#modules;
+    const snapshot = this.#modules.fleetSnapshot();
     requests.mail.fleetChanged();
     const isOfWork = groups.news.isOfWork(snapshot);
     this.watch.fleetChanged(isOfWork);

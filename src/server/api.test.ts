@@ -9,7 +9,7 @@ import { AgentUnreachable } from "../client/failures.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { waitUntilWhole } from "../client/waiting/wait.ts";
 import { accessToken } from "./access-token.ts";
-import { AnswerCheck } from "./answer-check.ts";
+import { AnswerCheck } from "./testing/response-harness.ts";
 import { createApi } from "./server.ts";
 import { containerResourcesDefault, singleContainer } from "../model/template.ts";
 

@@ -4,7 +4,7 @@ import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
 import { singleContainer } from "../model/template.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { waitUntilWhole } from "../client/waiting/wait.ts";
-import { AnswerCheck, operationOf, schemaFaults } from "./answer-check.ts";
+import { AnswerCheck, operationOf, schemaFaults } from "./testing/response-harness.ts";
 import { convertAll } from "./json-schema.ts";
 import type { ApiDocument } from "./openapi.ts";
 import { endpoints } from "./routes.ts";

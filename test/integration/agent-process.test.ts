@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { DeploymentSpec } from "../../src/model/spec.ts";
 import { singleContainer } from "../../src/model/template.ts";
-import { AnswerCheck, operationOf, schemaFaults } from "../../src/server/answer-check.ts";
+import { AnswerCheck, operationOf, schemaFaults } from "../../src/server/testing/response-harness.ts";
 import type { ApiDocument } from "../../src/server/openapi.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
 import { waitFor } from "../wait-for.ts";

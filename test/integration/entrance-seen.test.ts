@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { createServer, type AddressInfo } from "node:net";
 import { connectTcp } from "../../src/adapters/system/tcp-connection.ts";
 import { createApi } from "../../src/server/server.ts";
-import { runAgainst } from "../../src/cli/cli-bench.ts";
+import { runAgainst } from "../../src/cli/testing/cli-harness.ts";
 import { Feeders } from "../../src/client/entrance/feeders.ts";
 import { readEntrance } from "../../src/client/entrance/reading.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";

@@ -1,5 +1,5 @@
 import { afterAll, expect, test } from "bun:test";
-import { runAgainst } from "../../src/cli/cli-bench.ts";
+import { runAgainst } from "../../src/cli/testing/cli-harness.ts";
 import { createMemoryNode } from "../memory-node.ts";
 import { offersOf } from "./offers.ts";
 import { fileOf, nameOf, readList, releases } from "./releases.ts";

@@ -10,7 +10,7 @@ import type { Shipped } from "../../addons/shipped.ts";
 import { shippedPrograms } from "../../addons/table.ts";
 import { tasks } from "../../addons/tasks/tasks.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import { runAgainst } from "../cli-bench.ts";
+import { runAgainst } from "../testing/cli-harness.ts";
 import { additionOf } from "./added.ts";
 
 let node: MemoryNode;

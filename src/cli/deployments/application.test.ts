@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { withoutReadiness } from "../../../test/without-readiness.ts";
-import { runAgainst, type Ran } from "../cli-bench.ts";
+import { runAgainst, type Ran } from "../testing/cli-harness.ts";
 
 let node: MemoryNode;
 

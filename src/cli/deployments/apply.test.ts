@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { defined } from "../../model/assert.ts";
-import { runAgainst, type Ran } from "../cli-bench.ts";
+import { runAgainst, type Ran } from "../testing/cli-harness.ts";
 
 const file = ["a", "b", "c", "d"].map((name) => `name: ${name}\nimage: web\n`).join("---\n");
 let node: MemoryNode;

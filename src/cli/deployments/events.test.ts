@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { createApi } from "../../server/server.ts";
-import { runAgainst } from "../cli-bench.ts";
+import { runAgainst } from "../testing/cli-harness.ts";
 
 const linesOf = (text: string): string[] => text.split("\n").filter((line) => line !== "");
 

@@ -5,7 +5,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
-import { runAgainst, type Ran } from "../cli-bench.ts";
+import { runAgainst, type Ran } from "../testing/cli-harness.ts";
 
 let node: MemoryNode;
 let folder: string;

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
-import { runAgainst, type Ran } from "../cli-bench.ts";
+import { runAgainst, type Ran } from "../testing/cli-harness.ts";
 
 let node: MemoryNode;
 let directory: string;

@@ -4,7 +4,7 @@ import { join, relative } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { formatSize } from "./image-words.ts";
-import { runAgainst } from "../cli-bench.ts";
+import { runAgainst } from "../testing/cli-harness.ts";
 import { runCli } from "../run-cli.ts";
 
 const images = ["web:1", "db:2", "old:3", "a:1", "registry.example/team/web:1"];

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { join } from "node:path";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
-import { runAgainst } from "../cli-bench.ts";
+import { runAgainst } from "../testing/cli-harness.ts";
 
 test("volumes are listed with whose they are, and removed one by one", async () => {
   const node = await createMemoryNode();

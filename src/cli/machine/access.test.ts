@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { accessNamesMax, grantNamespacesMax, peopleMax } from "../../model/rights/access.ts";
-import { runAgainst } from "../cli-bench.ts";
+import { runAgainst } from "../testing/cli-harness.ts";
 
 let node: MemoryNode;
 beforeEach(async () => {

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { foundFleet } from "../../node/identity/found.ts";
 import { MusterClient } from "../../client/muster-client.ts";
-import type { Ran } from "../cli-bench.ts";
+import type { Ran } from "../testing/cli-harness.ts";
 
 const web = { namespace: "default", name: "web" };
 

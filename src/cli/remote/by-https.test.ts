@@ -14,7 +14,7 @@ import type { Logger } from "../../ports/logger.ts";
 import { HttpsWays } from "../../client/https/https-ways.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
-import { runAgainst } from "../cli-bench.ts";
+import { runAgainst } from "../testing/cli-harness.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-https-"));
 const at = (name: string): string => join(directory, name);

@@ -59,9 +59,13 @@ import { callForVolunteers } from "../founding/volunteers.ts";
 import { orderOf } from "../../model/version-order.ts";
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/listed-deployment.ts";
 import { withSource } from "./one-offs.ts";
-import { withFirstCopies, type FirstCopiesPorts } from "./configs/first-copies.ts";
 
-interface OwnPorts extends FoundingPorts, TagsPorts, FirstCopiesPorts {
+interface OwnPorts extends FoundingPorts, TagsPorts {
+  /** Adds the current copies of the configs and secrets that the spec names. */
+  readonly withFirstCopies: (
+    deployments: Pick<DeploymentsApi, "inspect">,
+    spec: DeploymentSpec,
+  ) => Promise<Outcome<DeploymentSpec, Problem>>;
   readonly recover: Recovery["byWord"];
   readonly view: FleetView;
   readonly seal: FileSeal;
@@ -106,7 +110,7 @@ export class DeploymentRequests implements DeploymentsApi {
     const unfit = undeclarable(spec, this.#ports.membership.everybody());
     if (unfit !== undefined) return refused(unfit);
     const sourced = await withSource(this.#ports, this, spec, options);
-    const whole = sourced.ok ? await withFirstCopies(this.#ports, this, sourced.value) : sourced;
+    const whole = sourced.ok ? await this.#ports.withFirstCopies(this, sourced.value) : sourced;
     if (!whole.ok) return whole;
     const change = { kind: "declare", spec, createOnly: options.createOnly } as const;
     return this.#admission.pass(spec, change, options, () => this.#declare(whole.value, options));
@@ -239,7 +243,7 @@ export class DeploymentRequests implements DeploymentsApi {
     const barred =
       declarationProblem(confinement, spec, held) ?? (await this.#admission.plan(spec, confinement));
     if (barred !== undefined) return refused(barred);
-    const copied = await withFirstCopies(this.#ports, this, spec);
+    const copied = await this.#ports.withFirstCopies(this, spec);
     return copied.ok ? sealedSpec(spec, held, this.#ports.seal, confinement) : copied;
   }
 

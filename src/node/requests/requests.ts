@@ -1,15 +1,10 @@
-/** All that users and other nodes may ask of this node, made of the rooms that carry it out. */
+/** All that users and other nodes may ask of this node, made of the modules that carry it out. */
 import type { PromiseView } from "../../model/views.ts";
-import { gatherLivePromises } from "../promises/promise-gathering.ts";
 import { unnamedDataOf } from "../promises/unnamed-data.ts";
 import type { BeatsPorts } from "../cohorts/beats.ts";
 import { promiseView } from "../cohorts/views.ts";
 import { Containers, type ContainersPorts } from "../containers/containers.ts";
 import type { AgentOptions } from "../options.ts";
-import { ConfigDelivery } from "./configs/config-delivery.ts";
-import { ConfigRequests } from "./configs/config-requests.ts";
-import { CopyWatch } from "./configs/copy-watch.ts";
-import type { PromisesOn } from "./configs/replaced-users.ts";
 import { DeploymentRequests, type DeploymentRequestsPorts } from "./deployment-requests.ts";
 import { FleetRequests, type FleetRequestsPorts } from "./fleet-requests.ts";
 import { GroupMail } from "./group-mail.ts";
@@ -36,9 +31,6 @@ export interface Requests {
   readonly containers: Containers;
   readonly volumes: NodeVolumes;
   readonly quotas: QuotaRequests;
-  readonly configs: ConfigRequests;
-  readonly configDelivery: ConfigDelivery;
-  readonly copyWatch: CopyWatch;
   readonly network: NetworkRequests;
   readonly fleet: FleetRequests;
   readonly mail: GroupMail;
@@ -62,15 +54,10 @@ export function openRequests(given: RequestsPorts, options: AgentOptions): Reque
       ),
   };
   installHandlers(ports);
-  const promisesOn: PromisesOn = (nodes) => gatherLivePromises(given, nodes);
-  const configDelivery = new ConfigDelivery(ports);
   return {
     deployments,
     volumes: new NodeVolumes(ports),
     quotas: new QuotaRequests({ ...ports, gate: deployments.gate }),
-    configs: new ConfigRequests({ ...ports, delivery: configDelivery, promisesOn }),
-    configDelivery,
-    copyWatch: new CopyWatch(ports),
     containers: new Containers(ports, options),
     network: new NetworkRequests(ports, options),
     fleet: new FleetRequests(ports, options),

@@ -20,7 +20,7 @@ import { waitFor } from "../../../test/wait-for.ts";
 import { refused } from "../../model/outcome.ts";
 import type { Caller } from "../../model/rights/caller.ts";
 import type { LogFields, Logger } from "../../ports/logger.ts";
-import { runAgainst } from "../../cli/cli-bench.ts";
+import { runAgainst } from "../../cli/testing/cli-harness.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { EventsOfAll } from "../../client/streams/events-of-all.ts";
 import { followEventsOfOne } from "../../client/streams/events-of-one.ts";

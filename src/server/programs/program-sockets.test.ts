@@ -12,7 +12,7 @@ import { policyRefusal } from "../../model/node-policy.ts";
 import { apiScopes } from "../../model/rights/program.ts";
 import { needsOf, singleContainer } from "../../model/template.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { runAgainst } from "../../cli/cli-bench.ts";
+import { runAgainst } from "../../cli/testing/cli-harness.ts";
 import { connectionsMax } from "../people/person-socket.ts";
 import { createApi } from "../server.ts";
 import { watchesMax } from "./replica-socket.ts";

@@ -1,6 +1,6 @@
 /**
- * The rooms of one node, and what each of them is given of the others. Nothing here starts anything.
- * Where an earlier room needs a later one, it gets a function that looks when it is called.
+ * The modules of one node, and what each of them is given of the others. Nothing here starts anything.
+ * Where an earlier module needs a later one, it gets a function that looks when it is called.
  */
 import type { FleetApi } from "../api/fleet.ts";
 import { fleetOf, namesBehind } from "../core/cohort/fleet.ts";
@@ -11,7 +11,6 @@ import { createSpreadPolicy } from "../core/placement/policy.ts";
 import { freeOf } from "../core/placement/book.ts";
 import { createRng } from "../core/rng.ts";
 import type { Charter } from "../model/charter.ts";
-import type { GroupId } from "../model/ids.ts";
 import { reportedProblemsSince } from "../model/protocol.ts";
 import type { Address } from "../ports/transport.ts";
 import { leaseQuestions } from "./promises/lease-questions.ts";
@@ -46,11 +45,13 @@ import { Watching } from "./watch/watching.ts";
 import type { FleetView } from "./cohorts/views.ts";
 import { Moving } from "./moving/moving.ts";
 import { Stores } from "./stores/stores.ts";
-import { ConfigShelf } from "./requests/configs/config-shelf.ts";
-import { ConfigValues } from "./requests/configs/config-values.ts";
+import { ConfigShelf } from "./configs/config-shelf.ts";
+import { ConfigValues } from "./configs/config-values.ts";
+import { Configs } from "./configs/configs.ts";
+import { withFirstCopies } from "./configs/first-copies.ts";
 
-/** What the rooms tell the agent, or ask of it. */
-export interface RoomEvents {
+/** What the modules tell the agent, or ask of it. */
+export interface ModuleEvents {
   readonly conditionChanged: () => void;
   readonly bookChanged: () => void;
   readonly fleetMoved: () => void;
@@ -59,7 +60,7 @@ export interface RoomEvents {
   readonly down: FleetApi["down"];
 }
 
-export class Rooms {
+export class Modules {
   /** With meters around them. */
   readonly ports: AgentPorts;
   readonly condition: OwnCondition;
@@ -85,12 +86,13 @@ export class Rooms {
   readonly requests: Requests;
   readonly moving: Moving;
   readonly stores: Stores;
+  readonly configs: Configs;
   readonly watching: Watching;
   readonly #options: AgentOptions;
-  readonly #agent: RoomEvents;
+  readonly #agent: ModuleEvents;
   readonly meters: Meters;
 
-  constructor(given: AgentPorts, options: AgentOptions, agent: RoomEvents) {
+  constructor(given: AgentPorts, options: AgentOptions, agent: ModuleEvents) {
     this.#agent = agent;
     this.meters = new Meters(given);
     const ports = (this.ports = { ...given, ...this.meters.ports });
@@ -119,15 +121,11 @@ export class Rooms {
     const policy = createSpreadPolicy(createRng(seed()));
     const fleet = (): Members => this.fleetSnapshot();
     const directory = (this.directory = this.#createDirectory(seed()));
+    const groups = (this.groups = this.#createGroups({ policy, fleet }));
     const data = openData({ ...ports, directory, peers, membership: this.membership }, options.id);
     this.enteredVolumes = data.volumes;
     const portsOfOthers: BookPorts["portsOfOthers"] = (deployment, wanted) =>
       this.network?.portsOfOthers(deployment, wanted) ?? [];
-    const groups = {
-      get: (id: GroupId) => this.groups.get(id),
-      of: (id: string) => this.groups.of(id),
-      allMade: () => this.groups.allMade(),
-    };
     const charterOf = async (id: string): Promise<Charter | undefined> => directory.charterOf(id);
     this.book = this.#createBook({ ...data, portsOfOthers, charterOf });
     this.metaGossip = this.#createMetaGossip();
@@ -149,7 +147,6 @@ export class Rooms {
     ports.images.emptyDevicesWhile(() => this.access.hasEditor());
     this.quotas = new Quotas({ ...ports, ...known, peers, directory, fleet, namespaces: this.namespaces });
     this.network = this.#createNetwork();
-    this.groups = this.#createGroups({ policy, fleet });
     const parts = {
       ...ports,
       turn: this.turn,
@@ -160,18 +157,20 @@ export class Rooms {
       view,
       membership: this.membership,
       book: this.book,
-      groups: this.groups,
+      groups,
       ...{ availability, marks },
     };
     const isSearching = (): boolean => this.membership.isSearching;
     const founding = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
     this.recovery = new Recovery(founding, { recoverAfterMs: options.recoverAfterMs });
+    this.stores = new Stores({ ...founding, recovery: this.recovery });
+    const shelf = new ConfigShelf(new ConfigValues(this.stores, entropy), ports.seal);
     this.requests = openRequests(
       {
         ...founding,
         ...{ charterOf, portsOfOthers },
         quotas: this.quotas,
-        shelf: new ConfigShelf(new ConfigValues(() => this.stores, entropy), ports.seal),
+        withFirstCopies: (deployments, spec) => withFirstCopies({ shelf }, deployments, spec),
         following: this.following,
         network: this.network,
         reporter: this.reporter,
@@ -185,7 +184,7 @@ export class Rooms {
     );
     const { deployments } = this.requests;
     this.moving = new Moving({ ...parts, deployments, change: (...asked) => deployments.change(...asked) });
-    this.stores = new Stores({ ...founding, recovery: this.recovery });
+    this.configs = new Configs({ ...founding, deployments, shelf });
     this.watching = this.#createWatching(view);
     peers.handleRaw(twinMethod, async (from, payload) => this.twins.answer(from, payload));
     peers.handleRaw(pushPullMethod, async (_from, payload) => this.membership.receivePushPull(payload));
@@ -204,7 +203,7 @@ export class Rooms {
     const { availability, marks } = this.condition;
     const questions = {
       peers: this.peers,
-      groups: { get: (id: GroupId) => this.groups.get(id) },
+      groups: this.groups,
       mayBeCopy: () => this.twins.mayBeCopy || !this.membership.isSettled,
     };
     return new Book(
@@ -251,7 +250,7 @@ export class Rooms {
         overruled: (known) => this.recovery.overruled(known),
         stepped: (group) => {
           this.following.stepped(group);
-          this.requests.copyWatch.stepped(group);
+          this.configs.copyWatch.stepped(group);
           this.watching.stepped(group);
         },
         confirm: async (group) => this.recovery.confirm(group),

@@ -1,6 +1,6 @@
 /** Arbitrary texts and JSON that a manifest may get wrong, for property tests. */
 import fc from "fast-check";
-import type { Json } from "../model/programs.ts";
+import type { Json } from "../../model/programs.ts";
 
 /** Lines that look like a part of the manifest, or like nothing. */
 const line = fc.constantFrom(

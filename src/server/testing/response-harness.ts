@@ -1,5 +1,5 @@
 /** For tests: holds what the API answers against its own document. */
-import type { ApiDocument, Operation } from "./openapi.ts";
+import type { ApiDocument, Operation } from "../openapi.ts";
 
 /**
  * Every place where a value is not as its schema says; of JSON Schema as much as the document uses,

@@ -1,7 +1,7 @@
 /** Templates made at random, of which only what fits together is kept. */
-import type { ContainerTemplate, ReplicaTemplate } from "../model/spec.ts";
-import { scaleConflict, type Scale } from "../model/scale.ts";
-import { conflictsOf } from "./conflicts.ts";
+import type { ContainerTemplate, ReplicaTemplate } from "../../model/spec.ts";
+import { scaleConflict, type Scale } from "../../model/scale.ts";
+import { conflictsOf } from "../conflicts.ts";
 
 /** Takes away what does not fit, until all does: the last of a list that has a conflict. */
 export function withoutConflicts(generated: ReplicaTemplate): ReplicaTemplate {

@@ -2,12 +2,12 @@
  * A steward looks whether the store has newer versions than its deployment: when it begins to lead, after each other version of the
  * deployment, and every ten minutes. So a version that it was not told of comes out all the same.
  */
-import { newsFor } from "../../../model/config.ts";
-import type { GroupId } from "../../../model/ids.ts";
-import type { Clock } from "../../../ports/clock.ts";
-import type { Logger } from "../../../ports/logger.ts";
-import { sha256Hex } from "../../../wire/digest.ts";
-import type { Group } from "../../cohorts/group.ts";
+import { newsFor } from "../../model/config.ts";
+import type { GroupId } from "../../model/ids.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { sha256Hex } from "../../wire/digest.ts";
+import type { Group } from "../cohorts/group.ts";
 import { copyFrom, type ConfigShelf } from "./config-shelf.ts";
 
 export interface CopyWatchPorts {

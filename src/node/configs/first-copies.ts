@@ -1,6 +1,6 @@
 /** The copies that a declaration brings along. Those that it came with do not count: a sealed text may be anybody's. */
-import type { DeploymentsApi } from "../../../api/deployments.ts";
-import { advise } from "../../../model/advice-words.ts";
+import type { DeploymentsApi } from "../../api/deployments.ts";
+import { advise } from "../../model/advice-words.ts";
 import {
   configNamesOf,
   copiesLengthMax,
@@ -9,10 +9,10 @@ import {
   variableFrom,
   withoutCopies,
   type ConfigCopy,
-} from "../../../model/config.ts";
-import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
+} from "../../model/config.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import type { Problem } from "../../model/problem.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { copyFrom, type ConfigShelf } from "./config-shelf.ts";
 
 export interface FirstCopiesPorts {

@@ -1,15 +1,15 @@
 /** For tests: manifests that differ from the written one in all but their meaning. */
-import { exactBytes } from "../format/bytes.ts";
-import { formatCpu } from "../format/cpu.ts";
-import { formatSpan } from "../format/duration.ts";
-import { followsLoad } from "../model/scale.ts";
-import { anyPort, type ContainerTemplate, type DeploymentSpec, type Mount } from "../model/spec.ts";
-import { reservationOf } from "../model/template.ts";
-import { writtenPort } from "./fields.ts";
-import { writtenMount } from "./schemas/mount-schema.ts";
-import { writtenSpec } from "./tables/spec-fields.ts";
-import type { Written } from "./schemas/text-schemas.ts";
-import { variablesForm } from "./schemas/variable-schema.ts";
+import { exactBytes } from "../../format/bytes.ts";
+import { formatCpu } from "../../format/cpu.ts";
+import { formatSpan } from "../../format/duration.ts";
+import { followsLoad } from "../../model/scale.ts";
+import { anyPort, type ContainerTemplate, type DeploymentSpec, type Mount } from "../../model/spec.ts";
+import { reservationOf } from "../../model/template.ts";
+import { writtenPort } from "../fields.ts";
+import { writtenMount } from "../schemas/mount-schema.ts";
+import { writtenSpec } from "../tables/spec-fields.ts";
+import type { Written } from "../schemas/text-schemas.ts";
+import { variablesForm } from "../schemas/variable-schema.ts";
 
 function choicesOf(coins: () => boolean) {
   const lines = (map: Readonly<Record<string, string>>): Written =>

@@ -1,10 +1,10 @@
 /** The configs and secrets that only an operator may change, because their content can end up in a container that reaches the machine. */
-import { configNamesOf } from "../../../model/config.ts";
-import type { Problem } from "../../../model/problem.ts";
-import { machineProblem } from "../../../model/rights/confinement.ts";
-import { machineAccessOf } from "../../../model/rights/machine-access.ts";
-import { deploymentName } from "../../../model/spec.ts";
-import type { DeploymentView } from "../../../model/views.ts";
+import { configNamesOf } from "../../model/config.ts";
+import type { Problem } from "../../model/problem.ts";
+import { machineProblem } from "../../model/rights/confinement.ts";
+import { machineAccessOf } from "../../model/rights/machine-access.ts";
+import { deploymentName } from "../../model/spec.ts";
+import type { DeploymentView } from "../../model/views.ts";
 
 /**
  * Returns why an editor may not change the config `name`, which `subject` describes. A held update goes on by itself, and a rollback

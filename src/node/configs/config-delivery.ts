@@ -1,12 +1,12 @@
 /** Delivery of a new version of a config or secret to the deployments that use it, with retries for leaders that did not respond. */
-import type { DeploymentKey } from "../../../api/deployments.ts";
-import { copyOf, isReloaded, isSameContent, type ConfigCopy, type ToldUser } from "../../../model/config.ts";
-import { byField } from "../../../model/event.ts";
-import { isKnown, type ListedDeployment } from "../../../model/listed-deployment.ts";
-import type { Clock } from "../../../ports/clock.ts";
-import type { Logger } from "../../../ports/logger.ts";
-import { sha256Hex } from "../../../wire/digest.ts";
-import type { DeploymentRequests } from "../deployment-requests.ts";
+import type { DeploymentKey } from "../../api/deployments.ts";
+import { copyOf, isReloaded, isSameContent, type ConfigCopy, type ToldUser } from "../../model/config.ts";
+import { byField } from "../../model/event.ts";
+import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Logger } from "../../ports/logger.ts";
+import { sha256Hex } from "../../wire/digest.ts";
+import type { DeploymentRequests } from "../requests/deployment-requests.ts";
 import { lookEveryMs } from "./copy-watch.ts";
 
 export interface ConfigDeliveryPorts {

@@ -1,30 +1,30 @@
 /** The store of a namespace's configs, where one that is not there yet has no keys. `stale`: a member without a majority may answer. */
-import type { StoresApi } from "../../../api/stores.ts";
-import type { WriteOptions } from "../../../api/writes.ts";
-import { configStoreName as name } from "../../../model/config.ts";
-import { ok, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problem.ts";
-import type { Entropy } from "../../../ports/entropy.ts";
+import type { StoresApi } from "../../api/stores.ts";
+import type { WriteOptions } from "../../api/writes.ts";
+import { configStoreName as name } from "../../model/config.ts";
+import { ok, type Outcome } from "../../model/outcome.ts";
+import type { Problem } from "../../model/problem.ts";
+import type { Entropy } from "../../ports/entropy.ts";
 
 type Asked<T> = Promise<Outcome<T, Problem>>;
 
 export class ConfigValues {
-  readonly #stores: () => StoresApi;
+  readonly #stores: StoresApi;
   readonly #entropy: Entropy;
 
-  constructor(stores: () => StoresApi, entropy: Entropy) {
+  constructor(stores: StoresApi, entropy: Entropy) {
     this.#stores = stores;
     this.#entropy = entropy;
   }
 
   async keys(namespace: string, prefix: string, stale: boolean): Asked<readonly string[]> {
-    const found = await this.#stores().values({ namespace, name }, { prefix, stale });
+    const found = await this.#stores.values({ namespace, name }, { prefix, stale });
     if (found.ok) return ok(found.value.values.map(({ key }) => key));
     return found.error.code === "not-found" ? ok([]) : found;
   }
 
   async get(namespace: string, key: string, stale: boolean): Asked<Uint8Array | undefined> {
-    const found = await this.#stores().get({ namespace, name }, key, { stale });
+    const found = await this.#stores.get({ namespace, name }, key, { stale });
     if (found.ok) return ok(found.value.bytes);
     return found.error.code === "not-found" ? ok(undefined) : found;
   }
@@ -32,13 +32,13 @@ export class ConfigValues {
   /** False when the key is taken. A secret comes sealed: the store would open its own seal for whoever reads the value. */
   async add(namespace: string, key: string, bytes: Uint8Array): Asked<boolean> {
     const value = { key, bytes, secret: false };
-    const put = await this.#stores().put({ namespace, name }, value, { ifAbsent: true }, this.#request());
+    const put = await this.#stores.put({ namespace, name }, value, { ifAbsent: true }, this.#request());
     if (put.ok) return ok(true);
     return put.error.code === "changed" ? ok(false) : put;
   }
 
   remove(namespace: string, key: string): Asked<unknown> {
-    return this.#stores().remove({ namespace, name }, key, {}, this.#request());
+    return this.#stores.remove({ namespace, name }, key, {}, this.#request());
   }
 
   #request(): WriteOptions {

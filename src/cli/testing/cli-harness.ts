@@ -1,6 +1,6 @@
 /** For tests: one command line against the agent at a socket, and what came of it. */
-import type { CliContext, ConsoleTerminal } from "./terminal/console.ts";
-import { runCli } from "./run-cli.ts";
+import type { CliContext, ConsoleTerminal } from "../terminal/console.ts";
+import { runCli } from "../run-cli.ts";
 
 export interface Ran {
   readonly code: number;

@@ -1,9 +1,9 @@
 /** What users ask about configs and secrets. The store has a version first; then the deployments that name it are told. */
-import type { Asked, KindedKey, ConfigWriteOptions, ConfigsApi, ConfigKey } from "../../../api/configs.ts";
-import type { WriteOptions } from "../../../api/writes.ts";
-import { fleetOf, namesBehind } from "../../../core/cohort/fleet.ts";
-import type { Members } from "../../../core/cohort/messages.ts";
-import { advise } from "../../../model/advice-words.ts";
+import type { Asked, KindedKey, ConfigWriteOptions, ConfigsApi, ConfigKey } from "../../api/configs.ts";
+import type { WriteOptions } from "../../api/writes.ts";
+import { fleetOf, namesBehind } from "../../core/cohort/fleet.ts";
+import type { Members } from "../../core/cohort/messages.ts";
+import { advise } from "../../model/advice-words.ts";
 import {
   configBytesMax,
   configVersionsMax,
@@ -16,23 +16,23 @@ import {
   type ConfigUser,
   type ConfigVersion,
   type ConfigView,
-} from "../../../model/config.ts";
+} from "../../model/config.ts";
 import {
   bytesOfContent,
   contentIn,
   contentOfBytes,
   isBase64,
   type FileContent,
-} from "../../../model/container/file-content.ts";
-import { byField } from "../../../model/event.ts";
-import { ok, refused } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problem.ts";
-import { behindProblem, protocolOfCopies } from "../../../model/protocol.ts";
-import type { Confinement } from "../../../model/rights/confinement.ts";
-import { isKnown, unknownProblem, type ListedDeployment } from "../../../model/listed-deployment.ts";
+} from "../../model/container/file-content.ts";
+import { byField } from "../../model/event.ts";
+import { ok, refused } from "../../model/outcome.ts";
+import type { Problem } from "../../model/problem.ts";
+import { behindProblem, protocolOfCopies } from "../../model/protocol.ts";
+import type { Confinement } from "../../model/rights/confinement.ts";
+import { isKnown, unknownProblem, type ListedDeployment } from "../../model/listed-deployment.ts";
 import { replacementProblem, type PromisesOn } from "./replaced-users.ts";
-import type { Clock } from "../../../ports/clock.ts";
-import type { DeploymentRequests } from "../deployment-requests.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { DeploymentRequests } from "../requests/deployment-requests.ts";
 import type { ConfigDelivery } from "./config-delivery.ts";
 import { copyFrom, type ConfigShelf, type ShelvedVersion } from "./config-shelf.ts";
 import { copiesProblem } from "./first-copies.ts";

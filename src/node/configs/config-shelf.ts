@@ -3,18 +3,18 @@
  * The greatest number counts, so one write that finds its key free makes a version, and two writers cannot make the same one.
  */
 import * as v from "valibot";
-import type { ConfigKey } from "../../../api/configs.ts";
+import type { ConfigKey } from "../../api/configs.ts";
 import {
   configNamePattern,
   configStoreName,
   configVersionsMax,
   type ConfigCopy,
   type ConfigVersion,
-} from "../../../model/config.ts";
-import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problem.ts";
-import { countSchema, millisSchema } from "../../../wire/scalars.ts";
-import type { FileSeal } from "../../identity/file-seal.ts";
+} from "../../model/config.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import type { Problem } from "../../model/problem.ts";
+import { countSchema, millisSchema } from "../../wire/scalars.ts";
+import type { FileSeal } from "../identity/file-seal.ts";
 import type { ConfigValues } from "./config-values.ts";
 
 type Asked<T> = Promise<Outcome<T, Problem>>;
