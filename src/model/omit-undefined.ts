@@ -9,7 +9,8 @@ export type WithoutUndefined<T> = {
 export function omitUndefined<const T extends Readonly<Record<string, unknown>>>(
   fields: T,
 ): WithoutUndefined<T> {
-  return Object.fromEntries(
-    Object.entries(fields).filter(([, value]) => value !== undefined),
-  ) as WithoutUndefined<T>;
+  // A loop avoids the arrays that `Object.entries` allocates.
+  const defined: Record<string, unknown> = {};
+  for (const key in fields) if (fields[key] !== undefined) defined[key] = fields[key];
+  return defined as WithoutUndefined<T>;
 }

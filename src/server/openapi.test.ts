@@ -132,9 +132,9 @@ describe("answers", () => {
     const lie = Response.json({ ...node.agent.fleet.status(), uptimeMs: "long", secret: 1, name: undefined });
     await check.look("GET", "http://muster/v1/status", lie);
     expect(check.faults.map((fault) => fault.replace(/^.*? 200: /, ""))).toEqual([
-      '$.uptimeMs: "long" breaks type "integer"',
-      "$: name is missing",
-      "$.secret: nothing is allowed here",
+      `$: must have required property 'name' {"missingProperty":"name"}`,
+      '$: must NOT have additional properties {"additionalProperty":"secret"}',
+      '$/uptimeMs: must be integer {"type":"integer"}',
     ]);
   });
 

@@ -1,102 +1,28 @@
-/** For tests: holds what the API answers against its own document. */
+/** Validates the API's responses against its own OpenAPI document. */
+import { Ajv2020, type ValidateFunction } from "ajv/dist/2020.js";
 import type { ApiDocument, Operation } from "../openapi.ts";
 
-/**
- * Every place where a value is not as its schema says; of JSON Schema as much as the document uses,
- * and any other keyword is a fault.
- */
-export function schemaFaults(schema: unknown, value: unknown, document: ApiDocument, at = "$"): string[] {
-  if (schema === true) return [];
-  if (schema === false) return [`${at}: nothing is allowed here`];
-  const faults: string[] = [];
-  for (const [keyword, rule] of Object.entries(recordOf(schema)))
-    faults.push(...keywordFaults({ keyword, rule, schema: recordOf(schema), value, document, at }));
-  return faults;
+type Compile = (schema: unknown) => ValidateFunction;
+const compilers = new WeakMap<ApiDocument, Compile>();
+
+/** Ajv's strict mode throws for a keyword that JSON Schema does not define. */
+function compilerFor(document: ApiDocument): Compile {
+  const ajv = new Ajv2020({ allErrors: true, strictTypes: false });
+  // Each component is registered under its name, so references to it lose their path.
+  const textOf = (schema: unknown): string => JSON.stringify(schema).replaceAll("#/components/schemas/", "");
+  for (const [name, schema] of Object.entries(document.components.schemas))
+    ajv.addSchema(JSON.parse(textOf(schema)), name);
+  const compiled = new Map<string, ValidateFunction>();
+  return (schema) => compiled.getOrInsertComputed(textOf(schema), (text) => ajv.compile(JSON.parse(text)));
 }
 
-interface Rule {
-  readonly keyword: string;
-  readonly rule: unknown;
-  readonly schema: Readonly<Record<string, unknown>>;
-  readonly value: unknown;
-  readonly document: ApiDocument;
-  readonly at: string;
-}
-
-function keywordFaults({ keyword, rule, schema, value, document, at }: Rule): string[] {
-  const wrong = (isRight: boolean): string[] =>
-    isRight
-      ? []
-      : [`${at}: ${JSON.stringify(value)?.slice(0, 80)} breaks ${keyword} ${JSON.stringify(rule)}`];
-  const text = typeof value === "string" ? value : undefined;
-  const number = typeof value === "number" ? value : undefined;
-  switch (keyword) {
-    case "$ref":
-      return schemaFaults(
-        document.components.schemas[String(rule).split("/").at(-1) ?? ""] ?? false,
-        value,
-        document,
-        at,
-      );
-    case "type":
-      return wrong(rule === typeOf(value) || (rule === "number" && number !== undefined));
-    case "const":
-      return wrong(value === rule);
-    case "enum":
-      return wrong(Array.isArray(rule) && rule.includes(value));
-    case "anyOf":
-      return wrong(
-        Array.isArray(rule) && rule.some((one) => schemaFaults(one, value, document, at).length === 0),
-      );
-    case "propertyNames":
-      return Object.keys(recordOf(value)).flatMap((name) =>
-        schemaFaults(rule, name, document, `${at}.${name}`),
-      );
-    case "pattern":
-      return wrong(text === undefined || new RegExp(String(rule)).test(text));
-    case "minimum":
-      return wrong(number === undefined || number >= Number(rule));
-    case "maximum":
-      return wrong(number === undefined || number <= Number(rule));
-    case "minLength":
-      return wrong(text === undefined || text.length >= Number(rule));
-    case "maxLength":
-      return wrong(text === undefined || text.length <= Number(rule));
-    case "minItems":
-      return wrong(!Array.isArray(value) || value.length >= Number(rule));
-    case "maxItems":
-      return wrong(!Array.isArray(value) || value.length <= Number(rule));
-    case "items":
-      if (!Array.isArray(value)) return [];
-      return value.flatMap((item, index) => schemaFaults(rule, item, document, `${at}[${index}]`));
-    case "required":
-      return Array.isArray(rule)
-        ? rule.filter((name) => !(name in recordOf(value))).map((name) => `${at}: ${name} is missing`)
-        : [];
-    case "properties":
-      return Object.entries(recordOf(rule)).flatMap(([name, one]) =>
-        name in recordOf(value) ? schemaFaults(one, recordOf(value)[name], document, `${at}.${name}`) : [],
-      );
-    case "additionalProperties":
-      return Object.entries(recordOf(value)).flatMap(([name, one]) =>
-        name in recordOf(schema["properties"]) ? [] : schemaFaults(rule, one, document, `${at}.${name}`),
-      );
-    case "default":
-    case "description":
-      return [];
-    default:
-      return [`${at}: the document uses ${keyword}, which nobody checks`];
-  }
-}
-
-function typeOf(value: unknown): string {
-  if (value === null) return "null";
-  if (Array.isArray(value)) return "array";
-  return Number.isSafeInteger(value) ? "integer" : typeof value;
-}
-
-function recordOf(value: unknown): Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null && !Array.isArray(value) ? { ...value } : {};
+/** Returns one message for each place where `value` violates `schema`. */
+export function schemaFaults(schema: unknown, value: unknown, document: ApiDocument): string[] {
+  const validate = compilers.getOrInsertComputed(document, compilerFor)(schema);
+  validate(value);
+  return (validate.errors ?? []).map(
+    ({ instancePath, message, params }) => `$${instancePath}: ${message} ${JSON.stringify(params)}`,
+  );
 }
 
 /** The operation that a request is for. */
