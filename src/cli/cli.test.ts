@@ -20,7 +20,7 @@ const images = ["nginx", "nginx:1.27", "nginx:1.26", "db:1", "httpd", "redis"];
 const alone = (name: string): string => `note: ${name}: one node: no loss is tolerated\n`;
 let node: MemoryNode;
 let agent: Agent;
-/** What was declared, in order. */
+/** Returns the declared specs, in order. */
 let declared: () => readonly DeploymentSpec[];
 
 beforeAll(async () => {
@@ -39,7 +39,7 @@ beforeEach(async () => {
 afterEach(() => node.close());
 afterAll(() => rmSync(directory, { recursive: true }));
 
-/** What the node says of deployments from here on. */
+/** Overrides fields of every deployment view that the node returns from this call on. */
 function show(look: (view: DeploymentView) => Partial<DeploymentView>): void {
   const { deployments } = agent;
   const [find, list] = [deployments.find.bind(deployments), deployments.list.bind(deployments)];
@@ -96,7 +96,7 @@ async function muster(
 }
 
 describe("exit codes and failures", () => {
-  test("2 for what cannot be understood, and nothing on standard output", async () => {
+  test("a usage error exits with 2 and prints nothing on standard output", async () => {
     for (const args of [
       ["bogus"],
       ["run"],
@@ -115,13 +115,13 @@ describe("exit codes and failures", () => {
     }
   });
 
-  test("3 when no agent answers, with what to do", async () => {
+  test("an unreachable agent exits with 3 and prints a hint", async () => {
     const { code, errors } = await muster(["ps"], { socket: join(directory, "none") });
     expect(code).toBe(3);
     expect(errors).toContain("next: start one with muster up");
   });
 
-  test("1 for a refusal, as text or as JSON on standard error", async () => {
+  test("a rejected request exits with 1 and prints text or JSON on standard error", async () => {
     const text = await muster(["inspect", "gone"]);
     expect(text).toEqual({
       code: 1,
@@ -142,7 +142,7 @@ describe("exit codes and failures", () => {
 
   const tooLarge = "run nginx -r 3 --memory 600Mi --wait --timeout 500ms".split(" ");
 
-  test("4 when waiting takes too long, with what is missing", async () => {
+  test("a timeout exits with 4 and reports what is missing", async () => {
     const { code, errors } = await muster(tooLarge);
     expect(code).toBe(4);
     expect(errors).toContain(
@@ -150,13 +150,13 @@ describe("exit codes and failures", () => {
     );
   });
 
-  test("a terminal sees how far a wait is, in one line that is gone at the end", async () => {
+  test("on a terminal, a wait shows a progress line and clears it at the end", async () => {
     const { errors } = await muster(tooLarge, { isTerminal: true });
     expect(errors).toContain("\rdefault/nginx: 1 of 3 replicas run; not\u001b[K\r\u001b[Kmuster: ");
     expect((await muster(["scale", "nginx", "3", "--wait", "--timeout", "50ms"])).errors).not.toContain("\r");
   });
 
-  test("130 when the caller stops waiting", async () => {
+  test("an interrupted wait exits with 130", async () => {
     const interrupt = new AbortController();
     await muster(["run", "redis", "--wait"]);
     show(() => {
@@ -174,7 +174,7 @@ describe("exit codes and failures", () => {
     expect((await exec).code).toBe(130);
   });
 
-  test("help and version are answers", async () => {
+  test("--help and --version exit with 0", async () => {
     const help = await muster(["--help"]);
     expect(help.code).toBe(0);
     expect(help.out).toContain("cohort");
@@ -184,7 +184,7 @@ describe("exit codes and failures", () => {
 });
 
 describe("deployments", () => {
-  test("run takes its name from the image, and refuses to do it twice", async () => {
+  test("run derives the name from the image, and rejects a name that exists", async () => {
     const first = await muster([
       "run",
       "registry.example.com:5000/team/my_app:1.2",
@@ -225,14 +225,14 @@ describe("deployments", () => {
     const input = await muster(["apply", "-f", "-", "-n", "shop"], { input: "{name: web, image: nginx}" });
     expect(input.out).toBe("shop/web: accepted, 1 replica\n");
     expect((await muster(["ps", "-A"])).out.split("\n")).toHaveLength(5);
-    // Whose length nobody knows before it is read, as of a pipe.
+    // As with a pipe, the length of this file is not known before it is read.
     expect((await muster(["apply", "-f", "/dev/null"])).errors).toContain(
       "/dev/null:1:1: there is no deployment",
     );
     expect((await muster(["ps", "-n", "shop", "--json"])).out).toContain('"namespace": "shop"');
   });
 
-  test("one bad file and nothing is applied", async () => {
+  test("apply changes nothing if one file is invalid", async () => {
     const { code, out, errors } = await muster(["apply", "-f", directory]);
     const file = join(directory, "bad.yaml");
     expect([code, out]).toEqual([1, ""]);
@@ -245,7 +245,7 @@ describe("deployments", () => {
     expect(declared()).toEqual([]);
   });
 
-  test("scale and delete wait for the end they ask for", async () => {
+  test("scale and delete with --wait return when the change is complete", async () => {
     await muster(["run", "nginx"]);
     expect((await muster(["scale", "default/nginx", "4", "--wait"])).out).toBe(
       "default/nginx: running, 4 replicas\n",
@@ -258,7 +258,7 @@ describe("deployments", () => {
 describe("plan", () => {
   const manifest = (lines: string): string => `name: web\nimage: nginx:1.26\nreplicas: 2\n${lines}`;
 
-  test("says what would be created, changed or left, and changes nothing", async () => {
+  test("reports what would be created, changed or kept, and changes nothing", async () => {
     await muster(["apply", "-f", "-"], {
       input: manifest(
         'env: {A: x, B: y}\nmounts: [data:/data]\nfiles: [{path: /f, content: "a\\nb\\nc\\n"}]\n',
@@ -290,7 +290,7 @@ describe("plan", () => {
     expect(json[0].fields).toContainEqual({ path: "replicas", before: "2", after: "3" });
   });
 
-  test("shows what may be a password only when asked to", async () => {
+  test("shows values that may be passwords only with --values", async () => {
     const probe = (token: string): string =>
       `probes: {readiness: {http: {port: 80, headers: {Authorization: ${token}}}}}\n`;
     const files = (line: string): string => `files: [{path: /f, content: "a\\n${line}\\n"}]\n`;
@@ -313,14 +313,14 @@ describe("plan", () => {
     );
   });
 
-  test("what the first release restarted is as its manifest declares it", async () => {
+  test("ignores the restart label that the first release wrote", async () => {
     await muster(["apply", "-f", "-"], { input: manifest("labels: {muster.restarted: 2026-01-31}\n") });
     const { code, out } = await muster(["plan", "-f", "-"], { input: manifest("") });
     expect([code, out]).toEqual([0, expect.stringContaining("1 unchanged")]);
     expect((await muster(["apply", "-f", "-"], { input: manifest("") })).out).toContain("unchanged");
   });
 
-  test("another number of replicas replaces none; several containers are named", async () => {
+  test("replaces no replica when only the count changes, and names each of several containers", async () => {
     await muster(["apply", "-f", "-"], { input: manifest("") });
     const scaled = await muster(["plan", "-f", "-"], { input: "name: web\nimage: nginx:1.26\n" });
     expect(scaled.out).toStartWith(
@@ -335,7 +335,7 @@ describe("plan", () => {
   });
 });
 
-test("inspect writes the manifest that declares what there is, in few words", async () => {
+test("inspect --manifest prints a minimal manifest that matches the deployment", async () => {
   const text =
     "name: web\nreplicas: 2\nimage: nginx:1.27\ncommand: [sh, -c, 'true']\nports: [8080:80]\nmounts: [data:/data:ro]\n";
   await muster(["apply", "-f", "-"], { input: text });
@@ -350,7 +350,7 @@ test("inspect writes the manifest that declares what there is, in few words", as
   expect((await muster(["plan", "-f", "-"], { input: json.out })).code).toBe(0);
 });
 
-test("nothing that others named moves the cursor or turns the direction of writing", async () => {
+test("control and bidirectional characters in user input never reach the terminal", async () => {
   const unseen = /[^\P{Cc}\n]|\p{Bidi_Control}/u;
   const command = ["\u001b[2J", "\u009b2J", "gnp.\u202eexe"];
   const input = JSON.stringify({ name: "odd", image: "x", command, labels: { team: "\u202e\u009b" } });
@@ -364,7 +364,7 @@ test("nothing that others named moves the cursor or turns the direction of writi
   expect(failed.errors).not.toMatch(unseen);
 });
 
-test("logs -n 2, as for Docker, is told that -n is the namespace", async () => {
+test("logs -n 2, as used with Docker, gets a hint to use --tail", async () => {
   await muster(["apply", "-f", "-"], { input: JSON.stringify({ name: "watch", image: "x", replicas: 0 }) });
   for (const name of ["watch", "clock"]) {
     const { code, errors } = await muster(["logs", "-n", "2", name]);
@@ -372,7 +372,7 @@ test("logs -n 2, as for Docker, is told that -n is the namespace", async () => {
   }
 });
 
-test("directories are read with those in them, in order, and what is hidden is left out", async () => {
+test("apply reads directories recursively and in order, and skips hidden files", async () => {
   const tree = join(directory, "tree");
   for (const name of ["b.yml", "a/2.json", "a/1.yaml", ".git/x.yaml", "c/.hidden.yaml", "notes.txt"])
     await Bun.write(join(tree, name), `{"name": "d${name.replaceAll(/[^a-z0-9]/g, "-")}", "image": "x"}`);
@@ -384,7 +384,7 @@ test("directories are read with those in them, in order, and what is hidden is l
 });
 
 describe("explain", () => {
-  test("a field, all fields, and what is no field", async () => {
+  test("describes one field or all fields, and rejects an unknown field", async () => {
     const page = await muster(["explain", "spec.containers.resources"]);
     expect(page.code).toBe(0);
     expect(page.out).toStartWith("spec.containers.resources\n\ntype:     map\n");
@@ -403,7 +403,7 @@ describe("explain", () => {
 });
 
 describe("restart and stop", () => {
-  test("all replicas are restarted by one write, which is waited for, and stay when the same is applied", async () => {
+  test("restart replaces all replicas with one write, and reapplying the manifest keeps the new replicas", async () => {
     const file = ["apply", "-f", join(directory, "web.yaml"), "--wait"];
     const promises = async (): Promise<readonly string[]> =>
       JSON.parse((await muster(["inspect", "web", "--json"])).out).replicas.map(
@@ -419,7 +419,7 @@ describe("restart and stop", () => {
     expect((await muster(["restart", "gone"])).code).toBe(1);
   });
 
-  test("one replica is restarted in place, and the declaration stays", async () => {
+  test("restarting one replica happens in place and leaves the declaration unchanged", async () => {
     const restarting = spyOn(agent.containers, "restart");
     await muster(["run", "nginx", "-r", "3", "--wait"]);
     expect((await muster(["restart", "nginx/2", "--wait"])).out).toBe("default/nginx/2: restarted\n");
@@ -435,7 +435,7 @@ describe("restart and stop", () => {
     expect((await muster(["restart", "nginx", "-c", "main"])).code).toBe(2);
   });
 
-  test("an agent of another build that does not understand a command is to be started anew", async () => {
+  test("when an agent of another build rejects a command, the hint names the agent's build", async () => {
     const next = "read the manual";
     for (const problem of [
       { code: "invalid-request", message: "replica is missing", next },
@@ -457,7 +457,7 @@ describe("restart and stop", () => {
     expect((await muster(["restart", "web"])).errors).toBe(`muster: there is no web\nnext: ${next}\n`);
   });
 
-  test("stop keeps the deployment and says how to start it again", async () => {
+  test("stop keeps the deployment and prints how to start it again", async () => {
     await muster(["run", "nginx", "-r", "3"]);
     expect((await muster(["stop", "nginx", "--wait"])).out).toBe(
       "default/nginx: stopped; muster scale default/nginx 3 starts it again\n",
@@ -467,8 +467,8 @@ describe("restart and stop", () => {
   });
 });
 
-describe("looking", () => {
-  test("what has done its work is completed", async () => {
+describe("read-only commands", () => {
+  test("ps shows a finished one-time deployment as completed or failed", async () => {
     await muster(["run", "nginx", "--wait"]);
     expect((await muster(["ps"])).out).toMatch(/ 1\/1 .* ok$/m);
     expect(
@@ -476,7 +476,7 @@ describe("looking", () => {
     ).toBe("default/job: completed, 1 replica\n");
     expect((await muster(["ps"])).out).toMatch(/ 0\/1 .* completed$/m);
     await muster(["run", "job", "--name", "bad", "--restart", "never", "--wait", "--", "2"]);
-    // The wait may have seen it run for long enough.
+    // The wait may have returned while the container was still running.
     await waitFor("its end is told", async () => {
       const { out } = await muster(["ps"]);
       return / 0\/1 .* failed: exited with 2 \(replica 0 on n1\)$/m.test(out) ? true : undefined;
@@ -501,14 +501,14 @@ describe("looking", () => {
     }
   });
 
-  test("nodes are called by their names", async () => {
+  test("output shows node names instead of IDs", async () => {
     await muster(["run", "nginx"]);
     expect((await muster(["inspect", "nginx"])).out).toMatch(/steward: +n1\n/);
     expect((await muster(["cohort", "show", "nginx"])).out).toMatch(/known from: steward n1 at index/);
     expect((await muster(["events", "nginx"])).out).toContain("on n1: leads since term 1");
   });
 
-  test("ps says when nobody leads the deployment", async () => {
+  test("ps reports a deployment that has no leader", async () => {
     await muster(["run", "nginx", "--wait"]);
     show(({ freshness }) => ({ freshness: { ...freshness, source: "member" } }));
     expect((await muster(["ps"])).out).toContain("no steward answers; last known: well");
@@ -516,11 +516,11 @@ describe("looking", () => {
     expect((await muster(["ps"])).out).toContain("no member of its cohort answers");
   });
 
-  test("what nobody has is no empty table", async () => {
+  test("stats of a missing deployment fails instead of printing an empty table", async () => {
     expect((await muster(["stats", "gone"])).code).toBe(1);
   });
 
-  test("tables line up", async () => {
+  test("table columns are aligned", async () => {
     await muster(["run", "nginx", "-r", "3", "--wait"]);
     expect((await muster(["ps"])).out).toBe(
       "NAMESPACE  NAME   RUNNING  IMAGE  NODES  STATUS\ndefault    nginx  3/3      nginx  n1     ok\n",
@@ -531,7 +531,7 @@ describe("looking", () => {
     );
   });
 
-  test("ps says by which ports something is reached, where there are any", async () => {
+  test("ps shows published ports if any deployment has them", async () => {
     await muster(["run", "nginx", "-p", "8080:80", "-p", "53:53/udp", "--wait"]);
     await muster(["run", "redis", "--wait"]);
     expect((await muster(["ps"])).out).toMatch(
@@ -539,21 +539,21 @@ describe("looking", () => {
     );
   });
 
-  test("logs are marked with their replica unless one is asked for", async () => {
+  test("log lines are prefixed with their replica unless one replica is selected", async () => {
     await muster(["run", "nginx", "--wait"]);
     expect((await muster(["logs", "nginx", "--tail", "1"])).out).toBe("nginx/0 | oops \u{1f600}\n");
     expect((await muster(["logs", "default/nginx/0", "-t"])).out).toMatch(/^2026-01-01T00:00:\S+Z hello\n/);
     expect(JSON.parse((await muster(["logs", "nginx/0", "--tail", "1", "--json"])).out).replica).toBe(0);
   });
 
-  test("events of all deployments come in one list, also of those that begin later", async () => {
+  test("events lists all deployments together, including those created while following", async () => {
     await muster(["run", "nginx"]);
     await muster(["run", "httpd", "-n", "shop"]);
     expect((await muster(["events"])).out).toMatch(/^\S+ +default\/nginx +1\.1 /);
     expect((await muster(["events"])).out).not.toContain("shop/httpd");
     expect((await muster(["events", "-A"])).out).toMatch(/default\/nginx[^]*shop\/httpd/);
     expect((await muster(["events", "--since", "3"])).code).toBe(2);
-    // As the list shows it.
+    // --since accepts the EPOCH.INDEX form that the list prints.
     expect((await muster(["events", "nginx", "--since", "1.1"])).out).toContain("founded with");
     expect((await muster(["events", "nginx", "--since", "1.999"])).out).toBe("");
     const interrupt = new AbortController();
@@ -567,7 +567,7 @@ describe("looking", () => {
     expect([code, lines.length > 0, new Set(lines).size]).toEqual([0, true, lines.length]);
   });
 
-  test("following ends with an interrupt, and that is no failure", async () => {
+  test("an interrupt ends --follow with exit code 0", async () => {
     await muster(["run", "nginx"]);
     const interrupt = new AbortController();
     await muster(["scale", "nginx", "1", "--wait"]);
@@ -597,7 +597,7 @@ describe("exec and several containers", () => {
     expect((await muster(["exec", "gone", "--", "sh"])).code).toBe(1);
   });
 
-  test("exec and logs ask for the container that they are told", async () => {
+  test("exec and logs use the container given with -c", async () => {
     const input = "{name: web, containers: [{name: main, image: nginx}, {name: side, image: redis}]}";
     expect((await muster(["apply", "-f", "-", "--wait"], { input })).code).toBe(0);
     const executing = spyOn(agent.containers, "exec");
@@ -624,7 +624,7 @@ describe("exec and several containers", () => {
   });
 });
 
-test("who interrupts a command that an agent does not answer is not kept waiting", async () => {
+test("an interrupt ends a command immediately when the agent does not respond", async () => {
   const reached = Promise.withResolvers<void>();
   const mute = Bun.serve({
     unix: join(directory, "mute.sock"),

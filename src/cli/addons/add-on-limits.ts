@@ -1,4 +1,7 @@
-/** The limits that add-ons get in a namespace with a quota, which refuses containers without limits. docs/guides/add-ons.md lists them. */
+/**
+ * Resource limits for add-ons in a namespace with a quota, because a quota rejects containers without limits.
+ * docs/guides/add-ons.md lists the values.
+ */
 import { limitedResources, limitsOf, type LimitedResource, type Quota } from "../../model/quota/quota.ts";
 import type { ContainerTemplate, DeploymentSpec } from "../../model/spec.ts";
 
@@ -8,18 +11,24 @@ type Limits = Readonly<Record<LimitedResource, number>>;
 
 const usualLimits: Limits = { cpuMillis: 250, memoryBytes: 256 * mib };
 
-/** By `ADD-ON/CONTAINER`. Files in a tmpfs or in /dev/shm count as memory of the container that writes them. */
+/**
+ * Overrides, keyed by `ADD-ON/CONTAINER`. Files in a tmpfs or in /dev/shm count toward the memory of the
+ * container that writes them.
+ */
 const otherLimits: Readonly<Record<string, Limits>> = {
   "entrance/proxy": { cpuMillis: 1_000, memoryBytes: 512 * mib },
   "gitops/git": { cpuMillis: 250, memoryBytes: 640 * mib },
 };
 
-/** About the use at rest. Without a reservation a container would reserve its whole limit on the machine. */
+/**
+ * Approximate idle usage. Without a reservation, a container would reserve its whole limit on the machine.
+ */
 const reserved: Limits = { cpuMillis: 10, memoryBytes: 64 * mib };
 
 /**
- * Returns the spec with a limit for each resource that the quota bounds. An add-on that already runs without such a limit stays so:
- * the quota allows that, and a limit would replace its replicas.
+ * Returns the spec with a limit for each resource that the quota restricts. An add-on that already runs
+ * without such a limit is left unchanged: the quota allows that, and adding a limit would replace its
+ * replicas.
  */
 export function withLimits(
   addOn: string,

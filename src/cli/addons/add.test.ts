@@ -17,7 +17,7 @@ let node: MemoryNode;
 beforeEach(async () => void (node = await createMemoryNode()));
 afterEach(() => node.close());
 
-test("a program is added, changed, listed and removed", async () => {
+test("an add-on can be added, changed, listed and removed", async () => {
   expect(await node.muster("add tasks port=8001 token=-", "sesame\n")).toMatchObject({
     code: 0,
     out: "tasks/tasks: running, 1 replica\n",
@@ -42,7 +42,7 @@ test("a program is added, changed, listed and removed", async () => {
   expect((await node.muster("remove tasks")).out).toBe("tasks/tasks: gone\n");
 });
 
-test("a program's store goes only with --data", async () => {
+test("remove deletes an add-on's store only with --data", async () => {
   const { stores } = new MusterClient(node.socketPath);
   const store = { namespace: "tasks", name: "tasks" };
   await node.muster("add tasks");
@@ -56,7 +56,7 @@ test("a program's store goes only with --data", async () => {
   expect((await node.muster("remove other --data")).out).toBe("tasks/other: gone\n");
 });
 
-test("what is wrong is named, without the value, and changes nothing", async () => {
+test("an invalid parameter is reported without its value, and nothing changes", async () => {
   const refusals = [
     ["add task", "did you mean tasks?"],
     ["add tasks prot=1", "did you mean port?"],
@@ -78,14 +78,14 @@ test("what is wrong is named, without the value, and changes nothing", async () 
   expect((await node.muster("ps -A --json")).out.trim()).toBe("[]");
 });
 
-test("a deployment that is no program is neither replaced nor removed", async () => {
+test("add and remove leave a deployment that is not an add-on unchanged", async () => {
   await node.muster("run --name web web");
   expect((await node.muster("add tasks --name web -n default")).errors).toContain("is not the program tasks");
   expect((await node.muster("remove web")).errors).toContain("muster delete");
   expect((await node.muster("inspect web --manifest")).out).toContain("image: web");
 });
 
-test("a look-alike without api passes nothing on to the add-on", async () => {
+test("a deployment with the add-on label but without api is not treated as an add-on", async () => {
   await node.muster(
     "run --name tasks -n shop -r 0 -l muster.program=tasks web -- internal-program tasks shop/tasks port=9",
   );
@@ -97,7 +97,7 @@ test("a look-alike without api passes nothing on to the add-on", async () => {
   expect((await node.muster("add")).out).not.toContain("shop/tasks");
 });
 
-test("an add-on does not start on values that an editor may have written", async () => {
+test("add refuses a store whose values an editor may have written", async () => {
   const editor = personAt(node, { name: "bob", role: "editor", namespaces: ["shop"] });
   const store = { namespace: "shop", name: "tasks" };
   try {
@@ -141,7 +141,7 @@ test.each(shippedPrograms.map((one): [string, Shipped] => [one.name, one]))(
   },
 );
 
-test("a quota gives limits to a new add-on, and does not replace one that runs without them", async () => {
+test("under a quota, a new add-on gets limits and a running add-on without limits is not replaced", async () => {
   await node.muster("add tasks");
   await node.muster("namespace quota tasks --cpu 1 --memory 1Gi");
   expect((await node.muster("add tasks --json")).out).toContain('"changed": false');
@@ -149,7 +149,7 @@ test("a quota gives limits to a new add-on, and does not replace one that runs w
   expect((await node.muster("add tasks --name second --json")).out).toContain('"changed": false');
 });
 
-test("an apply that the quota refuses names the deployment without limits, and changes nothing", async () => {
+test("when the quota rejects an apply, the error names the deployment without limits and nothing changes", async () => {
   await node.muster("namespace quota default --cpu 4 --memory 4Gi");
   const web = (more: string): string =>
     `{ name: web, image: web, resources: { cpu: 100m, memory: 32Mi }${more} }`;
@@ -162,12 +162,12 @@ test("an apply that the quota refuses names the deployment without limits, and c
   expect((await node.muster("ps")).out).not.toContain("migrate");
 });
 
-test("the image `muster` of a Compose file comes from a registry", async () => {
+test("the image `muster` in a Compose file refers to a registry image", async () => {
   const composed = await node.muster("apply -f - --manifest", "name: a\nservices: {b: {image: muster}}");
   expect(composed.out).toContain("image: docker.io/library/muster\n");
 });
 
-test("help and manifest need no agent", async () => {
+test("add --help and add --manifest work without an agent", async () => {
   const ask = (words: string) => runAgainst(join(node.directory, "none.sock"), words.split(" "));
   expect((await ask("add tasks --help")).out).toMatch(/port +the port on every machine \(default: 8000\)/);
   expect((await ask("add tasks --manifest")).out).toContain("127.0.0.1:8000:8000");

@@ -1,4 +1,6 @@
-/** Shipped programs as deployments: the declaration of one, and the program that a deployment is. */
+/**
+ * Add-ons as deployments: builds an add-on's declaration, and identifies the add-on that a deployment runs.
+ */
 import type { Declaration } from "../../model/declaration.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { Quota } from "../../model/quota/quota.ts";
@@ -16,10 +18,13 @@ import { launchCommand, launchIn, secretsFolder } from "./launch.ts";
 import { helpOf } from "./parameters.ts";
 import { defaultsOf } from "./program-child.ts";
 
-/** A label, because a viewer sees no commands. */
+/** The add-on's name is stored in a label because viewers cannot see container commands. */
 const programLabel = "muster.program";
 
-/** Returns the name of the add-on that a deployment is. Anybody can set the label, but only an operator can declare `api`. */
+/**
+ * Returns the name of the add-on that a deployment runs. The label alone is not enough: any editor can set
+ * it, but only an operator can declare `api`.
+ */
 export function programOf({ template }: DeploymentSpec): string | undefined {
   return template.api === undefined ? undefined : template.labels[programLabel];
 }
@@ -45,11 +50,14 @@ export async function addedIn(
 export interface Addition {
   readonly declarations: readonly Declaration[];
   readonly declaring: Declaring;
-  /** The parameters that stay as they were. */
+  /** Names of the parameters that keep their previous values. */
   readonly kept: readonly string[];
 }
 
-/** `typed` over the parameters of `before`. Throws when the result is not whole. */
+/**
+ * Builds the declaration from the parameters of `before`, overridden by `typed`. Throws if a required
+ * parameter is missing or the values are invalid.
+ */
 export function additionOf(
   program: Shipped,
   self: Instance,

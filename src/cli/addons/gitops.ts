@@ -1,4 +1,4 @@
-/** `muster gitops`: the status of the add-on, and its pause. */
+/** `muster gitops`: shows the status of the GitOps add-on, and pauses or resumes it. */
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { pauseKey } from "../../model/store.ts";
@@ -61,7 +61,8 @@ export function registerGitops(program: Program, context: CliContext): void {
         const next = "muster add lists the add-ons, and the subcommands are pause and resume";
         throw new CommandFailure({ code: "not-found", message: error.message, next });
       });
-      // The program cannot note in its store that the store takes no writes.
+      // The add-on cannot record in its store that the store has lost quorum, so this command detects that
+      // itself and prints a stale status.
       const { status, lines } = await describe(client, self, false).catch(async (error: unknown) => {
         if (!(error instanceof ProblemError)) throw error;
         if (error.problem.code === "forbidden")
@@ -82,7 +83,10 @@ export function registerGitops(program: Program, context: CliContext): void {
     });
 }
 
-/** The pause is read from its own value: the copy in the status lags behind, and a stopped add-on makes none. */
+/**
+ * Returns the status and its lines of text. The pause state is read from its own key, because the copy in the
+ * status lags behind and a stopped add-on does not update it.
+ */
 async function describe(client: MusterClient, self: Instance, stale: boolean) {
   const { pauseVersion: _copy, ...status } = (await readStatus(client, self, stale)).status;
   const isPaused = (await readPause({ client, self }, stale)) !== undefined;
@@ -122,7 +126,10 @@ async function instancesIn(client: MusterClient, namespace: string): Promise<rea
   });
 }
 
-/** Resolves once the add-on has confirmed the pause, or has no replica: a later one reads the pause before it applies anything. */
+/**
+ * Resolves once the add-on has confirmed the pause or has no replica. A replica that starts later reads the
+ * pause before it applies anything.
+ */
 async function waitUntilPaused(client: MusterClient, self: Instance, options: WaitOptions): Promise<void> {
   const name = deploymentName(self);
   const next = `the pause stays requested, and muster logs ${name} shows what the add-on does. An add-on of 0.2.0 cannot pause: muster stop ${name} stops it`;

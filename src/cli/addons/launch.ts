@@ -1,16 +1,19 @@
-/** How a shipped program's parameters get from `muster add` into its replica, and back out of its declaration. */
+/**
+ * The container command of an add-on. It passes the parameters of `muster add` to the replica, and is parsed
+ * to read them back from the declaration.
+ */
 import type { Instance, Values } from "../../addons/shipped.ts";
 
-/** Replicas of every release have these words in their stored commands. */
+/** First argument of the command. Stored specs of every release contain it, so it must not change. */
 export const launchWord = "internal-program";
 
-/** Has a file for each secret parameter, by its name. */
+/** Directory with one file per secret parameter, named after the parameter. */
 export const secretsFolder = "/run/secrets";
 
 export interface Launch {
   readonly program: string;
   readonly self: Instance;
-  /** As they were given: without defaults and secrets. */
+  /** The parameters that the user gave, without defaults and secrets. */
   readonly given: Values;
 }
 
@@ -19,7 +22,7 @@ export function launchCommand({ program, self, given }: Launch): readonly string
   return [launchWord, program, `${self.namespace}/${self.name}`, ...pairs.toSorted()];
 }
 
-/** Undefined for any other command. */
+/** Parses the container command of an add-on. Returns undefined for any other command. */
 export function launchIn(command: readonly string[]): Launch | undefined {
   const [word, program, deployment = "", ...pairs] = command;
   const [namespace, name] = deployment.split("/");

@@ -1,6 +1,7 @@
 /**
- * The store that an add-on finds when it is added. Editors can write a store that no add-on owns, and the add-on would act on their
- * values with its own rights. So `muster remove` writes a marker last, which only operators can write.
+ * Protects an add-on from a store that exists before it is added. Editors can write a store that no add-on
+ * owns, and the add-on would act on their values with its own permissions. `muster remove` therefore writes a
+ * marker as the last value, under a key that only operators can write.
  */
 import { ProblemError } from "../../model/problem.ts";
 import { hasRoleIn } from "../../model/rights/caller.ts";
@@ -9,12 +10,12 @@ import { removalMarkerKey, type StoreKey, type ValueView } from "../../model/sto
 import type { MusterClient } from "../../client/muster-client.ts";
 
 export async function markRemoval(client: MusterClient, store: StoreKey): Promise<void> {
-  // A full store takes no marker. The next add then asks for --keep-data.
+  // A full store rejects the marker. The next `muster add` then requires --keep-data.
   await client.stores.put(store, removalMarkerKey, "").catch(ignoreRefusal);
 }
 
 export async function unmarkRemoval(client: MusterClient, store: StoreKey): Promise<void> {
-  // A marker that stays does no harm.
+  // Failures are ignored, because a leftover marker is harmless.
   const marker = await client.stores.get(store, removalMarkerKey).catch(ignoreRefusal);
   if (marker !== undefined) await client.stores.remove(store, removalMarkerKey).catch(ignoreRefusal);
 }
@@ -23,7 +24,7 @@ export async function unmarkRemoval(client: MusterClient, store: StoreKey): Prom
 export async function refuseForeignStore(client: MusterClient, store: StoreKey): Promise<void> {
   const newest = (await valuesOf(client, store)).toSorted((a, b) => b.version - a.version)[0];
   if (newest === undefined || newest.key === removalMarkerKey) return;
-  // The declaration refuses anybody else.
+  // The agent will reject the declaration anyway if the caller is not an operator.
   if ((await client.self()).role !== "operator") return;
   const { access } = await client.access();
   if (!access.some((grant) => grant.role === "editor" && hasRoleIn(grant, "editor", store.namespace))) return;

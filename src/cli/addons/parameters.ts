@@ -1,4 +1,4 @@
-/** The `KEY=VALUE` words of `muster add`, read and checked. */
+/** Parsing and validation of the `KEY=VALUE` arguments of `muster add`. */
 import type { Parameter, Shipped, Values } from "../../addons/shipped.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
 import { nearest } from "../../manifest/nearest.ts";
@@ -15,7 +15,10 @@ const valueBytesMax = 64 * 1024;
 export const helpOf = ({ name }: Shipped): string =>
   `muster add ${displayName(name)} --help lists its parameters`;
 
-/** An empty value takes the parameter back. Throws CommandFailure, which repeats no value. */
+/**
+ * Returns the validated parameters. An empty value unsets a parameter. Throws a CommandFailure whose message
+ * never contains a value.
+ */
 export async function readParameters(
   program: Shipped,
   words: readonly string[],
@@ -77,7 +80,8 @@ async function valueOf({ name }: Parameter, text: string, console: Console): Pro
     await console.complain(
       `note: ${name}: the white space around the value is removed; ${name}=VALUE keeps it\n`,
     );
-  // A command that failed in front of a pipe must not take a password away.
+  // Empty input often means that an earlier command in the pipeline failed, and that must not unset a
+  // password.
   if (value === "")
     throw usageFailure(
       `${name}: ${text === "-" ? "standard input" : "the file"} is empty`,
@@ -86,7 +90,7 @@ async function valueOf({ name }: Parameter, text: string, console: Console): Pro
   return value;
 }
 
-/** Without a byte order mark. */
+/** Decodes UTF-8 and drops a byte order mark. Returns undefined for invalid UTF-8. */
 function textIn(bytes: Uint8Array): string | undefined {
   try {
     return new TextDecoder("utf-8", { fatal: true }).decode(bytes);

@@ -1,4 +1,4 @@
-/** The first process of a shipped program's replica. */
+/** The entry point of an add-on's container. */
 import { join } from "node:path";
 import { withoutUnseen } from "../../model/unseen.ts";
 import type { Shipped, Values } from "../../addons/shipped.ts";
@@ -9,7 +9,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { exitCodeOf, formatProblem, reportsOf, usageFailure } from "../terminal/failure.ts";
 import { launchIn, launchWord, secretsFolder } from "./launch.ts";
 
-/** Resolves with the code that the process ends with. */
+/** Runs the add-on and returns the exit code of the process. */
 export async function programMain(words: readonly string[], context: CliContext): Promise<number> {
   const { console } = context;
   let said = Promise.resolve();

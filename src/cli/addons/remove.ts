@@ -64,7 +64,7 @@ export function registerRemove(program: Program, context: CliContext): void {
       const hasStore = (await client.stores.list(key.namespace)).some(({ name }) => name === key.name);
       const answer = await client.delete(key);
       await watchedWait(context, options.timeout, (wait) => waitUntilGone(client, key, answer, wait));
-      // Not before: a program that runs would found it again.
+      // The store is deleted only after the deployment, because a running add-on would create it again.
       const isDeleted = options.data === true && (await deleteStore(client, key));
       const store = isDeleted ? "deleted" : hasStore && options.data !== true ? "kept" : "none";
       if (store === "kept") await markRemoval(client, key);
@@ -77,7 +77,7 @@ export function registerRemove(program: Program, context: CliContext): void {
     });
 }
 
-/** False where there is none. */
+/** Deletes the store. Returns false if it does not exist. */
 async function deleteStore(client: MusterClient, store: StoreKey): Promise<boolean> {
   try {
     await client.stores.delete(store);

@@ -1,4 +1,4 @@
-/** Secrets and configs by the command line, over a node in memory. */
+/** Tests of `muster secret` and `muster config` against an in-memory node. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -31,7 +31,7 @@ function containers(name: string) {
   return all.filter(({ spec, status }) => spec.hostname.startsWith(`${name}-`) && status.phase === "running");
 }
 
-test("a secret reaches variable and file, and no answer", async () => {
+test("a secret reaches the container's variable and file, and appears in no output", async () => {
   expect(await out("secret set pw", "\ufeffhunter2\r\n")).toBe("secret default/pw: version 1\n");
   expect(await out("secret set pw", "hunter2")).toBe("secret default/pw: unchanged, version 1\n");
   await out("apply -f - --wait", web);
@@ -56,7 +56,7 @@ test("a secret reaches variable and file, and no answer", async () => {
   expect(await out("secret ls --json")).toMatch(/^\[\]/);
 });
 
-test("a missing name is refused before anything is changed", async () => {
+test("a reference to a missing secret is rejected before anything changes", async () => {
   for (const command of ["plan", "apply"]) {
     const { code, errors } = await node.muster(`${command} -f -`, `name: first\nimage: web\n---\n${web}`);
     expect([code === 0, errors]).toEqual([false, expect.stringContaining("muster secret set pw -n default")]);
@@ -64,7 +64,7 @@ test("a missing name is refused before anything is changed", async () => {
   expect(await out("ps --json")).not.toContain("first");
 });
 
-test("an undone update stays undone, until the value is set again", async () => {
+test("a rolled-back secret update stays rolled back until the value is set again", async () => {
   await out("secret set pw", "one");
   await out("apply -f - --wait", web);
   await out("secret set pw --wait", "two");
@@ -77,7 +77,7 @@ test("an undone update stays undone, until the value is set again", async () => 
   expect(containers("web").map(({ spec }) => spec.env.at(-1))).toEqual(["PW=two"]);
 });
 
-test("undo brings back the value that runs, however many have been declined since", async () => {
+test("undo restores the running value, even after several declined versions", async () => {
   await out("secret set pw", "good");
   await out("apply -f - --wait", web);
   for (const value of ["bad", "worse"]) {
@@ -89,13 +89,13 @@ test("undo brings back the value that runs, however many have been declined sinc
   expect(await out("secret ls")).not.toContain("stays on");
 });
 
-test("undo passes over versions with the newest content", async () => {
+test("undo skips versions whose content equals the newest", async () => {
   for (const value of ["one", "two", "two"]) await out("config set conf --again", value);
   await out("config undo conf");
   expect(await out("config get conf")).toBe("one");
 });
 
-test("ten versions are kept, and undo makes a new one", async () => {
+test("ten versions are kept, and undo creates a new version", async () => {
   for (let version = 1; version <= 12; version++) await out("config set App_1.conf", `v${version}\n`);
   expect(JSON.parse(await out("config history App_1.conf --json"))).toHaveLength(10);
   expect(await out("config undo App_1.conf")).toContain("version 13");
@@ -104,7 +104,7 @@ test("ten versions are kept, and undo makes a new one", async () => {
   expect((await node.muster("config undo App_1.conf --to 2")).errors).toContain("has no version 2");
 });
 
-test("the flags of run, and Compose's external, name them", async () => {
+test("run flags and external Compose secrets can reference configs and secrets", async () => {
   await out("config set level", "debug\n");
   await out(
     "run --name web --wait -e A=b --env-from LEVEL=level --file-from level:/level:0400,reload=hup web",
@@ -118,7 +118,7 @@ test("the flags of run, and Compose's external, name them", async () => {
   expect(await out("manifest -f -", compose)).toMatch(/path: \/run\/secrets\/k,?\s+from: db_pw/);
 });
 
-test("a job that has run does not run again for a new version, and its next run has it", async () => {
+test("a new version does not rerun a finished job, and the next run uses it", async () => {
   await out("secret set pw", "one");
   const job = "name: migrate\nimage: job\njob: {}\nenv: {PW: {from: pw}}\n";
   await out("apply -f - --wait", job);
@@ -151,7 +151,7 @@ test.each([
   expect(errors).not.toContain("hunter2");
 });
 
-test("two values that are set during a pause come out as one update", async () => {
+test("two values set while updates are paused roll out as one update", async () => {
   for (const name of ["a", "b"]) await out(`secret set ${name}`, "old");
   await out("apply -f - --wait", "name: web\nimage: web\nenv: {A: {from: a}, B: {from: b}}");
   await out("rollout pause web");
@@ -161,7 +161,7 @@ test("two values that are set during a pause come out as one update", async () =
   expect(containers("web").map(({ spec }) => spec.env.slice(-2))).toEqual([["A=new", "B=new"]]);
 });
 
-test("the schema of a backup keeps the copies, and a declaration's own count for nothing", async () => {
+test("the backup schema keeps the copies of secrets, and copies in a declaration are ignored", async () => {
   await out("secret set pw", "hunter2");
   await out("apply -f - --wait", web);
   const client = new MusterClient(node.socketPath);
@@ -172,7 +172,7 @@ test("the schema of a backup keeps the copies, and a declaration's own count for
   expect(await elsewhere.catch(String)).toContain("the namespace shop has no such secret");
 });
 
-test("an editor sets the values of their namespace, but none that the operators' deployments use", async () => {
+test("an editor can set values in their namespace, except those that operator-only deployments use", async () => {
   const editor = personAt(node, { name: "bob", role: "editor", namespaces: ["default"] });
   const viewer = personAt(node, { name: "ann", role: "viewer" });
   expect((await editor.muster("config set conf", "plain-one")).code).toBe(0);
@@ -196,13 +196,15 @@ test("an editor sets the values of their namespace, but none that the operators'
   await Promise.all([editor.close(), viewer.close()]);
 });
 
-test("the largest secret fits", async () => {
+test("a secret of the maximum size reaches the container", async () => {
   await out("secret set pw", "x".repeat(95 * 1024));
   await out("apply -f - --wait", "name: web\nimage: web\nfiles: [{path: /pw, from: pw}]");
   expect(containers("web")[0]?.spec.files?.[0]?.content).toHaveLength(95 * 1024);
 });
 
-/** The keys come a moment apart, and the terminal stays open after them. */
+/**
+ * Types the pieces on a fake terminal with a short delay between them. The terminal stays open afterwards.
+ */
 function typed(pieces: readonly string[], modes: string[] = []): Promise<string | Uint8Array> {
   const console: Console = {
     write: async () => {},
@@ -224,21 +226,24 @@ function typed(pieces: readonly string[], modes: string[] = []): Promise<string 
   return givenContent(console, { kind: "secret", name: "pw", file: undefined, isExact: false });
 }
 
-test("a terminal asks without echo", async () => {
+test("on a terminal, the value is prompted for without echo", async () => {
   const modes: string[] = [];
   expect(await typed(["hunx", "\x7fterä", "2\r"], modes)).toBe("hunterä2");
   expect(modes).toEqual(["raw", "value of pw (not shown): ", "cooked", "\n"]);
 });
 
-test("a key that is pasted in pieces is taken whole", async () => {
+test("a private key that is pasted in several chunks is read completely", async () => {
   expect(await typed(["BEGIN\rab", "cd\r", "\nEND\r"])).toBe("BEGIN\nabcd\nEND\n");
 });
 
-test.each(["\x17", "\x1a", "\x01", "\x1b[D"])("the key %j is no part of a value", async (key) => {
-  expect(await typed([`wrong${key}right\r`]).catch(String)).toContain("only Backspace and Ctrl-U");
-});
+test.each(["\x17", "\x1a", "\x01", "\x1b[D"])(
+  "the control key %j is rejected in a typed value",
+  async (key) => {
+    expect(await typed([`wrong${key}right\r`]).catch(String)).toContain("only Backspace and Ctrl-U");
+  },
+);
 
-/** Every value of a byte, up to the largest size. */
+/** Content of the maximum size that contains every byte value. */
 const keystore = Buffer.from(Array.from({ length: 95 * 1024 }, (_, at) => 255 - (at % 256)));
 
 function fileWith(name: string, content: string | Uint8Array): string {
@@ -250,22 +255,27 @@ function fileWith(name: string, content: string | Uint8Array): string {
 const bytesIn = (name: string): readonly Uint8Array[] =>
   containers(name).flatMap(({ spec }) => (spec.files ?? []).map(bytesOfContent));
 
-test.each(["secret", "config"])("a binary %s reaches a file byte for byte, and no variable", async (kind) => {
-  const set = `${kind} set store ${fileWith("store", keystore)}`;
-  expect((await node.muster(set)).errors).toContain("every byte is kept");
-  expect(await out(set)).toContain("unchanged");
-  await out("run --name web --wait --file-from store:/store web");
-  expect(bytesIn("web")).toEqual([keystore]);
-  await out(`${kind} set store --wait`, "text");
-  await out(`${kind} undo store --wait`);
-  expect(bytesIn("web")).toEqual([keystore]);
-  expect((await node.muster("run --name env --env-from A=store web")).errors).toContain("cannot hold binary");
-  await out(`${kind} set store`, "text");
-  await out("run --name env --env-from A=store web");
-  expect((await node.muster(set)).errors).toContain("default/env has store in the variable A");
-});
+test.each(["secret", "config"])(
+  "a binary %s reaches a file byte for byte, and is rejected for a variable",
+  async (kind) => {
+    const set = `${kind} set store ${fileWith("store", keystore)}`;
+    expect((await node.muster(set)).errors).toContain("every byte is kept");
+    expect(await out(set)).toContain("unchanged");
+    await out("run --name web --wait --file-from store:/store web");
+    expect(bytesIn("web")).toEqual([keystore]);
+    await out(`${kind} set store --wait`, "text");
+    await out(`${kind} undo store --wait`);
+    expect(bytesIn("web")).toEqual([keystore]);
+    expect((await node.muster("run --name env --env-from A=store web")).errors).toContain(
+      "cannot hold binary",
+    );
+    await out(`${kind} set store`, "text");
+    await out("run --name env --env-from A=store web");
+    expect((await node.muster(set)).errors).toContain("default/env has store in the variable A");
+  },
+);
 
-test("a binary config replaces the text that is its base64", async () => {
+test("a binary config replaces a text config that equals its base64 encoding", async () => {
   await out("config set a", "AAAA");
   await out("run --name web --wait --file-from a:/a web");
   await out("config set a --wait", "\0\0\0");
@@ -298,20 +308,20 @@ test.each([
   expect(await out("secret set pw --exact", value)).toContain("unchanged");
 });
 
-test("text in UTF-16 is a secret only with --exact", async () => {
+test("UTF-16 text is accepted as a secret only with --exact", async () => {
   const path = fileWith("pw", Buffer.from("\ufeffhunter2\r\n", "utf16le"));
   expect((await node.muster(`secret set pw ${path}`)).errors).toContain("is text in UTF-16");
   await out(`secret set pw ${path} --exact`);
 });
 
-test("an env file has two variables however it was saved", async () => {
+test("an env file is parsed the same with any line ending or encoding", async () => {
   for (const content of ["A=1\rB=2\r", "A=1\r\nB=2", Buffer.from("\ufeffA=1\r\nB=2\r\n", "utf16le")]) {
     const manifest = await out(`run --manifest --json --env-file ${fileWith("env", content)} web`);
     expect(JSON.parse(manifest).env).toEqual({ A: "1", B: "2" });
   }
 });
 
-test("a deeply nested body is refused with its cause, and brackets in a text do not count", async () => {
+test("a deeply nested body is rejected with the reason, and brackets inside a string do not count", async () => {
   const body = `{"name": "a", "content": ${"[".repeat(100_000)}${"]".repeat(100_000)}}`;
   const answer = await fetch("http://muster/v1/configs/default", {
     method: "PUT",
@@ -325,7 +335,7 @@ test("a deeply nested body is refused with its cause, and brackets in a text do 
   await out("config set a", `\\"${"[".repeat(200)}`);
 });
 
-test("a note names the variables of an env file that keep quotes, a comment or a space", async () => {
+test("a note lists the env file variables whose values keep quotes, a comment or a trailing space", async () => {
   const path = fileWith("env", 'A="one"\nB=two # why\nC=three \nD=a#b c\n');
   expect((await node.muster(`run --manifest --env-file ${path} web`)).errors).toEndWith(": A, B, C\n");
 });

@@ -1,4 +1,7 @@
-/** `muster secret` and `muster config`: the same commands, but only a config is ever printed. */
+/**
+ * `muster secret` and `muster config`. Both have the same subcommands, except that only a config can be
+ * printed.
+ */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import {
   configNamePattern,
@@ -185,7 +188,10 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
     });
 }
 
-/** The text is not quoted: it may be `NAME=password`. */
+/**
+ * Parses `NAME` or `NAMESPACE/NAME`. The error does not quote the text, because the user may have typed
+ * `NAME=password`.
+ */
 function targetOf(text: string, namespace: string): DeploymentKey {
   const at = text.indexOf("/");
   const key = at < 0 ? { namespace, name: text } : { namespace: text.slice(0, at), name: text.slice(at + 1) };
@@ -198,7 +204,10 @@ function targetOf(text: string, namespace: string): DeploymentKey {
 
 const declinedNext = "set a value that works; --again tries this one once more";
 
-/** Its line for people. Fails where it stays on another version. */
+/**
+ * Waits until one deployment runs with the version, and returns the line to print. Throws if the deployment
+ * stays on another version.
+ */
 async function waitForUser(
   client: MusterClient,
   { key, user, version }: { readonly key: DeploymentKey; readonly user: ToldUser; readonly version: number },
@@ -243,7 +252,7 @@ async function waitForUser(
     options,
   ).catch(async (error: unknown) => {
     if (!(error instanceof CommandFailure) || error.problem.code !== "failed") throw error;
-    // The usual advice is another declaration, which would not help.
+    // The default hint suggests changing the declaration, which would not help here.
     const seen = await client.inspect(own).catch(() => undefined);
     const isDeclined = copyOf(seen?.spec.template.configs, key.name)?.declined?.version === version;
     throw isDeclined ? new CommandFailure({ ...error.problem, next: declinedNext }) : error;

@@ -1,4 +1,6 @@
-/** The content of a config or secret, from a file, a pipe or a person. No message quotes it. */
+/**
+ * Reads the content of a config or secret from a file, a pipe or a prompt. Messages never quote the content.
+ */
 import { bareLine, configBytesMax, type ConfigKind } from "../../model/config.ts";
 import { contentOfBytes } from "../../model/container/file-content.ts";
 import { readAtMost, untilInterrupted } from "../../client/bounded-input.ts";
@@ -10,13 +12,16 @@ import { usageFailure } from "../terminal/failure.ts";
 interface Wanted {
   readonly kind: ConfigKind;
   readonly name: string;
-  /** Undefined or `-`: standard input. */
+  /** The file to read. Undefined or `-` means standard input. */
   readonly file: string | undefined;
-  /** Every byte counts, also where there is none. */
+  /** Whether to keep the bytes unchanged and to accept empty content. */
   readonly isExact: boolean;
 }
 
-/** Returns text, or else the bytes. Prints a note on whatever it keeps that the user may not have meant. */
+/**
+ * Returns the content as text, or as bytes if it is not UTF-8. Prints a note if it keeps something that the
+ * user may not have intended.
+ */
 export async function givenContent(
   console: Console,
   { kind, name, file, isExact }: Wanted,
@@ -31,7 +36,8 @@ export async function givenContent(
     interrupted,
   ).catch((error: unknown) => {
     if (error instanceof CommandFailure || !(error instanceof Error && "code" in error)) throw error;
-    // Whoever takes the argument for the value has typed a password there.
+    // A user who mistook the file argument for the value has typed a password there, so the path of a secret
+    // is not printed.
     throw usageFailure(
       `cannot read ${kind === "secret" ? source : (path ?? source)}: ${String(error.code)}`,
       `the second argument is a file; the value itself comes by standard input: muster ${kind} set ${name} < FILE`,
@@ -45,7 +51,7 @@ export async function givenContent(
   const { content: text, binary } = contentOfBytes(bytes);
   if (isExact) return binary === true ? bytes : text;
   if (binary === true) {
-    // PowerShell writes the output of a command so.
+    // PowerShell redirects command output as UTF-16.
     if (readText(bytes).unreadable === undefined)
       throw usageFailure(
         `${source} is text in UTF-16; nothing was changed`,
@@ -57,7 +63,8 @@ export async function givenContent(
     return bytes;
   }
   const line = kind === "secret" ? onlyLineOf(text) : undefined;
-  // A command before the pipe that fails says nothing, and that would come out to all who use it.
+  // An earlier command in the pipeline that fails prints nothing, and the empty value would roll out to every
+  // deployment that uses it.
   if (text === "")
     throw usageFailure(`${source} is empty; nothing was changed`, `--exact sets an empty ${kind}`);
   if (line === "")
@@ -67,7 +74,10 @@ export async function givenContent(
   return line ?? text;
 }
 
-/** Returns the only line that is not blank, without a byte order mark; the empty text if there is none; undefined for several. */
+/**
+ * Returns the only non-blank line, without a byte order mark. Returns the empty string if there is no such
+ * line, and undefined if there are several.
+ */
 export function onlyLineOf(text: string): string | undefined {
   const lines = text
     .replace(/^\ufeff/, "")
@@ -76,10 +86,13 @@ export function onlyLineOf(text: string): string | undefined {
   return lines.length > 1 ? undefined : (lines[0] ?? "");
 }
 
-/** Terminals and ssh hand a long paste over in pieces. */
+/** Longest pause within one paste. Terminals and ssh deliver a long paste in several chunks. */
 const pasteGapMs = 150;
 
-/** One line. What is pasted is taken whole, so that no rest of a key goes to the shell. */
+/**
+ * Prompts for one line without echo. A multi-line paste is read completely, so that the rest of a private key
+ * does not go to the shell.
+ */
 async function* typedUnseen(
   console: Console,
   terminal: ConsoleTerminal,
@@ -99,13 +112,13 @@ async function* typedUnseen(
     if (key === "\x7f" || key === "\b") typed.pop();
     else if (key === "\x15") typed = [];
     else if (key >= " " || key === "\n" || key === "\t") typed.push(key);
-    // Unseen, a key that was meant to edit would become a part of the value.
+    // Without echo, the user would not notice that an unsupported editing key became part of the value.
     else if (key !== "\x04") throw usageFailure("only Backspace and Ctrl-U edit the value; nothing was set");
   }
   yield Buffer.from(bareLine(typed.join("")));
 }
 
-/** Up to Enter or Ctrl-D, and what follows without a pause. */
+/** Reads keys up to Enter or Ctrl-D, plus any input that follows without a pause. */
 async function keysOfLine(console: Console): Promise<string> {
   const decoder = new TextDecoder();
   const quiet = new AbortController();

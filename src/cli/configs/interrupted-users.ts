@@ -1,11 +1,14 @@
-/** The deployments that a new version of a secret or config takes down for a moment. */
+/** Finds the deployments that are briefly unavailable when a new version of a secret or config rolls out. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { ConfigAnswer } from "../../model/config.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { updateStopsFirst } from "../../model/stop-first.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
-/** Returns the names of the updated deployments whose only replica stops first. The value is set already, so a failed query is no error. */
+/**
+ * Returns the names of the updated deployments whose only replica stops before its replacement starts. The
+ * value is already set, so failed queries are ignored.
+ */
 export async function interruptedUsers(
   client: MusterClient,
   { namespace }: DeploymentKey,

@@ -1,4 +1,7 @@
-/** `--all`: a command is for every deployment of a namespace, such as those of a Compose project. */
+/**
+ * The `--all` flag, which applies a command to every deployment of a namespace, such as those of a Compose
+ * project.
+ */
 import { ProblemError } from "../../model/problem.ts";
 import type { ListedDeployment } from "../../model/listed-deployment.ts";
 import { readAll } from "../../client/known-views.ts";
@@ -7,7 +10,10 @@ import { usageFailure } from "../terminal/failure.ts";
 
 export const allOption = ["--all", "all deployments of the namespace, in place of a name"] as const;
 
-/** Undefined: all are meant. Who forgets the name must not reach all of them by it. */
+/**
+ * Returns the name, or undefined for `--all`. Throws if neither is given, so that a forgotten name never
+ * selects all deployments.
+ */
 export function nameUnlessAll(
   name: string | undefined,
   { all, namespace }: { readonly all?: true | undefined; readonly namespace: string },
@@ -22,7 +28,7 @@ export function nameUnlessAll(
   return name;
 }
 
-/** At least one. */
+/** Returns the deployments of the namespace, sorted by name. Throws if there are none. */
 export async function allOf(client: MusterClient, namespace: string): Promise<readonly ListedDeployment[]> {
   const views = await readAll(() => client.deployments(namespace));
   if (views.length > 0) return views.toSorted((a, b) => (a.name < b.name ? -1 : 1));

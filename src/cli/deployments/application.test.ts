@@ -1,4 +1,4 @@
-/** An application is handled as one: what has left its files, and commands for all that it has. */
+/** Tests of commands that act on a whole application: pruning, and `--all`. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { withoutReadiness } from "../../../test/without-readiness.ts";
@@ -25,7 +25,7 @@ async function names(namespace = "shop"): Promise<readonly string[]> {
 
 const withoutNotes = ({ errors }: Ran): string => errors.replaceAll(/^note: .*no loss is tolerated\n/gm, "");
 
-test("what has left the project's file is named, and deleted by --prune once all others are accepted", async () => {
+test("a service removed from the file is reported, and --prune deletes it once all others are accepted", async () => {
   const left = "note: shop/old is not in the file any more: --prune deletes it\n";
   const applied = await node.muster("apply -f -", project("web"));
   expect([applied.code, withoutNotes(applied)]).toEqual([0, left]);
@@ -53,7 +53,7 @@ test("what has left the project's file is named, and deleted by --prune once all
   expect(await names()).toEqual(["mine", "web"]);
 });
 
-test("a service that is switched off is in the file, and another project is another application", async () => {
+test("--prune keeps a service disabled by a profile, and the services of another project", async () => {
   const off = project("web").replace("services:\n", "services:\n  old: { image: web, profiles: [x] }\n");
   expect(withoutNotes(await node.muster("apply -f - --prune", off))).toBe("");
   const other = project("other").replace("shop", "blog");
@@ -61,7 +61,7 @@ test("a service that is switched off is in the file, and another project is anot
   expect(await names()).toEqual(["mine", "old", "other", "web"]);
 });
 
-test("manifests are a part of their application, unless somebody says that they are all of it", async () => {
+test("pruning with manifests requires --application to confirm that they are the whole application", async () => {
   const part = (name: string): string => `name: ${name}\nimage: web\napplication: crm\n`;
   const alone = "name: alone\nimage: web\n";
   await node.muster("apply -f -", [part("a"), part("b"), alone].join("---\n"));
@@ -86,14 +86,14 @@ test("manifests are a part of their application, unless somebody says that they 
   expect((await node.muster("inspect alone --manifest")).out).toContain("application: blog");
 });
 
-test("one manifest of a project deletes none of its other services", async () => {
+test("applying one manifest of a project does not delete its other services", async () => {
   const { out } = await node.muster("inspect web -n shop --manifest");
   expect((await node.muster("apply -f - --prune", out)).code).toBe(2);
   expect(withoutNotes(await node.muster("apply -f -", out))).toBe("");
   expect(await names()).toEqual(["mine", "old", "web"]);
 });
 
-test("a service that is renamed takes its published port along with --prune", async () => {
+test("with --prune, a renamed service keeps its published port", async () => {
   const publishing = (name: string, image = "web"): string =>
     `name: shop\nservices:\n  ${name}: { image: ${image}, restart: always, ports: ["8080:80"] }\n`;
   await node.muster("apply -f - --prune --wait", publishing("before"));
@@ -105,7 +105,7 @@ test("a service that is renamed takes its published port along with --prune", as
         "next: add --prune, and shop/before gives way\n",
     ),
   ]);
-  // The fleet looks for no room before the other one is there.
+  // The fleet does not try to schedule the service until its dependency exists.
   const waiting = `${publishing("after").replace("restart", "depends_on: [other], restart")}  other: { image: web }\n`;
   expect((await node.muster("apply -f -", waiting)).errors).toContain(
     "shop/after was not created: port 8080",
@@ -142,7 +142,7 @@ test("a service that is renamed takes its published port along with --prune", as
   expect(await names()).toEqual(["after", "mine"]);
 });
 
-test("restart, stop and delete take all of a namespace", async () => {
+test("restart, stop and delete with --all act on the whole namespace", async () => {
   expect(await node.muster("restart --all -n shop --wait")).toMatchObject({
     code: 0,
     out: "shop/mine: running, 1 replica\nshop/old: running, 1 replica\nshop/web: running, 1 replica\n",
@@ -162,7 +162,7 @@ test("restart, stop and delete take all of a namespace", async () => {
   expect(await node.muster("delete --all -n shop --yes")).toMatchObject({ code: 1 });
 });
 
-test("what has ended well is not run again with all others", async () => {
+test("restart --all skips a deployment that has completed successfully", async () => {
   await withoutReadiness(node.agent, () =>
     node.muster("run job --name migrate -n shop --restart never --wait"),
   );
@@ -176,7 +176,7 @@ test("what has ended well is not run again with all others", async () => {
   expect((await node.muster("restart shop/migrate --wait")).out).toBe("shop/migrate: completed, 1 replica\n");
 });
 
-test("nor is a job that has had its run", async () => {
+test("restart --all skips a job that has completed its run", async () => {
   await node.muster("run job --name migrate -n shop --tries 1 --wait");
   const { errors, out } = await node.muster("restart --all -n shop --wait");
   expect(out).not.toContain("migrate");
@@ -184,7 +184,7 @@ test("nor is a job that has had its run", async () => {
   expect(JSON.parse((await node.muster("runs shop/migrate --json")).out).runs).toHaveLength(1);
 });
 
-test("who loses the agent midway is told what was not tried", async () => {
+test("an apply that is interrupted midway lists the deployments that it skipped", async () => {
   const { deployments } = node.agent;
   const declare = deployments.declare.bind(deployments);
   const interrupt = new AbortController();
@@ -203,7 +203,7 @@ test("who loses the agent midway is told what was not tried", async () => {
   expect(errors).toContain("note: not tried any more: shop/c, shop/d\n");
 });
 
-test("one that fails does not keep the command from the others, and is told by the exit code", async () => {
+test("when one deployment fails, --all continues with the others and exits with 1", async () => {
   const { deployments } = node.agent;
   const remove = deployments.delete.bind(deployments);
   spyOn(deployments, "delete").mockImplementation(async (key, options) =>
@@ -218,7 +218,7 @@ test("one that fails does not keep the command from the others, and is told by t
   });
 });
 
-test("neither a forgotten name nor one beside --all means all", async () => {
+test("a missing name, or a name together with --all, is a usage error", async () => {
   for (const command of ["restart", "stop", "delete", "logs"]) {
     const { code, errors } = await node.muster(command);
     expect([code, errors]).toEqual([
@@ -229,14 +229,14 @@ test("neither a forgotten name nor one beside --all means all", async () => {
   }
 });
 
-test("who forgets the namespace of a service is told where it is", async () => {
+test("a name from another namespace gets a hint with that namespace", async () => {
   for (const command of ["logs web", "exec web true", "inspect web"])
     expect((await node.muster(command)).errors).toBe(
       "muster: there is no deployment default/web\nnext: there is shop/web: name it so, or add -n shop\n",
     );
 });
 
-test("logs of all say whose each line is, and go on with deployments that begin later", async () => {
+test("logs --all prefixes each line with its replica, and follows deployments created later", async () => {
   const { code, out } = await node.muster("logs --all -n shop --tail 1");
   expect([code, out.trimEnd().split("\n").toSorted()]).toEqual([
     0,
@@ -282,7 +282,7 @@ test.each(["image: misspelt", "image: web, entrypoint: [exit, 3]"])(
 );
 
 test.each(['ports: ["8080:80"]', 'volumes: ["data:/data"]'])(
-  "a deployment gives up its %s only to a successor whose image exists",
+  "a deployment releases its %s only to a successor whose image exists",
   async (field) => {
     const file = (name: string, image: string): string =>
       `name: shop\nvolumes: { data: }\nservices:\n  ${name}: { image: ${image}, restart: always, ${field} }\n`;
@@ -298,7 +298,7 @@ test.each(['ports: ["8080:80"]', 'volumes: ["data:/data"]'])(
   },
 );
 
-test("an existing deployment takes the port of one that is pruned", async () => {
+test("an existing deployment takes over the port of a pruned deployment", async () => {
   const ports = (text: string, name: string): string =>
     text.replace(`${name}: {`, `${name}: { ports: ["8080:80"],`);
   await node.muster("apply -f - --wait", ports(project("web", "old"), "old"));

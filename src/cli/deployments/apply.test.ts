@@ -1,4 +1,4 @@
-/** What becomes of the others when one deployment of a file is refused. */
+/** Tests of `apply` when the agent rejects some deployments of a file. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { defined } from "../../model/assert.ts";
@@ -25,7 +25,7 @@ function apply(...words: readonly string[]): Promise<Ran> {
   return runAgainst(node.socketPath, ["apply", "-f", "-", ...words], file);
 }
 
-test("the others are applied and waited for, and every refusal is told", async () => {
+test("apply continues with the other deployments, waits for them, and reports every rejection", async () => {
   expect(await apply("--wait")).toEqual({
     code: 1,
     out: "default/a: running, 1 replica\ndefault/c: running, 1 replica\n",
@@ -35,7 +35,7 @@ test("the others are applied and waited for, and every refusal is told", async (
   });
 });
 
-test("for programs, one value of what was done, and a line for each problem", async () => {
+test("with --json, apply prints one value for the writes and one line per problem", async () => {
   const { code, out, errors } = await apply("--json");
   expect(code).toBe(1);
   expect(JSON.parse(out)).toMatchObject([{ name: "a" }, { name: "c" }]);
@@ -43,7 +43,7 @@ test("for programs, one value of what was done, and a line for each problem", as
   expect(problems.map((line) => JSON.parse(line).problem.code)).toEqual(["unplaceable", "conflict"]);
 });
 
-test("one that does not come is told beside those that have", async () => {
+test("a deployment that cannot start is reported together with those that run", async () => {
   const some = "name: a\nimage: nowhere\n---\nname: c\nimage: web\n";
   const words = ["apply", "-f", "-", "--wait", "--timeout", "1s"];
   const { code, out, errors } = await runAgainst(node.socketPath, words, some);
@@ -51,7 +51,7 @@ test("one that does not come is told beside those that have", async () => {
   expect(errors).toContain("muster: default/a/0 will not run as it is declared");
 });
 
-test("without an agent there is one failure, not one for each", async () => {
+test("losing the agent is reported once, not once per deployment", async () => {
   const { deployments } = node.agent;
   const declaring = spyOn(deployments, "declare");
   const declare = defined(declaring.getMockImplementation(), "what refuses some");

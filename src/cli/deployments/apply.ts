@@ -67,7 +67,7 @@ export function registerApply(program: Program, context: CliContext): void {
       await noteGitops(writes);
       await tellLeftOver(context, flags, left);
       if (missed.length === 0) return showWrites(context, client, writes, { ...flags, outlastsJobs }, rest);
-      // The wait before pruning has failed, and a second one would only double the timeout.
+      // The wait before pruning has already failed. Waiting again would only double the timeout.
       const { wait: _wait, ...unwaiting } = flags;
       if (flags.json !== true)
         await tellLastWords(

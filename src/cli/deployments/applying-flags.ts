@@ -1,4 +1,4 @@
-/** The flags of the commands that take manifests, and reading what they name. */
+/** Shared flags of the commands that read manifests, and the code that reads the files. */
 import { Option } from "@commander-js/extra-typings";
 import { asApplication, type Declared } from "../../applying/declared.ts";
 import { readDeclarations, usualComposeFiles } from "../../applying/files.ts";
@@ -69,7 +69,10 @@ interface FileFlags {
   readonly json?: true;
 }
 
-/** Throws when one of the files is not right. `namespace` is undefined when nobody named one. */
+/**
+ * Reads the files that the flags name. Throws if a file is invalid. `namespace` is undefined if the user did
+ * not specify one.
+ */
 export async function readFiles(
   flags: FileFlags,
   namespace: string | undefined,
@@ -108,7 +111,7 @@ interface ChoiceFlags extends FileFlags {
   readonly prune?: true;
 }
 
-/** The same, of which names may choose a part. */
+/** Like `readFiles`, but returns only the named deployments if names are given. */
 export async function readChosen(
   flags: ChoiceFlags,
   namespace: string | undefined,
@@ -129,7 +132,10 @@ export async function readChosen(
   return names.length === 0 ? declared : chosen(declared, names, { only });
 }
 
-/** Of the machine that answers, as if the files were read there. */
+/**
+ * Returns the CPU architecture of the connected machine, so that files are interpreted as if they were read
+ * there.
+ */
 async function architectureOf(client: MusterClient): Promise<string> {
   return (await client.nodes()).find(({ self }) => self)?.architecture ?? "";
 }

@@ -1,4 +1,4 @@
-/** What applying tells and asks, in the words of the command line. */
+/** Formats the notes of `apply` and `plan` for the command line. */
 import { deploymentName } from "../../model/spec.ts";
 import { stopsFirstWarning } from "../../model/stop-first.ts";
 import type { Key, Write } from "../../applying/kind.ts";
@@ -51,7 +51,10 @@ function onMachineWith(volumes: readonly string[]): string {
   return `on one machine, the one with the ${volumes.length === 1 ? "volume" : "volumes"} ${volumes.join(", ")}`;
 }
 
-/** To standard error, for people. With `prune` they were to be deleted, and something else was refused. */
+/**
+ * Prints a note to standard error for each deployment that is no longer in the files. With `prune`, these
+ * were kept because another deployment failed.
+ */
 export async function tellLeftOver(
   { console }: CliContext,
   flags: { readonly json?: true; readonly prune?: true },
@@ -67,7 +70,7 @@ export async function tellLeftOver(
   }
 }
 
-/** Of an update that went well in an apply that has failed. */
+/** Returns the note for a deployment that was updated successfully by an apply that failed overall. */
 export function stayingWords({ key, update }: Write): string {
   const name = deploymentName(key);
   const version = update?.undoTo;

@@ -1,4 +1,7 @@
-/** `muster compose config`: the one word of `docker compose` that no command here is the like of. The others are answered with ours. */
+/**
+ * `muster compose config`, the only `docker compose` subcommand without another equivalent in Muster. The
+ * other subcommands fail with a hint that names the equivalent.
+ */
 import { deploymentsIn } from "../../model/declaration.ts";
 import { imagesOf, mainContainer, pidsDefault } from "../../model/template.ts";
 import { pidsWords } from "../../manifest/compose/services/deploy.ts";
@@ -13,7 +16,7 @@ export function registerCompose(program: Program, context: CliContext): void {
   program
     .command("compose")
     .helpCommand(false)
-    // Docker's users name the files before the command.
+    // Docker users put these flags before the subcommand.
     .option(...fileOption)
     .option(...envFileOption)
     .option(...profileOption)
@@ -44,7 +47,8 @@ export function registerCompose(program: Program, context: CliContext): void {
           [...new Set(specs.flatMap(({ template }) => imagesOf(template)))],
           linesOf,
         );
-      // It is so of nearly every file: `plan` and `apply` would say it each time.
+      // This note applies to nearly every Compose file, so it is printed only here and not by `plan` and
+      // `apply`.
       if (
         flags.json !== true &&
         specs.some(({ template }) => mainContainer(template).resources.pids === pidsDefault)

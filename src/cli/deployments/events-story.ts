@@ -1,18 +1,18 @@
-/** `muster events --story`: histories as episodes. */
+/** `muster events --timeline`: groups the events of deployments into incidents. */
 import { formatOffset, formatElapsed } from "../../format/duration.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { Episode, NodeNames } from "../../format/story/episode.ts";
 import { episodesOf } from "../../format/story/episodes.ts";
 import { harmless } from "../../model/unseen.ts";
 
-/** Of all deployments in `events`, by time. */
+/** Returns the incidents of all deployments in `events`, ordered by time. */
 export function storyOf(events: readonly HistoryEvent[], names: NodeNames): readonly Episode[] {
   const histories = [...Map.groupBy(events, ({ deployment }) => deployment).values()];
   const episodes = histories.flatMap((history) => episodesOf(history, names));
   return histories.length === 1 ? episodes : episodes.toSorted((a, b) => a.atMs - b.atMs);
 }
 
-/** A single step would only say the headline again. */
+/** Formats one incident. A single step is omitted, because it would repeat the headline. */
 export function formatEpisode(
   { atMs, deployment, isBad, headline, tookMs, steps }: Episode,
   isNamed: boolean,

@@ -1,4 +1,4 @@
-/** `muster events` without a name, against a fleet in memory. */
+/** Tests of `muster events` without a name, against an in-memory fleet. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 import { createMemoryNode } from "../../../test/memory-node.ts";
@@ -8,7 +8,7 @@ import { runAgainst } from "../testing/cli-harness.ts";
 
 const linesOf = (text: string): string[] => text.split("\n").filter((line) => line !== "");
 
-test("following outlasts the agent's socket, tells each line once, and keeps machines out of today's JSON", async () => {
+test("--follow reconnects, prints each event once, and includes machines in JSON only with --nodes", async () => {
   const node = await createMemoryNode({ nodes: 3 });
   const socketPath = join(node.directory, "second.sock");
   let api = await createApi(node.agent, { socketPath });
@@ -51,7 +51,7 @@ test("following outlasts the agent's socket, tells each line once, and keeps mac
   expect(linesOf(withNodes?.out ?? "").filter((line) => line.includes('"nodeName":'))).toHaveLength(1);
 });
 
-test("an agent with too many watchers is asked for each deployment", async () => {
+test("events queries each deployment separately when the agent has too many watchers", async () => {
   const node = await createMemoryNode();
   const unix = join(node.directory, "full.sock");
   const full = Bun.serve({

@@ -75,7 +75,7 @@ interface Asked {
   readonly client: MusterClient;
   readonly isJson: boolean;
   readonly follow: boolean;
-  /** With `--story` the events gather here, and are told at the end. */
+  /** With `--timeline`, collects the events so that they can be grouped at the end. */
   readonly story: HistoryEvent[] | undefined;
 }
 
@@ -114,11 +114,11 @@ async function showAll(
       else if (one.kind !== "node") await console.complain(withoutUnseen(`${gapWords(one)}\n`));
       else if (story !== undefined) continue;
       else if (!isJson) await console.write(formatNodeEvent(one.event));
-      // A program that reads the JSON takes each line for a deployment's.
+      // Existing consumers of the JSON expect every line to be a deployment event, so node events are opt-in.
       else if (wantsNodes) await console.write(jsonLine(one.event));
     }
   } catch (error) {
-    // A list is told only when it is whole, so nothing of it comes twice.
+    // The list is printed only once it is complete, so the fallback cannot print an event twice.
     const isFull = !follow && error instanceof ProblemError && error.problem.code === "too-many-requests";
     if (!isFull) throw error;
     if (wantsNodes) await console.complain("no events of machines: the agent has too many readers\n");
@@ -129,10 +129,16 @@ async function showAll(
     await console.write(isJson ? jsonLine(episode) : formatEpisode(episode, true));
 }
 
-/** Long enough for an agent's restart or upgrade; a script is not kept waiting for a fleet that is down. */
+/**
+ * How long `--follow` retries a lost connection. This covers an agent restart or upgrade, but does not block
+ * a script forever when the fleet is down.
+ */
 const awayMsMax = 60_000;
 
-/** An agent that has answered is waited for; one that never has is a failure at once, as for every command. */
+/**
+ * Returns the retry policy. An agent that has responded once is retried. If it has never responded, the
+ * command fails immediately, like every other command.
+ */
 function patience(console: CliContext["console"]): Resuming {
   let isHeard = false;
   let brokenAt: number | undefined;
@@ -163,13 +169,17 @@ function jsonLine(event: HistoryEvent | NodeEvent | Episode): string {
   return `${withEscapes(JSON.stringify(event))}\n`;
 }
 
-/** A history does not show what of it still holds. */
+/**
+ * Prints the deployment's current problems, because the history does not show which past problems still
+ * apply.
+ */
 async function tellTroubles(
   { console }: CliContext,
   client: MusterClient,
   key: DeploymentKey,
 ): Promise<void> {
-  // What was deleted meanwhile has had its history told all the same.
+  // The deployment may have been deleted in the meantime. Its history is already printed, so that is not an
+  // error.
   const view = await client.find(key).then(withPlaceholders, () => undefined);
   if (view === undefined) return;
   const troubles = troublesOf(view, { nowMs: Date.now() }).filter(({ needs }) => needs !== "time");
@@ -177,7 +187,7 @@ async function tellTroubles(
     await console.complain(`${name}: ${words.replace(unseenPattern, " ")}\n`);
 }
 
-/** As the list shows it, or without the epoch. */
+/** Parses a log index, either as `EPOCH.INDEX` (as the list prints it) or as `INDEX`. */
 function parseIndex(text: string): Outcome<number, string> {
   return parseCount(text.replace(/^\d+\./, ""));
 }
@@ -199,7 +209,10 @@ function formatEvent(event: HistoryEvent, names: NodeNames, isNamed: boolean): s
   return lineOf(columns);
 }
 
-/** In the same columns: a machine has no log, and nobody is named as the actor. */
+/**
+ * Formats a node event in the columns of deployment events. The log index and actor columns are `-`, because
+ * a node event has neither.
+ */
 function formatNodeEvent({ atMs, nodeName, kind, cause }: NodeEvent): string {
   return lineOf([
     new Date(atMs).toISOString(),

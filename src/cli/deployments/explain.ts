@@ -9,7 +9,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { show, type Program } from "../root.ts";
 
-/** Of a terminal that is not known, and of one that is wider than a text should be. */
+/** Maximum line width. Also the width that is used without a terminal. */
 const columnsMax = 100;
 
 export function registerExplain(program: Program, context: CliContext): void {

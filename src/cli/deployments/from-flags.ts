@@ -1,4 +1,4 @@
-/** The flags of `muster run` that name a config or secret. */
+/** Parsers for the flags of `muster run` that reference a config or secret. */
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { parseFilePlace, parseStopSignal } from "../../manifest/container-values.ts";
 import { writtenMode } from "../../manifest/schemas/mount-schema.ts";

@@ -1,4 +1,4 @@
-/** The note for a manual change of a deployment that GitOps manages. */
+/** Warns the user when a command changes a deployment that GitOps manages. */
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -12,7 +12,10 @@ import type { CliContext } from "../terminal/console.ts";
 /** Prints a note for each write that has changed a managed deployment. */
 export type NoteGitops = (writes: readonly Pick<Write, "key" | "answer">[]) => Promise<void>;
 
-/** Call this before the change: a deletion or a manual apply removes the `application` that names the manager. */
+/**
+ * Returns the function that prints the notes. Call this before the change, because a deletion or a manual
+ * apply removes the `application` field that identifies the GitOps add-on.
+ */
 export async function prepareGitopsNotes(
   context: CliContext,
   flags: { readonly json?: true },
@@ -33,7 +36,7 @@ export async function prepareGitopsNotes(
     const changed = writes.filter(({ answer }) => answer.changed).map(({ key }) => deploymentName(key));
     for (const name of changed) {
       const { manager, note } = notes.get(name) ?? {};
-      // `stop --all` and `delete --all` end the add-on too.
+      // `stop --all` and `delete --all` also stop the add-on, so nothing will revert the change.
       if (manager !== undefined && !changed.includes(manager))
         await context.console.complain(`note: ${name}: ${note}\n`);
     }
@@ -48,7 +51,7 @@ async function noteFor(client: MusterClient, manager: DeploymentView): Promise<s
   return `GitOps manages this deployment and will revert this change${when}; change the repository, or first run muster gitops pause -n ${namespace}`;
 }
 
-/** A note is no reason to fail the command. */
+/** The note is optional, so a rejected query does not fail the command. */
 function ignoreRefusal(error: unknown): undefined {
   if (error instanceof ProblemError) return undefined;
   throw error;

@@ -1,4 +1,4 @@
-/** What `plan` and `apply` say and do where updates wait for each other, against a fleet in memory. */
+/** Tests of `plan` and `apply` with updates that depend on each other, against an in-memory fleet. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
@@ -9,7 +9,7 @@ beforeEach(async () => {
 });
 afterEach(() => node.close());
 
-/** `code` is the migration's. */
+/** Returns the manifests of a release. `code` is the exit code of the migration. */
 function release(version: number, code = 0): string {
   const env = `env: {V: "${version}"}\nupdate: {watch: 10ms}`;
   return [
@@ -27,7 +27,7 @@ const hashOf = async (name: string): Promise<string> => {
 const stepsOf = async (command: string, files: string): Promise<readonly string[]> =>
   (await node.muster(command, files)).out.split("\n").filter((line) => line.includes("default/"));
 
-test("a failure stops what waits for it, what has changed is named, and only a failed job runs again", async () => {
+test("a failed job cancels dependent updates, completed updates are reported, and only the failed job reruns", async () => {
   expect(await node.muster("apply -f - --wait", release(1))).toMatchObject({ code: 0 });
   const before = [await hashOf("web"), await hashOf("worker"), await hashOf("migrate")];
   await node.muster("apply -f - --wait", release(1));
@@ -59,7 +59,7 @@ test("a failure stops what waits for it, what has changed is named, and only a f
   expect((await node.muster("ps")).out).not.toContain("failed");
 });
 
-test("an apply that ended half-way locks nothing, and ps says what the next one waits for", async () => {
+test("a partial apply locks nothing, and ps shows what the next update waits for", async () => {
   await node.muster("apply -f - --wait", release(1));
   const endless = release(2).replace("image: job", "image: web");
   await node.muster("apply migrate -f -", endless);
@@ -74,7 +74,7 @@ test("an apply that ended half-way locks nothing, and ps says what the next one 
   );
 });
 
-test("a job whose run is ended takes back what waits for it, and runs again at the next apply", async () => {
+test("ending a job's run cancels dependent updates, and the job reruns at the next apply", async () => {
   const withJob = (version: number): string =>
     release(version).replace(/restart: never\n(.*)\nupdate: .*/, "job: {tries: 1}\n$1");
   expect(await node.muster("apply -f - --wait", withJob(1))).toMatchObject({ code: 0 });

@@ -1,4 +1,4 @@
-/** Readiness that is left to the image: what its own health check says counts, and only where it was asked for. */
+/** Tests of readiness based on the image's health check, which is used only if the manifest requests it. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 
@@ -13,13 +13,13 @@ afterAll(() => node.close());
 
 const asking = (image: string): string => `{name: ${image}, image: ${image}, probes: {readiness: image}}`;
 
-test("is ready when the image says so, or says nothing", async () => {
+test("a replica is ready if the image's health check passes or the image has none", async () => {
   for (const image of ["well", "web"])
     expect((await node.muster("apply -f - --wait", asking(image))).errors).not.toContain("not ready");
   expect((await node.muster("image inspect well")).out).toMatch(/^health check: +"exit" "0"$/m);
 });
 
-test("is not ready while the image says that it is not well", async () => {
+test("a replica is not ready while the image's health check fails", async () => {
   await node.muster("apply -f -", asking("sick"));
   let out = "";
   while (!out.includes("readiness probe failed: exited with 1"))
@@ -27,7 +27,7 @@ test("is not ready while the image says that it is not well", async () => {
   expect(out).toContain("running, not ready");
 });
 
-test("nobody asks an image without a word in the manifest", async () => {
+test("the image's health check is ignored unless the manifest requests it", async () => {
   const ran = await node.muster("run --name plain --wait sick");
   expect([ran.code, (await node.muster("inspect plain")).out]).toEqual([
     0,

@@ -44,7 +44,7 @@ export function registerInspect(program: Program, context: CliContext): void {
       if (options.manifest === true) {
         if (hasWithheld(view.spec))
           await context.console.complain(`note: ${withheldWords}; this manifest cannot be applied\n`);
-        // Only who asks for it pays for the parser.
+        // The YAML library is needed only for `--manifest`.
         await show(context, flags, shortManifest(view.spec), manifestText);
         return;
       }
@@ -132,7 +132,10 @@ function reservedWords({ cpuMillis, memoryBytes }: Resources): string {
   return `cpu ${formatCpu(cpuMillis)}, memory ${formatBytes(memoryBytes)}`;
 }
 
-/** Where they are not what is reserved. Each container has its own: what one leaves is not the other's. */
+/**
+ * Returns a line for each container whose limits differ from its reservation. Limits are per container: one
+ * container cannot use the unused share of another.
+ */
 function limitFacts({ containers }: ReplicaTemplate): readonly [string, string][] {
   return containers.flatMap(({ name, resources }): readonly [string, string][] => {
     const { cpuMillis, memoryBytes, reservedCpuMillis, reservedMemoryBytes } = resources;
@@ -174,7 +177,10 @@ function phaseWords({ troubles }: JudgedDeployment, { replica, phase, ready }: R
   return troubles.some((one) => one.kind === "failed" && one.replica === replica) ? "failed" : phase;
 }
 
-/** Of replicas that have several: with one, its replica's line says it all. */
+/**
+ * Formats the containers of replicas that have more than one. For a single container, the replica's row
+ * already has all the information.
+ */
 function formatContainers({ replicas }: DeploymentView): string {
   const rows = replicas.flatMap((replica) =>
     replica.containers.length < 2

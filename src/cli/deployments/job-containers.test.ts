@@ -1,4 +1,4 @@
-/** Sidecars and moving tags of jobs, against a fleet in memory. */
+/** Tests of jobs with sidecars and with moved image tags, against an in-memory fleet. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";

@@ -1,4 +1,7 @@
-/** What a version that has failed wrote, after its replicas are gone; against a fleet in memory. */
+/**
+ * Tests that the output of a failed version is available after its replicas are removed, against an in-memory
+ * fleet.
+ */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
@@ -14,7 +17,7 @@ afterEach(() => node.close());
 
 const manifest = (more: string): string => `{name: web, image: web, place: {on: [node=n2]}, ${more}}`;
 
-test("its last lines are shown wherever it is said to have failed, and go with the deployment", async () => {
+test("the crash output is shown wherever the failure is reported, and is deleted with the deployment", async () => {
   expect((await node.muster("logs web --previous")).errors).toContain("no lines are kept of a failed run");
   const words = `version 2 of default/web wrote last:\n${[146, 147, 148, 149, 150].map((at) => `  FATAL ${at}\n`).join("")}`;
   const applied = await withoutReadiness(node.agent, () =>
@@ -35,7 +38,7 @@ test("its last lines are shown wherever it is said to have failed, and go with t
   expect((await node.muster("logs web --previous")).errors).toContain("no lines are kept");
 });
 
-test("so are those of a version that never became ready", async () => {
+test("the last output of a version that never became ready is shown", async () => {
   const unready = "probes: {readiness: {exec: [exit, '1']}}, update: {readyWithin: 2s}";
   const applied = await node.muster("apply -f - --wait", manifest(unready));
   expect(applied.errors).toContain("version 2 of default/web wrote last:\n  hello\n");

@@ -1,4 +1,7 @@
-/** What a program that has failed wrote last: the reason stands there more often than anywhere else. */
+/**
+ * Fetches and prints the last log lines of a failed container, which usually contain the reason for the
+ * failure.
+ */
 import { stripVTControlCharacters } from "node:util";
 import type { LogQuery } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
@@ -11,14 +14,17 @@ import type { CliContext } from "../terminal/console.ts";
 
 const linesMax = 5;
 const lineLengthMax = 300;
-/** For all together: what is told besides must not keep the failures themselves back. */
+/** Total timeout for all log requests, so that fetching the output does not delay the error itself. */
 const patienceMs = 3_000;
 
 function patience({ console }: CliContext): AbortSignal {
   return AbortSignal.any([console.interrupted, AbortSignal.timeout(patienceMs)]);
 }
 
-/** To standard error; nothing where no program has failed, or nobody tells. */
+/**
+ * Prints the crash output of these deployments to standard error. Prints nothing if no container has failed
+ * or the logs are unavailable.
+ */
 export async function tellLastWords(
   context: CliContext,
   client: MusterClient,
@@ -48,7 +54,10 @@ export async function tellLastWordsOfRun(
   if (words !== "") await context.console.complain(words);
 }
 
-/** Or the one at work whose last try has failed. */
+/**
+ * Returns the number of the active run if its last attempt failed. Without an active run, returns the number
+ * of the last run unless it succeeded.
+ */
 function failedRun({ working, last }: JobView): number | undefined {
   if (working !== undefined) return working.reason === undefined ? undefined : working.number;
   return last?.result === "ok" ? undefined : last?.number;
@@ -64,7 +73,10 @@ async function ofRun(
   return text === "" ? "" : `run ${run} of ${deploymentName(key)} wrote last:\n${text}`;
 }
 
-/** Of these versions, or of the one that is said to have failed; each is a paragraph to stand below other text. */
+/**
+ * Returns the crash output of `versions` (default: the version reported as failed), as paragraphs to append
+ * to other text.
+ */
 export async function failedVersionWords(
   context: CliContext,
   client: MusterClient,
@@ -97,7 +109,10 @@ async function ofReplica(client: MusterClient, view: DeploymentView, signal: Abo
   return text === "" ? "" : `${deploymentName(view)}/${replica} wrote last:\n${text}`;
 }
 
-/** Indented, and with nothing that a terminal would obey; empty when nobody tells. */
+/**
+ * Returns the last log lines, indented and without terminal control sequences. Returns the empty string if
+ * the logs are unavailable.
+ */
 async function excerpt(
   client: MusterClient,
   { namespace, name }: DeploymentKey,
@@ -109,7 +124,7 @@ async function excerpt(
       if (line.isNote !== true)
         text += `  ${withoutUnseen(stripVTControlCharacters(line.text).slice(0, lineLengthMax))}\n`;
   } catch {
-    // The failure itself is told all the same.
+    // The caller reports the failure even without its output.
   }
   return text;
 }

@@ -1,4 +1,6 @@
-/** What the kernel does to a container that goes on is told; against a fleet in memory. */
+/**
+ * Tests that resource limit hits are reported for a container that keeps running, against an in-memory fleet.
+ */
 import { expect, test } from "bun:test";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
@@ -7,7 +9,7 @@ import { troublesOf } from "../../model/trouble.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { statusWords } from "../../format/trouble-words.ts";
 
-test("killed workers and refused processes are an event, a figure and, for a while, a word", async () => {
+test("OOM kills and refused forks produce an event, a metric and a temporary status", async () => {
   const node = await createMemoryNode();
   try {
     await node.muster("run web --name pool --wait");

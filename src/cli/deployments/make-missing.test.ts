@@ -1,4 +1,7 @@
-/** Folders that a Compose file mounts are made with the deployment that has them, and not for one that is refused. */
+/**
+ * Tests that the bind-mount directories of a Compose file are created with their deployment, and not if it is
+ * rejected.
+ */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -14,7 +17,7 @@ afterEach(() => node.close());
 const project = (folder: string): string =>
   `name: shop\nservices:\n  web: { image: web, volumes: ["${folder}:/data"] }\n`;
 
-test("a refused deployment leaves no folder, and takes none that was there", async () => {
+test("a rejected deployment leaves no new directory, and removes no existing one", async () => {
   const { deployments } = node.agent;
   const refusing = spyOn(deployments, "declare").mockResolvedValue({
     ok: false,
@@ -29,7 +32,7 @@ test("a refused deployment leaves no folder, and takes none that was there", asy
   expect(existsSync(join(there, "a/b"))).toBe(true);
 });
 
-test("a file that is brought along goes with its service, and is written once", async () => {
+test("a bind-mounted file with inline content is written only if its service is accepted", async () => {
   const path = join(node.directory, "conf/app.conf");
   const volume = `{ type: bind, source: "${path}", target: /app.conf, content: "a=b" }`;
   const file = `name: shop\nservices:\n  web: { image: web, volumes: [${volume}] }\n`;
@@ -44,7 +47,7 @@ test("a file that is brought along goes with its service, and is written once", 
   expect(readFileSync(path, "utf8")).toBe("a=b");
 });
 
-test("without an agent none is made, and one that cannot be made is named", async () => {
+test("no directory is created without an agent, and a directory that cannot be created is reported", async () => {
   const file = join(node.directory, "file");
   writeFileSync(file, "");
   expect((await node.muster("apply -f -", project(join(file, "a")))).errors).toContain(

@@ -1,4 +1,4 @@
-/** Which files are read as what, and where their deployments go. */
+/** Tests of how input files are classified, and which namespace their deployments get. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { existsSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -29,14 +29,14 @@ async function file(name: string, text: string): Promise<string> {
 
 const muster = (...words: readonly string[]): Promise<Ran> => runAgainst(node.socketPath, words);
 
-test("a Compose project is a namespace, unless one is named", async () => {
+test("a Compose project's name is the namespace unless -n is given", async () => {
   const path = await file("compose.yaml", compose);
   expect((await muster("apply", "-f", path)).out).toBe("shop/web: accepted, 1 replica\n");
   expect((await muster("apply", "-f", path, "-n", "other")).out).toBe("other/web: accepted, 1 replica\n");
   expect((await muster("plan", "-f", path)).out).toStartWith("shop/web: unchanged\n");
 });
 
-test("who looks for a project where it is not is told where it is", async () => {
+test("ps in an empty namespace names the namespaces that have deployments", async () => {
   await node.muster("run web --name web -n shop");
   expect(await node.muster("ps")).toMatchObject({
     code: 0,
@@ -46,7 +46,7 @@ test("who looks for a project where it is not is told where it is", async () => 
     expect((await node.muster(quiet)).errors).toBe("");
 });
 
-test("a file that is not there is told with those that are", async () => {
+test("the error for a missing file lists the files that exist", async () => {
   const folder = node.directory;
   const missing = `apply -f ${folder}/compose.yml`;
   expect((await node.muster(missing)).errors).toContain(`next: ${folder} has no .yaml, .yml or .json file\n`);
@@ -60,7 +60,7 @@ test("a file that is not there is told with those that are", async () => {
   );
 });
 
-test("as manifests it declares the same", async () => {
+test("apply --manifest converts a Compose file to equivalent manifests", async () => {
   const { out } = await muster("apply", "--manifest", "-f", await file("compose.yaml", compose));
   expect(out).toBe(
     "name: web\nnamespace: shop\napplication: shop\nimage: web\nprobes:\n  readiness: image\nallowNewPrivileges: true\nhostname: web\n",
@@ -69,7 +69,7 @@ test("as manifests it declares the same", async () => {
   expect((await muster("plan", "-f", await file("web.yaml", out))).out).toStartWith("shop/web: unchanged\n");
 });
 
-test("files of a project count over each other, and manifests beside them stay what they are", async () => {
+test("later Compose files override earlier ones, and manifests in the same command are not merged", async () => {
   const paths = [
     await file("compose.yaml", compose),
     await file("more.yaml", "services: { web: { environment: { A: '1' } } }\n"),
@@ -84,7 +84,7 @@ test("files of a project count over each other, and manifests beside them stay w
   ]);
 });
 
-test("a folder that is mounted is made by apply, and by nothing else", async () => {
+test("apply creates a bind-mounted directory, and plan does not", async () => {
   const path = await file("compose.yaml", `${compose.replace(" }", ", volumes: ['./data:/data'] }")}`);
   await muster("plan", "-f", path);
   expect(existsSync(join(folder, "data"))).toBe(false);

@@ -1,4 +1,4 @@
-/** A Compose file checked, and left behind for manifests that declare the same. */
+/** Tests of validating a Compose file and converting it to equivalent manifests. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
@@ -21,7 +21,7 @@ beforeEach(async () => {
 });
 afterEach(() => node.close());
 
-test("config says what is understood, and what is wrong", async () => {
+test("compose config prints the resolved file, or its errors", async () => {
   const { out } = await node.muster(`compose config -f ${file}`);
   expect(out).toMatch(/^name: my-db\n[^]*\n---\nname: web\n[^]*image: web:1\n/);
   expect((await node.muster(`compose -f ${file} config --services`)).out).toBe("my-db\nweb\n");
@@ -36,7 +36,7 @@ test("config says what is understood, and what is wrong", async () => {
   });
 });
 
-test("the manifests of an applied project change nothing, and have no secret in them", async () => {
+test("the manifests of an applied project contain no secret, and applying them changes nothing", async () => {
   await node.muster(`apply -f ${file}`);
   const { out, errors } = await node.muster(`manifest -f ${file}`);
   expect(out).not.toContain("hunter2");
@@ -45,7 +45,7 @@ test("the manifests of an applied project change nothing, and have no secret in 
   expect(applied.out).toBe("shop/my-db: unchanged, 1 replica\nshop/web: unchanged, 1 replica\n");
 });
 
-test("sealed they are whole: they found the project anew", async () => {
+test("manifests written with --seal are enough to create the project", async () => {
   const { out, errors } = await node.muster(`manifest --seal -f ${file}`);
   expect([errors, out.includes("hunter2")]).toEqual(["", false]);
   expect((await node.muster("apply -f -", out)).code).toBe(0);

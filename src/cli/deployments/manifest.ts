@@ -1,4 +1,4 @@
-/** `muster manifest`, and what else prints the manifests of files. */
+/** `muster manifest`, and the manifest output that other commands share. */
 import { deploymentsIn, type Declaration } from "../../model/declaration.ts";
 import { hasSecrets, toldContent } from "../../model/container/secret-file.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
@@ -31,7 +31,7 @@ export function registerManifest(program: Program, context: CliContext): void {
     });
 }
 
-/** All documents as one file. */
+/** Prints the declarations as one multi-document file. */
 export async function showManifests(
   context: CliContext,
   flags: { readonly json?: true },
@@ -41,7 +41,10 @@ export async function showManifests(
   await show(context, flags, manifests, (all) => all.map(manifestText).join("---\n"));
 }
 
-/** And which secret files have no content in it, to standard error: it is to be applied later. */
+/**
+ * Prints the manifests, and notes on standard error which secret files have no content in them. The user
+ * needs to know that before applying them later.
+ */
 export async function writeManifests(
   context: CliContext,
   flags: { readonly json?: true },

@@ -1,4 +1,4 @@
-/** What `plan`, `apply` and `restart` say and do when a tag was pushed anew, against a fleet in memory. */
+/** Tests of `plan`, `apply` and `restart` after a tag was pushed again, against an in-memory fleet. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 
@@ -30,7 +30,7 @@ async function buildAfter(words: string, input?: string): Promise<string> {
   return build();
 }
 
-test("a tag that has moved is told, and brought by who asks for it; the image before stays for undo", async () => {
+test("a moved tag is reported, is pulled only on request, and the previous image is kept for undo", async () => {
   await buildAfter("apply -f -", file());
   push(2);
   const note = /web means another image now \(\w{12}, not \w{12}\); --pull always brings it/;
@@ -49,11 +49,11 @@ test("a tag that has moved is told, and brought by who asks for it; the image be
   expect((await node.muster("rollout history web")).out.match(/web \(\w{12}\)/g)).toHaveLength(2);
   node.world.registry.isReachable = false;
   expect(await buildAfter("rollout undo web")).toBe("BUILD=1");
-  // The node has the other one under the name.
+  // On the node, the tag points to the newer image.
   expect(await buildAfter("apply -f -", file("env: {A: b}"))).toBe("BUILD=1");
 });
 
-test("a restart keeps the image, unless it is to pull or somebody has pulled", async () => {
+test("restart keeps the image unless --pull is given or the tag was pulled manually", async () => {
   await buildAfter("apply -f -", file());
   push(2);
   expect(await buildAfter("restart web")).toBe("BUILD=1");
@@ -64,7 +64,7 @@ test("a restart keeps the image, unless it is to pull or somebody has pulled", a
   expect((await node.muster("restart web/0 --pull always")).errors).toContain("--pull is for all of them");
 });
 
-test("with pull: always both bring it by themselves, and a silent registry stops neither", async () => {
+test("with pull: always, apply and restart pull automatically and tolerate an unreachable registry", async () => {
   const always = file("pull: always");
   await buildAfter("apply -f -", always);
   push(2);
@@ -79,7 +79,7 @@ test("with pull: always both bring it by themselves, and a silent registry stops
   expect(await buildAfter("restart web")).toBe("BUILD=3");
 });
 
-test("of pull: never no registry is asked", async () => {
+test("with pull: never, no registry is queried", async () => {
   await node.muster("image pull web");
   await buildAfter("apply -f -", file("pull: never"));
   push(2);

@@ -1,4 +1,4 @@
-/** What people call nodes, in place of their ids. */
+/** Maps a node ID to the node's name. */
 import { shortId, type NodeId } from "../../model/ids.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { Interrupted } from "../../client/failures.ts";
@@ -6,12 +6,12 @@ import type { MusterClient } from "../../client/muster-client.ts";
 
 export type NodeNames = (id: NodeId) => string;
 
-/** As the agent that answers knows them; of a node that it does not know, the start of its id. */
+/** Returns the node names that the connected agent knows. An unknown node is shown by a prefix of its ID. */
 export async function nodeNames(client: MusterClient): Promise<NodeNames> {
   const nodes = await client.nodes().catch((error: unknown) => {
-    // Whoever asked is told so by what comes next.
+    // The command's next request reports the interruption.
     if (error instanceof Interrupted) return [];
-    // A program with `api: self` sees no machines.
+    // A program with `api: self` is not allowed to list nodes.
     if (error instanceof ProblemError && error.problem.code === "forbidden") return [];
     throw error;
   });

@@ -1,4 +1,4 @@
-/** What people are told of a deployment that waits for others, against a fleet in memory. */
+/** Tests of the output for a deployment that depends on others, against an in-memory fleet. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
@@ -15,7 +15,7 @@ const statusOf = async (name: string): Promise<string> => {
   return line.split(/\s{2,}/).at(-1) ?? "";
 };
 
-test("it says for whom it waits, and begins when that one is ready", async () => {
+test("a deployment reports the dependency that it waits for, and starts when that is ready", async () => {
   const { code, errors } = await node.muster("run web --after db=ready --wait --timeout 300ms");
   expect(code).toBe(4);
   expect(errors).toContain("0 of 1 replicas run; waits for default/db to be ready");
@@ -31,7 +31,7 @@ test("it says for whom it waits, and begins when that one is ready", async () =>
   expect(events).toContain("default/db is ready");
 });
 
-test("one file has its order, and another order changes nothing that runs", async () => {
+test("apply follows the dependencies in a file, and changing them replaces no replica", async () => {
   const web = "name: web\nimage: web\n";
   const job = "---\nname: migrate\nimage: job\nrestart: never\nafter: {db: running}\n";
   const all = `${web}after: {db: ready, migrate: ended}\n${job}---\nname: db\nimage: web\n`;
@@ -48,7 +48,7 @@ test("one file has its order, and another order changes nothing that runs", asyn
   expect(after.ok && after.value.replicas).toEqual(before.ok ? before.value.replicas : []);
 });
 
-test("a wait ends soon when what has to end before has failed for good", async () => {
+test("--wait fails early when a dependency has failed permanently", async () => {
   const job = "name: migrate\nimage: job\ncommand: ['4']\nrestart: never\n";
   const { code, errors } = await node.muster(
     "apply -f - --wait",
@@ -63,7 +63,7 @@ test("a wait ends soon when what has to end before has failed for good", async (
   expect((await node.muster("scale web 2 --wait")).out).toBe("default/web: running, 2 replicas\n");
 });
 
-test("who waits in a circle is told so", async () => {
+test("a dependency cycle is reported", async () => {
   await node.muster("run web --name a --after b=ready");
   await node.muster("run web --name b --after a=running");
   expect(await statusOf("a")).toBe("never begins: default/a waits for default/b, default/b for default/a");

@@ -32,10 +32,13 @@ export function registerPs(program: Program, context: CliContext): void {
     });
 }
 
-/** Most namespaces that are named. */
+/** Maximum number of namespaces that the note lists. */
 const namedMax = 5;
 
-/** Who has applied a Compose file looks for its services here, and its project is a namespace. */
+/**
+ * Names the namespaces that have deployments. A Compose project gets its own namespace, so users often look
+ * for its services in the wrong one.
+ */
 async function tellOthers({ console }: CliContext, client: MusterClient, namespace: string): Promise<void> {
   const others = [...new Set((await client.deployments(undefined)).map((view) => view.namespace))].toSorted();
   const [first] = others;
@@ -73,27 +76,36 @@ function formatDeployments(views: readonly JudgedDeployment[]): string {
       [...new Set(view.replicas.map((replica) => replica.nodeName))].toSorted().join(","),
       ...(hasPorts ? [ports[at] ?? ""] : []),
       ...(hasRestarts ? [`${restarts[at]}`] : []),
-      // Last, because a reason may be long.
+      // The status is the last column because it can be long.
       statusCell(view),
     ]),
   );
 }
 
-/** While the failure itself is told, the version that it stays on is enough. */
+/**
+ * Formats the STATUS cell. If it already reports a failed version, a declined config shows only the version
+ * in use, without the cause.
+ */
 function statusCell(view: JudgedDeployment): string {
   const isTold = view.troubles.some(({ kind }) => kind === "version-failed");
   const stays = stayWords(view.spec.template).map((words) => (isTold ? words.replace(/:.*/s, "") : words));
   return [statusWords(view, view.troubles), ...stays].join("; ");
 }
 
-/** `2-10, cpu 93%/60%`: the load, and the wanted one. */
+/**
+ * Formats the SCALE cell, such as `2-10, cpu 93%/60%`: the replica range, the current load and the target
+ * load.
+ */
 function scaleCell({ scale }: DeploymentView): string {
   if (scale === undefined) return "";
   const load = scale.loadPercent === undefined ? "?" : `${scale.loadPercent}%`;
   return `${scale.min}-${scale.max}, cpu ${load}/${scale.cpuPercent}%`;
 }
 
-/** Those that its replicas have, the declared one last; that one alone while there are no replicas. */
+/**
+ * Returns the images that the replicas run, with the declared image last. Without replicas, returns only the
+ * declared image.
+ */
 function heldImages({ replicas, rollout, spec, templateHash }: DeploymentView): readonly string[] {
   const held = new Set(replicas.filter(({ phase }) => phase !== "broken").map((one) => one.templateHash));
   const former = (rollout?.former ?? [])

@@ -64,7 +64,10 @@ export function registerRestart(program: Program, context: CliContext): void {
     });
 }
 
-/** Asks on a terminal. A script goes on with a note, because new replicas are what the command is for. */
+/**
+ * Warns if the restart would discard data in unnamed volumes. On a terminal it asks for confirmation. In a
+ * script it prints a note and continues, because replacing the replicas is the purpose of the command.
+ */
 async function warnOfUnnamedData(
   { console }: CliContext,
   client: MusterClient,
@@ -73,7 +76,7 @@ async function warnOfUnnamedData(
 ): Promise<void> {
   if (discardUnnamed === true) return;
   const names = new Set(keys.map(deploymentName));
-  // A program that may only restart itself is refused the list.
+  // A program that may only restart itself is not allowed to list promises.
   const { promises, unreachable } = await client.promises("fleet").catch((error: unknown) => {
     if (error instanceof ProblemError) return { promises: [], unreachable: [] };
     throw error;
@@ -128,7 +131,10 @@ async function restartNamespace(
   await showWrites(context, client, writes, flags, rest);
 }
 
-/** A migration would run a second time, and while the database that it needs is restarted itself. */
+/**
+ * Returns whether the deployment has completed successfully. `restart --all` skips these: a migration would
+ * run a second time, while its database is also restarting.
+ */
 function hasEndedWell({ desired, replicas, spec, job }: DeploymentView): boolean {
   if (spec.job !== undefined)
     return spec.job.schedule === undefined && job?.working === undefined && job?.last?.result === "ok";
@@ -141,7 +147,7 @@ function hasEndedWell({ desired, replicas, spec, job }: DeploymentView): boolean
   );
 }
 
-/** In place, by the node that holds it. */
+/** Restarts one replica in place, on its current node. */
 async function restartOne(
   context: CliContext,
   { key, replica }: { readonly key: Target["key"]; readonly replica: number },
@@ -160,7 +166,7 @@ async function restartOne(
   await show(context, flags, done, () => `${deploymentName(key)}/${replica}: ${words}\n`);
 }
 
-/** New replicas, one after the other. */
+/** Replaces all replicas with a rolling update. */
 async function restartAll(context: CliContext, key: Target["key"], flags: RestartFlags): Promise<void> {
   const client = connect(flags, context);
   await warnOfUnnamedData(context, client, [key], flags);

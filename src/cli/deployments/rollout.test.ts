@@ -1,4 +1,4 @@
-/** What `muster rollout` says of versions, and does to them, against a fleet in memory. */
+/** Tests of `muster rollout`, against an in-memory fleet. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
@@ -19,12 +19,12 @@ const manifest = (version: number): string =>
   `{name: web, image: web, env: {VERSION: "${version}"}, update: {order: stop-first}}`;
 const plain = (text: string): string => text.replaceAll(/\S+ ago/g, "ago").replaceAll(/ +/g, " ");
 
-test("versions are numbered by their declarations, and one goes back to those that ran", async () => {
+test("versions are numbered by declaration, and undo returns to a version that ran", async () => {
   await muster("apply -f - --wait", manifest(1));
   await muster("scale web 2 --wait");
   await muster("apply -f - --wait", manifest(2).replace("{", "{replicas: 2, "));
   const history = (await muster("rollout history web")).out;
-  // It may be out in any moment from here on.
+  // The rollout may complete at any time from here on.
   expect(plain(history)).toMatch(/^VERSION DECLARED IMAGE OUTCOME\n1 ago web ran\n3 ago web .+\n$/);
   expect(plain((await muster("rollout status web")).out)).toMatch(
     /version: 3, web, declared ago\nstatus: (under way|out), 2 of 2 replicas run it\n/,
@@ -41,7 +41,7 @@ test("versions are numbered by their declarations, and one goes back to those th
   });
 });
 
-test("while updates are paused nothing is replaced, and everybody who looks is told", async () => {
+test("while updates are paused, no replica is replaced and apply and ps report the pause", async () => {
   await muster("apply -f - --wait", manifest(1));
   expect((await muster("rollout pause web")).out).toBe("default/web: updates are paused\n");
   expect((await muster("rollout pause web")).out).toBe("default/web: updates are paused already\n");
@@ -52,7 +52,7 @@ test("while updates are paused nothing is replaced, and everybody who looks is t
   expect((await muster("inspect web --manifest")).out).toContain('VERSION: "2"');
 });
 
-test("a first version is under way until a replica of it has started", async () => {
+test("the first version is in progress until one of its replicas has started", async () => {
   await muster("apply -f -", "{name: web, image: web, after: {db: ready}}");
   expect((await muster("rollout status web")).out).toContain("under way, 0 of 1 replicas run it");
   expect(plain((await muster("rollout history web")).out)).toContain("web under way");
@@ -85,7 +85,7 @@ test("undo --to restores the template with the current secret, in one update", a
   expect((await muster("apply -f -", release("A"))).out).toContain("unchanged");
 });
 
-test("undo --wait follows the update that brings a secret which only the restored template names", async () => {
+test("undo --wait also waits for the update of a secret that only the restored template uses", async () => {
   await muster("secret set pw", "one");
   for (const file of [release("A"), manifest(2)]) await muster("apply -f - --wait", file);
   await muster("secret set pw", "two");
@@ -93,7 +93,7 @@ test("undo --wait follows the update that brings a secret which only the restore
   expect(releaseAndPassword()).toEqual(["PW=two", "RELEASE=A"]);
 });
 
-test("a plain undo after a changed secret names the value that returns", async () => {
+test("undo without --to after a secret change reports the restored secret version", async () => {
   await muster("secret set pw", "one");
   for (const name of ["A", "B"]) await muster("apply -f - --wait", release(name));
   await muster("secret set pw --wait", "two");
@@ -140,7 +140,7 @@ test("plan, apply, restart and secret set warn when an update stops the only rep
   expect((await muster("apply -f -", stateless)).errors).not.toContain(warning);
 });
 
-test("plan says that applying the running template clears the failure of a later one", async () => {
+test("plan reports that applying the running template clears the failure of a later version", async () => {
   await muster("apply -f - --wait", manifest(1));
   await muster("apply -f - --wait", manifest(1).replace("{", "{entrypoint: [exit, 3], "));
   const planned = () => muster("plan -f -", manifest(1));

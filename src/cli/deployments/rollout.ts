@@ -1,4 +1,4 @@
-/** `muster rollout ...`: how a new version comes out, and the way back. */
+/** `muster rollout`: shows, pauses, resumes and rolls back the updates of a deployment. */
 import type { RolloutChange } from "../../api/deployments.ts";
 import type { WriteAnswer } from "../../api/writes.ts";
 import { copyWords, kindOf } from "../../model/config.ts";
@@ -124,7 +124,10 @@ function returnedValueNotes(view: DeploymentView | undefined): readonly string[]
   );
 }
 
-/** Returns whether the restored template is still declared, and has since taken newer secrets or configs by itself. */
+/**
+ * Returns whether the restored template is still declared and has since been updated automatically to newer
+ * secrets or configs.
+ */
 function hasNewerValues(
   { status, templateHash, spec, rollout }: DeploymentView,
   undone: WriteAnswer,
@@ -150,7 +153,7 @@ function formatStatus(view: DeploymentView, { version, status, declaredMs }: Rol
   const nowMs = Date.now();
   const fresh = view.replicas.filter(({ templateHash }) => templateHash === view.templateHash);
   const run = fresh.filter(isReadyOrDone).length;
-  // Replicas have their own lines.
+  // Problems of single replicas are omitted, because replicas have their own lines.
   const troubles = troublesOf(view, { nowMs }).filter(
     (one) => (one.needs !== "time" || one.kind === "held") && !("replica" in one),
   );
@@ -166,11 +169,14 @@ function formatStatus(view: DeploymentView, { version, status, declaredMs }: Rol
   ]);
 }
 
-/** What runs for longer without being said to be watched has proved itself. */
+/** Default for `update.watch`: how long a new replica must run before it counts as healthy. */
 const watchMsDefault = 10_000;
 const namedMax = 10;
 
-/** Those that are not ready by name, and how many have yet to run for a while. */
+/**
+ * Returns a line for each new replica that is not ready, and a count of the ready replicas that are still in
+ * their watch period.
+ */
 function watched(view: DeploymentView, fresh: readonly ReplicaView[], nowMs: number): readonly string[] {
   const waiting = fresh.filter(({ ready, phase }) => !ready && phase !== "completed");
   const watchMs = view.spec.update?.watchMs ?? watchMsDefault;
@@ -208,7 +214,8 @@ function formatHistory(
     outcome: isFailed ? "failed" : status === "done" ? "runs" : status === "paused" ? "paused" : "under way",
     ...(isFailed ? { cause: failure.cause } : {}),
   };
-  // A held update that is taken back joins the former versions before the one that it was to replace.
+  // Former versions can be out of order: a cancelled update is added to them before the version that it was
+  // going to replace.
   const told = former.map((one) => ({ ...one, images: one.contents ?? one.images }));
   const all = [...told.toSorted((a, b) => a.version - b.version), current];
   return formatTable(
@@ -222,7 +229,7 @@ function formatHistory(
   );
 }
 
-/** Of the tags that mean another image in some other version. */
+/** Formats the short digests of the tags that point to a different image in another version. */
 function digestWords(own: readonly Pin[], versions: readonly { readonly pins?: readonly Pin[] }[]): string {
   const moved = own.filter(({ image, digest }) =>
     versions.some(({ pins }) => (pinFor(pins, image)?.digest ?? digest) !== digest),

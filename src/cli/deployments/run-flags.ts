@@ -1,4 +1,6 @@
-/** The flags of `muster run`: those that the rows of the manifest's tables have, and the few that are the command's own. */
+/**
+ * The flags of `muster run`. Most are generated from the manifest's field tables, and a few are defined here.
+ */
 import { Option } from "@commander-js/extra-typings";
 import { restartPolicies } from "../../model/spec.ts";
 import { parseFilePlace, parseRestart } from "../../manifest/container-values.ts";
@@ -12,7 +14,7 @@ import { parseVariable } from "../terminal/variables.ts";
 import { waitTimeoutMsDefault } from "./writes.ts";
 import { parseFileFrom, parseVariableFrom } from "./from-flags.ts";
 
-/** Flags of one subject stand together in the help. A flag that is not named follows them. */
+/** Order of the flags in the help, grouped by subject. Flags that are not listed here come last. */
 const helpOrder =
   `name replicas scale-min scale-max scale-cpu publish site alias allow private after constraint prefer tolerate per-node everywhere priority
   guarantee env env-file label volume tmpfs file secret entrypoint user workdir hostname add-host network dns dns-search
@@ -22,7 +24,10 @@ const helpOrder =
     /\s+/,
   );
 
-/** What no row can say: they read the caller's variables and files, or set two fields. */
+/**
+ * Flags that the field tables cannot express, because they read the caller's environment or files, or set two
+ * fields.
+ */
 export const ownFlags = {
   env: {
     usage: "-e, --env <name=value>",
@@ -88,7 +93,10 @@ export function runCommand(program: Program) {
     .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault);
 }
 
-/** Its value is the text that was typed, or a list of these. */
+/**
+ * Creates the Commander option for a flag. The option's value is the raw text, or a list of them if the flag
+ * is repeatable.
+ */
 function optionOf({
   usage,
   help,
@@ -112,14 +120,14 @@ function optionOf({
   return option;
 }
 
-/** What was typed for a flag, in order; `true` for one that takes no text. */
+/** Returns the values given for a flag, in order. A boolean flag has the value `"true"`. */
 export type Typed = (flag: Flag) => readonly string[];
 
 export function typedIn(command: { getOptionValue(name: string): unknown }): Typed {
   return ({ usage }) => [command.getOptionValue(new Option(usage).attributeName()) ?? []].flat().map(String);
 }
 
-/** The same without the defaults of flags. */
+/** Like `typedIn`, but ignores default values. */
 export function reallyTypedIn(
   command: Parameters<typeof typedIn>[0] & { getOptionValueSource(name: string): unknown },
 ): Typed {
@@ -129,7 +137,7 @@ export function reallyTypedIn(
       : typedIn(command)(one);
 }
 
-/** `--user`. */
+/** Returns the long name of a flag, such as `--user`. */
 export function nameOf({ usage }: Flag): string {
   return `--${new Option(usage).name()}`;
 }

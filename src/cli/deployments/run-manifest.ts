@@ -1,4 +1,7 @@
-/** What `muster run` declares: its flags write a manifest, and the manifest's schema makes the spec of that. */
+/**
+ * Builds the spec for `muster run`: the flags are converted to a manifest, which the manifest schema then
+ * validates and converts.
+ */
 import * as v from "valibot";
 import { contentOfBytes } from "../../model/container/file-content.ts";
 import { readText } from "../../manifest/plain-text.ts";
@@ -24,14 +27,18 @@ export interface RunLine {
   readonly command: readonly string[];
   readonly namespace: string;
   readonly typed: Typed;
-  /** Prints a note on input that is taken as it is, but may not be meant so. */
+  /** Prints a note about input that is accepted unchanged but may be a mistake. */
   readonly note: (text: string) => Promise<void>;
 }
 
-/** Reads the files that flags name; throws a usage failure for what cannot be read or does not fit together. */
+/**
+ * Returns the spec for a command line, and reads the files that its flags name. Throws a usage failure for an
+ * unreadable file or conflicting flags.
+ */
 export async function specOfRun(line: RunLine, signal: AbortSignal): Promise<DeploymentSpec> {
   const { dns, ...manifest } = await manifestOf(line, signal);
-  // A manifest names three resolvers at most, and `--dns` any number: the others go past the schema.
+  // A manifest allows at most three DNS servers, but `--dns` allows any number, so the extra servers bypass
+  // the schema.
   const { servers = [], ...resolvers } = v.parse(v.record(v.string(), v.array(v.string())), dns ?? {});
   const value = { ...manifest, dns: { ...resolvers, servers: servers.slice(0, serversMax) } };
   const spec = checked(value, line.namespace);
@@ -45,20 +52,23 @@ export async function manifestOf(line: RunLine, signal: AbortSignal): Promise<Wr
   const [restart, restartLimit] = typed(ownFlags.restart).flatMap((text) => text.split(":"));
   return {
     ...fields,
-    // Beside the flags of `scale` it is only the default of its own flag.
+    // With the autoscaling flags, `replicas` can only be the default of `--replicas`, so it is dropped.
     ...(fields["scale"] === undefined ? {} : { replicas: undefined }),
     name: fields["name"] ?? nameOfImage(image),
     image,
     command: command.length === 0 ? undefined : command,
     env: withNamed(await variablesOf(line, signal), typed),
     files: [...(await filesOf(typed, signal)), ...typed(ownFlags.fileFrom).map(flag(parseFileFrom))],
-    // The flag's default is a service's.
+    // The default of `--restart` is meant for services and does not apply to jobs.
     restart: fields["job"] !== undefined && restart === ownFlags.restart.default ? undefined : restart,
     restartLimit,
   };
 }
 
-/** Undefined where no flag of the row was typed. Several flags of one list add to it, in the row's order. */
+/**
+ * Returns the value of a manifest field, or undefined if none of its flags was given. Several flags for one
+ * list are concatenated in the row's order.
+ */
 function fieldOf({ flags }: Row, typed: Typed): Written | undefined {
   const given = flags.filter((one) => typed(one).length > 0);
   const [first] = given;
@@ -76,7 +86,9 @@ function writtenBy(one: Flag, texts: readonly string[]): Written | undefined {
   return one.repeats === undefined ? values[0] : values;
 }
 
-/** Of `NAME=value` lines with one name the last counts, where a manifest would refuse the second. */
+/**
+ * Validates `NAME=value` lines. For duplicate names the last line wins, whereas a manifest would reject them.
+ */
 function linesOf(one: Flag, lines: readonly string[]): readonly string[] {
   const last = new Map<string, string>();
   for (const line of lines) {
@@ -98,7 +110,10 @@ export function checked(manifest: WrittenFields, namespace: string): DeploymentS
   throw usageFailure(`${fault?.path ?? ""}${fault?.message ?? ""}`);
 }
 
-/** What stands before a fault. Each text was checked with its flag, so this is mostly one of fields that do not fit together. */
+/**
+ * Returns the prefix of a validation error. Each flag was already validated on its own, so the error is
+ * usually a conflict between fields.
+ */
 function placeWords(path: readonly PathKey[]): string {
   const [field, member] = path;
   if (field === "after") return member === undefined ? "--after: " : `--after ${member}: `;
@@ -106,7 +121,7 @@ function placeWords(path: readonly PathKey[]): string {
   return field === undefined ? "" : `${formatPath(path)}: `;
 }
 
-/** `registry.example.com/team/my_app:1.2` is named `my-app`. */
+/** Derives a deployment name from an image: `registry.example.com/team/my_app:1.2` becomes `my-app`. */
 export function nameOfImage(image: string): string {
   const path = image.replace(/@.*$/, "").split("/").at(-1) ?? "";
   const name = path.replace(/:.*$/, "").replace(/[._]+/g, "-").slice(0, 63).replace(/-+$/, "");
@@ -114,7 +129,10 @@ export function nameOfImage(image: string): string {
   throw usageFailure(`no name can be made of ${image}`, "give one with --name");
 }
 
-/** Only a map has room for a variable from a config, which goes before a text of the same name. */
+/**
+ * Adds the `--env-from` variables, which override plain variables of the same name. The result is a map,
+ * because the list form cannot reference a config.
+ */
 function withNamed(lines: readonly string[], typed: Typed): Written {
   const named = typed(ownFlags.envFrom).map(flag(parseVariableFrom));
   if (named.length === 0) return lines;
@@ -140,7 +158,7 @@ async function variablesOf({ typed, note }: RunLine, signal: AbortSignal): Promi
   );
 }
 
-/** Empty lines and those that begin with # say nothing, and white space before a name does not count. */
+/** Parses an env file. Empty lines, lines that begin with # and leading white space are ignored. */
 async function variablesIn(path: string, signal: AbortSignal): Promise<readonly Variable[]> {
   const bytes = await bytesIn("--env-file", path, signal);
   const { text: all, unreadable } = readText(bytes);

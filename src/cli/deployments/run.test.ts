@@ -1,4 +1,4 @@
-/** Every flag of `muster run`, held against the manifest that says the same. */
+/** Tests that compare each flag of `muster run` with the equivalent manifest. */
 import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
@@ -20,7 +20,7 @@ function muster(
   return runAgainst(socket, args, input);
 }
 
-test("has a flag for each thing that one container needs", async () => {
+test("run has a flag for every field of a single container", async () => {
   const conf = join(directory, "app.conf");
   await Bun.write(conf, "listen 8080\n");
   await Bun.write(join(directory, "vars"), "# two\nA=1\n\n  B=x=y\r\nFROM_CALLER\nNOT_SET_ANYWHERE\n");
@@ -84,17 +84,17 @@ test("has a flag for each thing that one container needs", async () => {
   });
 });
 
-test("writes a privileged container as such", async () => {
+test("--privileged sets privileged in the manifest", async () => {
   const { out } = await muster(["run", "app", "--privileged", "--manifest"]);
   expect(out).toBe("name: app\nimage: app\nprivileged: true\n");
 });
 
-test("runs a program of the machine", async () => {
+test("--runtime process declares a host process", async () => {
   const { out } = await muster(["run", "--runtime", "process", "--manifest", "none", "/bin/true"]);
   expect(out).toBe("name: none\nimage: none\ncommand: [/bin/true]\nruntime: process\n");
 });
 
-test("takes what a manifest refuses: a name a second time, and a fourth resolver", async () => {
+test("run accepts duplicate names and a fourth DNS server, which a manifest rejects", async () => {
   const servers = ["192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4"];
   const twice = "-l a=1 -l a=2 --ulimit core=1 --ulimit core=2 --after db=ready --after db=ended";
   const { out } = await node.muster(`run ${twice} --dns ${servers.join(" --dns ")} --manifest --json app`);
@@ -106,7 +106,7 @@ test("takes what a manifest refuses: a name a second time, and a fourth resolver
   });
 });
 
-test("writes what is shared with the machine", async () => {
+test("--network host and --ipc host are written to the manifest", async () => {
   const { out } = await muster([
     "run",
     "app",
@@ -121,7 +121,7 @@ test("writes what is shared with the machine", async () => {
   expect(out).toBe("name: app\nimage: app\nports: [80/tcp]\nnetwork: host\nipc: host\n");
 });
 
-test("writes the manifest of its flags instead, and asks no agent", async () => {
+test("--manifest prints the manifest without contacting an agent", async () => {
   const words = ["run", "nginx:1.27", "-p", "8080:80", "-r", "2", "--manifest", "-n", "shop", "--", "serve"];
   expect(await muster(words, { socket: join(directory, "none") })).toEqual({
     code: 0,
@@ -130,7 +130,7 @@ test("writes the manifest of its flags instead, and asks no agent", async () => 
   });
 });
 
-test("a byte-order mark belongs to a file, and to no variable", async () => {
+test("a byte order mark is kept by --file and removed by --env-file", async () => {
   const file = join(directory, "marked");
   await Bun.write(file, "\ufeffA=1\n");
   const flags = ["--file", `${file}:/etc/marked`, "--env-file", file, "--manifest", "--json"];
@@ -140,13 +140,13 @@ test("a byte-order mark belongs to a file, and to no variable", async () => {
   });
 });
 
-test("a variable that cannot be set is named without its value", async () => {
+test("the error for an invalid variable omits its value", async () => {
   const { code, errors } = await muster(["run", "app", "-e", "DB PASS=hunter2 it's\n"]);
   expect([code, errors]).toEqual([2, expect.stringContaining("argument 'DB PASS=...' is invalid")]);
   expect(errors).not.toContain("hunter2");
 });
 
-test("refuses what does not fit together or cannot be read, before it asks the agent", async () => {
+test("conflicting flags and unreadable files are rejected before the agent is contacted", async () => {
   const declaring = spyOn(node.agent.deployments, "declare");
   await Bun.write(join(directory, "binary"), new Uint8Array([0xfe, 0xed]));
   for (const [flags, error] of [
@@ -183,7 +183,7 @@ test("refuses what does not fit together or cannot be read, before it asks the a
   expect(declaring).not.toHaveBeenCalled();
 });
 
-test("inspect tells what is reserved, and the limits where they are others", async () => {
+test("inspect shows the reservation, and the limits if they differ", async () => {
   await muster(["run", "--name", "some", "--cpu", "500m", "nginx"]);
   const same = (await muster(["inspect", "some"])).out;
   expect(same).toMatch(/^reserved: +cpu 500m, memory 0$/m);
@@ -196,7 +196,7 @@ test("inspect tells what is reserved, and the limits where they are others", asy
   expect(refused.errors).toContain("reserves more memory (1Gi) than its limit (64Mi)");
 });
 
-test("where it goes is said as Docker says it, or in short", async () => {
+test("placement flags accept Docker's syntax and the short form", async () => {
   const flags =
     "--constraint node.labels.disk==ssd --constraint runs!=db --prefer zone=a --tolerate gpu --per-node 2";
   const { out } = await node.muster(`run nginx -n shop ${flags} --manifest`);
@@ -211,7 +211,7 @@ test("where it goes is said as Docker says it, or in short", async () => {
   expect(refused).toMatchObject({ code: 2, errors: expect.stringContaining("is none of node.labels.NAME") });
 });
 
-test("that a replica never runs twice is said by one flag, and shown", async () => {
+test("--guarantee exclusive is declared, and inspect shows it", async () => {
   expect((await node.muster("run nginx --guarantee exclusive --manifest")).out).toContain(
     "guarantee: exclusive\n",
   );
@@ -221,7 +221,7 @@ test("that a replica never runs twice is said by one flag, and shown", async () 
   expect((await node.muster("run nginx --guarantee twice")).errors).toContain("exclusive");
 });
 
-test("what fits no machine is refused with the reason, and changes nothing", async () => {
+test("a deployment that fits no machine is rejected with the reason, and nothing changes", async () => {
   const { code, errors } = await node.muster("run nginx --name nowhere --constraint disk=ssd");
   expect(code).toBe(1);
   expect(errors).toContain("without disk=ssd");

@@ -27,7 +27,7 @@ export function registerRun(program: Program, context: CliContext): void {
       const origin =
         from === undefined ? { image: imageOf(image), command: args } : { from, container, command: words };
       const line = { ...origin, namespace: given.namespace, typed: reallyTypedIn(command), note };
-      // A pull may take long, and the caller sees that it goes on.
+      // There is no timeout by default, because a pull can take long and the user sees its progress.
       const timeoutMs = command.getOptionValueSource("timeout") === "default" ? Infinity : timeout;
       try {
         const run = await oneOffOf(line, () => connect(given, context), context.console.interrupted);

@@ -1,4 +1,4 @@
-/** `muster runs ...`: the runs of jobs, and beginning or ending one. */
+/** `muster runs`: lists the runs of jobs, and starts or stops a run. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { defined } from "../../model/assert.ts";
 import type { RunsView, RunView } from "../../model/jobs/job.ts";

@@ -1,4 +1,4 @@
-/** Secret files: their content comes to the containers, and to nobody who asks. */
+/** Tests that the content of secret files reaches the containers and appears in no output. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { defined } from "../../model/assert.ts";
@@ -15,14 +15,14 @@ const place = "/run/secrets/password";
 const manifest = (content: string, more = ""): string =>
   `name: db\nimage: web\nfiles: [{path: ${place}, secret: true${content === "" ? "" : `, content: "${content}"`}}]\n${more}`;
 
-/** What the newest container of the deployment has there. */
+/** Returns the content of the secret file in the deployment's newest container. */
 function inside(name = "db"): string | undefined {
   const specs = node.world.nodes.flatMap(({ machine }) => machine.all()).map(({ spec }) => spec);
   const own = specs.findLast(({ hostname }) => hostname.replace(/-\d+$/, "") === name);
   return own?.files?.find(({ path }) => path === place)?.content;
 }
 
-test("no answer, difference or event tells the content, and the container has it", async () => {
+test("the content reaches the container, and no output, diff or event shows it", async () => {
   await node.muster("apply -f - --wait", manifest("hunter2"));
   expect(inside()).toBe("hunter2");
   const told = [
@@ -46,7 +46,7 @@ test("no answer, difference or event tells the content, and the container has it
   expect(plan?.out).toContain(`  files["${place}"].content: changes\n`);
 });
 
-test("the same content again changes nothing, another one replaces the replica", async () => {
+test("applying the same content changes nothing, and different content replaces the replica", async () => {
   await node.muster("apply -f - --wait", manifest("hunter2"));
   expect((await node.muster("apply -f -", manifest("hunter2"))).out).toContain("unchanged");
   expect((await node.muster("plan -f -", manifest("hunter2"))).code).toBe(0);
@@ -54,7 +54,7 @@ test("the same content again changes nothing, another one replaces the replica",
   expect(inside()).toBe("hunter3");
 });
 
-test("a manifest goes round as it is, without the content, and under another name", async () => {
+test("an exported manifest can be applied unchanged, without the content, or under another name", async () => {
   await node.muster("apply -f - --wait", manifest("hunter2"));
   const written = (await node.muster("inspect db --manifest")).out;
   expect(written).toMatch(/content: muster-sealed:/);
@@ -66,7 +66,7 @@ test("a manifest goes round as it is, without the content, and under another nam
   }
   await node.muster("apply -f - --wait", written.replace("name: db", "name: copy"));
   expect(inside("copy")).toBe("hunter2");
-  // Sealed for another deployment, it says not that both have one password.
+  // The ciphertext differs per deployment, so it does not reveal that both have the same password.
   const copy = (await node.muster("inspect copy --manifest")).out;
   expect(/content: .*/.exec(copy)?.[0]).not.toBe(/content: .*/.exec(written)?.[0]);
   expect(
@@ -74,7 +74,7 @@ test("a manifest goes round as it is, without the content, and under another nam
   ).toContain("unchanged");
 });
 
-test("where no content is that could stay, and for what another fleet has sealed, nothing is changed", async () => {
+test("apply rejects a secret file with no content to keep, or with content sealed by another fleet", async () => {
   const fresh = await node.muster("apply -f -", manifest(""));
   expect([fresh.code, fresh.errors]).toEqual([
     1,
@@ -88,7 +88,7 @@ test("where no content is that could stay, and for what another fleet has sealed
   expect(await node.muster("ps --json")).toMatchObject({ out: "[]\n" });
 });
 
-test("no mistake in a file brings the content into a message", async () => {
+test("a syntax error in a file never puts the content into a message", async () => {
   for (const content of [
     "*hunter",
     "|9hunter",
@@ -108,7 +108,7 @@ test("no mistake in a file brings the content into a message", async () => {
   expect([answer.status, (await answer.text()).includes("hunter")]).toEqual([400, false]);
 });
 
-test("a file that was readable becomes a secret one with what is in it", async () => {
+test("a plain file that is marked secret keeps its content", async () => {
   await node.muster("apply -f - --wait", manifest("hunter2").replace("secret: true, ", ""));
   const { out } = await node.muster("plan -f - --values", manifest(""));
   expect(out).toContain(`  files["${place}"].content: changes\n`);
@@ -118,7 +118,7 @@ test("a file that was readable becomes a secret one with what is in it", async (
   expect((await node.muster("inspect db --json")).out).not.toContain("hunter2");
 });
 
-test("content that stays is that of the moment, whoever else writes", async () => {
+test("a write without content keeps the latest content, even with concurrent writes", async () => {
   await node.muster("apply -f - --wait", manifest("first"));
   for (let round = 0; round < 8; round += 1) {
     const writes = [manifest(`round ${round}`), manifest("", `env: {ROUND: "${round}"}\n`)];
@@ -128,7 +128,7 @@ test("content that stays is that of the moment, whoever else writes", async () =
   }
 });
 
-test("with If-Match it is the content of that version, or the write is refused", async () => {
+test("a write with If-Match keeps the content of that version, or is rejected", async () => {
   await node.muster("apply -f -", manifest("first"));
   const client = new MusterClient(node.socketPath);
   const basis = await client.inspect({ namespace: "default", name: "db" });
@@ -146,7 +146,7 @@ test("with If-Match it is the content of that version, or the write is refused",
   expect((await node.muster("plan -f -", manifest("second", "env: {A: b}\n"))).code).toBe(0);
 });
 
-test("run takes a secret file as it takes others", async () => {
+test("run --secret reads a file like --file, and the manifest omits the content", async () => {
   const path = `${node.directory}/password`;
   await Bun.write(path, "hunter2\n");
   await node.muster(`run web --name db --secret ${path}:${place}:400 --wait`);

@@ -1,4 +1,6 @@
-/** For tests: one command line against the agent at a socket, and what came of it. */
+/**
+ * Test harness: runs one command line against the agent at a socket, and captures its output and exit code.
+ */
 import type { CliContext, ConsoleTerminal } from "../terminal/console.ts";
 import { runCli } from "../run-cli.ts";
 
@@ -8,7 +10,10 @@ export interface Ran {
   readonly errors: string;
 }
 
-/** `input` is what there is on its standard input, `wrote` is told all that it has written so far. */
+/**
+ * Runs the command with `input` as its standard input. After each write to standard output, `wrote` is called
+ * with all output so far.
+ */
 export async function runAgainst(
   socketPath: string,
   args: readonly string[],

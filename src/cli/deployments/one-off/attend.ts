@@ -1,4 +1,4 @@
-/** A one-off from its declaration to its deletion, joined to the caller's console. */
+/** Runs a one-off from its declaration to its deletion, attached to the caller's console. */
 import type { ExecSession } from "../../../model/container/exec.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
@@ -17,15 +17,15 @@ import type { OneOffRun } from "./spec.ts";
 import { withoutUnseen } from "../../../model/unseen.ts";
 
 const signalNumbers = { SIGINT: 2, SIGKILL: 9, SIGTERM: 15 } as const;
-/** A wait for the start is told when it takes longer. */
+/** Progress is printed only if the start takes longer than this. */
 const quietMs = 3_000;
-/** How often the machine of a program that runs is looked after. */
+/** Interval for checking that the node of a running one-off is still alive. */
 const lookMs = 1_000;
-/** So long the fleet may be out of reach. A pull is not bounded by it. */
+/** How long the fleet may be unreachable before the command fails. This does not limit an image pull. */
 const patienceMs = 60_000;
 const goneMs = 5_000;
 
-/** Resolves with the exit code. */
+/** Runs the one-off and returns its exit code. */
 export async function runOneOff(
   client: MusterClient,
   context: CliContext,
@@ -50,12 +50,12 @@ class Attendance {
   readonly #context: CliContext;
   readonly #spec: DeploymentSpec;
   readonly #aim: Aim;
-  /** The caller wants it ended. */
+  /** Aborted when the caller cancels the run. */
   readonly #givenUp = new AbortController();
   #session: ExecSession | undefined;
   /** The stream that is incomplete because a connection broke. */
   #loss: "input" | "output" | undefined;
-  /** An attempt to attach broke off, and may have started the program. */
+  /** Whether an attach attempt lost its connection. The attempt may have started the program. */
   #mayHaveStarted = false;
   #hasSignalled = false;
   #seenMs = performance.now();
@@ -68,7 +68,10 @@ class Attendance {
     this.#aim = { name, lacks: "has not begun", next: "run it again, with a longer --timeout if need be" };
   }
 
-  /** The first signal is the program's to answer. The second one ends it, as does one that nobody can pass on. */
+  /**
+   * Forwards the first signal to the program. A second signal kills the program, and so does a first signal
+   * when there is no session to forward it to.
+   */
   interrupt(signal: "SIGINT" | "SIGTERM"): void {
     const isFirst = !this.#hasSignalled && this.#session !== undefined;
     this.#hasSignalled = true;
@@ -88,9 +91,10 @@ class Attendance {
       return exitCode;
     } catch (error) {
       if (this.#givenUp.signal.aborted) return exitCodes.interrupted;
-      // Work that may go on well is not ended because this caller has lost its way to the fleet.
+      // The program may be running normally, so it is not killed just because this client lost its connection
+      // to the fleet.
       isOver = !(error instanceof CommandFailure && error.problem.code === "unreachable");
-      // Nobody reads its output any more, or it is lost already.
+      // Kill the program, because its output has no reader or is already lost.
       if (isOver) this.#session?.signal?.(signalNumbers.SIGKILL);
       throw error;
     } finally {
@@ -133,7 +137,7 @@ class Attendance {
     }
   }
 
-  /** Undefined while there is nothing to attach to. */
+  /** Attaches to the container. Returns undefined if that is not possible yet. */
   async #attach(): Promise<ExecSession | undefined> {
     try {
       return await this.#client.attach(this.#spec, {}, this.#terminal?.size());
@@ -150,8 +154,9 @@ class Attendance {
   }
 
   /**
-   * Returns the replica once it has completed. The cohort's log decides how it ended, because a session cannot tell a failed
-   * start from an exit. After a break the program runs on, unless its input was incomplete.
+   * Returns the replica once it has completed. The result comes from the cohort's log, because a session
+   * cannot distinguish a failed start from an exit. If the connection breaks, the program keeps running
+   * unless its input was incomplete.
    */
   async #follow(first: ExecSession): Promise<ReplicaView> {
     const passesInput = mainContainer(this.#spec.template).stdin === true;
@@ -182,7 +187,7 @@ class Attendance {
       const { replica, state } = await this.#look(true);
       if (this.#session === undefined && replica?.phase !== "completed") {
         this.#session = await this.#attach();
-        // The program's own agent has killed it already, unless that agent runs 0.2.0.
+        // The agent on the program's node has already killed it, unless that agent runs 0.2.0.
         if (!input.isComplete) this.#session?.signal?.(signalNumbers.SIGKILL);
         if (this.#session !== undefined) joined = join(this.#session, false);
       }
@@ -202,7 +207,9 @@ class Attendance {
     return copyLogs(this.#client, this.#context.console, this.#spec, ended);
   }
 
-  /** A failure here leaves the exit code the program's. */
+  /**
+   * Deletes the one-off. A failure here is only a note, so the command still exits with the program's code.
+   */
   async #delete(): Promise<void> {
     try {
       const write = await this.#client.delete(this.#spec);
@@ -231,7 +238,7 @@ function lossFailure(name: string, loss: "input" | "output", exitCode: number): 
   });
 }
 
-/** Undefined when it is time for a look at the machine, or the caller has given up. */
+/** Waits for `work`. Returns undefined after one polling interval, or if the caller has cancelled. */
 async function within<T>(work: Promise<T>, givenUp: AbortSignal): Promise<{ readonly value: T } | undefined> {
   if (givenUp.aborted) return undefined;
   const late = Promise.withResolvers<undefined>();

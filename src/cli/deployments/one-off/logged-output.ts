@@ -1,9 +1,12 @@
-/** The output of a run that nobody could attach to in time, line by line from its log. */
+/** Copies the output of a one-off from its log, for runs that ended before the client could attach. */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Console } from "../../terminal/console.ts";
 
-/** A followed log does not tell the end, so the lines that it still owes then are read once more. */
+/**
+ * Copies log lines until `ended` resolves. A followed log does not signal its end, so the log is read once
+ * more for the remaining lines.
+ */
 export async function copyLogs<End>(
   client: MusterClient,
   console: Console,

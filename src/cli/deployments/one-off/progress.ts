@@ -1,4 +1,4 @@
-/** How far a one-off has come, as its caller has to know it. */
+/** Determines the progress and the result of a one-off for its caller. */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import { ProblemError } from "../../../model/problem.ts";
 import { deploymentName } from "../../../model/spec.ts";
@@ -7,7 +7,7 @@ import type { ReplicaView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { symptomWords } from "../../../format/trouble-words.ts";
 
-/** A deployment would wait for these to pass. The caller of a one-off is told at once. */
+/** Problems that fail a one-off immediately. An ordinary deployment would wait for them to clear. */
 const hindrances: ReadonlySet<Trouble["kind"]> = new Set([
   "cannot-start",
   "backoff",
@@ -20,11 +20,11 @@ const hindrances: ReadonlySet<Trouble["kind"]> = new Set([
 
 export interface Progress {
   readonly replica: ReplicaView | undefined;
-  /** In words for people. */
+  /** Human-readable description of the progress. */
   readonly state: string;
 }
 
-/** Throws when it cannot be started, or its machine is lost. */
+/** Returns the progress of a one-off. Throws if it cannot start or its node is lost. */
 export async function progressOf(
   client: MusterClient,
   key: DeploymentKey,
@@ -50,7 +50,10 @@ export async function progressOf(
   return { replica, state: troubles.map(symptomWords).join("; ") };
 }
 
-/** The promise of a program that runs once outlasts its machine, so the deployment does not tell. */
+/**
+ * Throws if the replica's node is dead or has left. The deployment does not show this, because a one-off
+ * keeps its promise when its node is lost.
+ */
 async function refuseLost(
   client: MusterClient,
   name: string,
@@ -65,7 +68,7 @@ async function refuseLost(
   });
 }
 
-/** Throws when nobody saw the end. */
+/** Returns the replica's exit code. Throws if the exit was not observed. */
 export function exitCodeOf(
   key: DeploymentKey,
   { exitCode, message = "ended, and nobody saw how" }: ReplicaView,

@@ -1,4 +1,7 @@
-/** The wait of `run --from` for a new replica of its source, which decides on which machine the volumes are. */
+/**
+ * Makes `run --from` wait for a new replica of the source deployment, because that replica determines which
+ * node has the volumes.
+ */
 import { deploymentName, type DeploymentSpec } from "../../../model/spec.ts";
 import { keepsData } from "../../../model/template.ts";
 import { troublesOf } from "../../../model/trouble.ts";
@@ -6,7 +9,7 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import { symptomWords } from "../../../format/trouble-words.ts";
 import { poll, type WaitOptions } from "../../../client/waiting/wait.ts";
 
-/** Resolves when the source's replica has started a container, or is not on its way to one. */
+/** Resolves once the source's replica has started a container, or is not about to start one. */
 export async function waitForSourceVolumes(
   client: MusterClient,
   { namespace, template }: DeploymentSpec,

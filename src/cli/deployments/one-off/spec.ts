@@ -1,4 +1,7 @@
-/** What `run --rm` and `run --from` declare: the flags' manifest, laid over that of the deployment which the run is from. */
+/**
+ * Builds the spec for `run --rm` and `run --from`. With `--from`, the flags override the manifest of the
+ * source deployment.
+ */
 import { imageAsWritten } from "../../../model/images/own-image.ts";
 import type { Pin } from "../../../model/images/pin.ts";
 import { constraintParts, type Place } from "../../../model/place.ts";
@@ -91,12 +94,12 @@ async function derived(line: FromLine, client: MusterClient, signal: AbortSignal
   const { preStop: _hook, sidecar: _sidecar, stdin: _stdin, terminal: _terminal, command, ...kept } = chosen;
   const container = {
     ...kept,
-    // As in Docker, another entrypoint drops the command.
+    // As in Docker, overriding the entrypoint drops the command.
     ...(command === undefined || flags["entrypoint"] !== undefined ? {} : { command }),
     ports: [],
     probes: {},
     mounts: chosen.mounts.filter(({ target }) => !taken.has(target)),
-    // The agent seals a secret file anew for the run.
+    // The content of a secret file is omitted, because the agent encrypts it again for the one-off.
     files: chosen.files
       .filter(({ path }) => !taken.has(path))
       .map(({ content, ...file }) =>
@@ -126,7 +129,7 @@ async function derived(line: FromLine, client: MusterClient, signal: AbortSignal
     { ...overlaid({ ...top, ...writtenContainer(container) }, flags), name },
     key.namespace,
   );
-  // Secret files are found by the name of their container.
+  // The container keeps its name, because secret files are looked up by container name.
   const named = spec.template.containers.map((one) => ({ ...one, name: chosen.name }));
   const isAskedAnew = flags["pull"] === "always";
   return {
@@ -135,7 +138,10 @@ async function derived(line: FromLine, client: MusterClient, signal: AbortSignal
   };
 }
 
-/** Data decides by itself. Without data the run prefers a machine of its source, which has the image. */
+/**
+ * Returns the placement of the one-off. If it has volumes, their location determines the node. Otherwise it
+ * prefers a node that runs the source deployment, because that node has the image.
+ */
 function placeOf(
   source: DeploymentView,
   { hasHome, node }: { readonly hasHome: boolean; readonly node: string | undefined },
@@ -147,7 +153,7 @@ function placeOf(
   return { on: on.filter((one) => constraintParts(one)?.value !== name), prefer: [`runs=${name}`], tolerate };
 }
 
-/** A flag replaces a text or a command line, and adds to a list or a map. */
+/** Merges the flags into `base`. A flag replaces a string or a command line, and adds to a list or a map. */
 function overlaid(base: WrittenFields, flags: WrittenFields): WrittenFields {
   const given = allRows.flatMap(({ name, flags: [flag] }) => {
     const value = flags[name];
