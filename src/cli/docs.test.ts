@@ -1,4 +1,4 @@
-/** The guide's tables are looked things up in: each has all that there is, and nothing that is gone. */
+/** Checks that the tables of the reference manual match the code: no row is missing and none is obsolete. */
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -30,7 +30,7 @@ import * as fields from "../manifest/fields.ts";
 import { logBytesMin, memoryBytesMin } from "../manifest/quantity.ts";
 import { sourceLengthMax } from "../manifest/yaml-documents.ts";
 
-/** The rows of all tables of a page, cell by cell; the first cell has the index 1. */
+/** Returns the rows of all tables on a page, split into cells. The first cell has index 1. */
 function rowsOn(page: string): readonly (readonly string[])[] {
   const text = readFileSync(join(import.meta.dir, "../../docs/reference", page), "utf8");
   const rows = text.split("\n").filter((line) => line.startsWith("|"));
@@ -42,7 +42,7 @@ function rowsOn(page: string): readonly (readonly string[])[] {
   );
 }
 
-/** The first cells of all tables of a page, each with what stands in code in it. */
+/** Returns the code spans in one column of all tables on a page. */
 function namesOn(page: string, column = 1): readonly string[] {
   const cells = rowsOn(page).map((row) => row[column] ?? "");
   return cells.flatMap((cell) => [...cell.matchAll(/`([^`]+)`/g)].map((match) => match[1] ?? ""));
@@ -50,17 +50,17 @@ function namesOn(page: string, column = 1): readonly string[] {
 
 const sorted = (names: Iterable<string>): readonly string[] => [...new Set(names)].toSorted();
 
-test("every command has its row, and every row its command", () => {
+test("the CLI reference lists exactly the existing commands", () => {
   const named = namesOn("cli.md").flatMap((text) => /^muster (\S+)/.exec(text)?.[1] ?? []);
   expect(sorted(named)).toEqual(sorted(commands.map(({ name }) => name)));
 });
 
-test("every setting of the agent has its row, with its variable", () => {
+test("the settings reference lists every agent setting and its variable", () => {
   expect(sorted(namesOn("settings.md", 2))).toEqual(sorted(settingNames));
   expect(sorted(namesOn("settings.md", 3))).toEqual(sorted(settingNames.map(variableOf)));
 });
 
-test("every request of the API has its row", () => {
+test("the API reference lists every endpoint", () => {
   const named = namesOn("api.md").flatMap((text) => /^(?:GET|PUT|POST|DELETE) [^?\s]+/.exec(text) ?? []);
   const served = endpoints.map(({ method, path }) => {
     const written = path.replace(/:(\w+)/g, (_, part: string) => part.toUpperCase());
@@ -69,18 +69,18 @@ test("every request of the API has its row", () => {
   expect(sorted(named)).toEqual(sorted(served));
 });
 
-test("every kind of advice has its row, with its command", () => {
+test("the API reference lists every kind of hint and its command", () => {
   const page = readFileSync(join(import.meta.dir, "../../docs/reference/api.md"), "utf8");
   const rows = [...page.matchAll(/^\| `([a-z-]+)` \|.*\| `muster ([^`]+)`/gm)];
   expect(Object.fromEntries(rows.map(([, kind, command]) => [kind, command]))).toEqual(adviceCommands);
 });
 
-test("every code of a problem is listed", () => {
+test("the API reference lists every problem code", () => {
   const named = new Set([...namesOn("api.md", 1), ...namesOn("api.md", 3)]);
   expect(problemCodes.filter((code) => !named.has(code))).toEqual([]);
 });
 
-test("the page of limits has the values of the code", () => {
+test("the limits reference matches the constants in the code", () => {
   const limits = {
     "replicas on one machine": promisesMax,
     "labels and taints of one machine": marksBytesMax,

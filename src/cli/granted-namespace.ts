@@ -1,14 +1,17 @@
-/** The default namespace of a caller whose grant is for a single namespace. */
+/** Selects the default namespace for a user whose access is limited to a single namespace. */
 import { basename } from "node:path";
 import { socketName } from "../model/rights/program.ts";
 import { reachOf } from "../client/reach.ts";
 import { callersSocket, connect, givenNamespace, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
 
-/** These take no namespace, or work without an agent. */
+/** Commands that use no namespace or that work without an agent. */
 const unconcerned = ["access", "backup", "completion", "manifest", "nodes", "ui", "whoami"];
 
-/** Before a command with these words runs, and unless `-n` or the environment names a namespace. */
+/**
+ * Sets the default namespace before the command `words` runs. Does nothing if `-n` or the environment
+ * specifies a namespace.
+ */
 export async function useGrantedNamespace(
   program: Program,
   words: readonly string[],
@@ -18,12 +21,13 @@ export async function useGrantedNamespace(
   if (givenNamespace(program, flags, context) !== undefined) return;
   if (reachOf(words).reach !== "fleet" || unconcerned.includes(words[0] ?? "")) return;
   const isRemote = context.remote !== undefined;
-  // Root's commands make no extra request.
+  // Root has access to all namespaces, so the extra request is skipped on root's socket.
   if (!isRemote && basename(callersSocket(flags, context)) === socketName) return;
   const self = await connect(flags, context)
     .self()
     .catch((error: unknown) => {
-      // A second login would ask for the password again. Otherwise the command reports the failure, if it needs the agent.
+      // A remote failure is thrown here, because a second login would prompt for the password again.
+      // Otherwise the command itself reports the failure if it needs the agent.
       if (isRemote && !words.includes("--manifest")) throw error;
       return undefined;
     });

@@ -39,8 +39,8 @@ async function wholeTree(): Promise<readonly CompletionCommand[]> {
   return completionTree(await createProgram(contextOf().context, output));
 }
 
-describe("words of other tools", () => {
-  test("an unknown command is answered with ours, and each of ours is one", async () => {
+describe("hints for users of other tools", () => {
+  test("an unknown command gets a hint with the Muster equivalent, and every equivalent exists", async () => {
     expect((await muster(["rm", "web"])).errors).toEndWith("next: here it is muster delete NAME\n");
     expect((await muster(["image", "list"])).errors).toEndWith("next: here it is muster image ls\n");
     expect((await muster(["compose", "up", "-d"])).errors).toEndWith("muster apply -f FILE --wait\n");
@@ -60,7 +60,7 @@ describe("words of other tools", () => {
     }
   });
 
-  test("an option of theirs is answered with ours, or with why there is none", async () => {
+  test("another tool's option gets a hint with the equivalent, or the reason why there is none", async () => {
     const saysOf = async (...words: readonly string[]): Promise<string> => (await muster(words)).errors;
     expect(await saysOf("run", "--ip", "192.0.2.7", "x")).toBe(
       "muster: unknown option '--ip'\nnext: Muster has none: a replica's address follows from its deployment; -p publishes a port\n",
@@ -83,12 +83,12 @@ describe("words of other tools", () => {
     for (const theirs of noCommands.keys()) expect(names).not.toContain(theirs);
   });
 
-  test("help may come first", async () => {
+  test("help COMMAND prints the same as COMMAND --help", async () => {
     const { code, out } = await muster(["help", "scale"]);
     expect([code, out]).toEqual([0, (await muster(["scale", "--help"])).out]);
   });
 
-  test("help for a command that there is not says so", async () => {
+  test("help for an unknown command is a usage error", async () => {
     const { code, errors } = await muster(["help", "nonsense"]);
     expect([code, errors]).toEqual([
       2,
@@ -107,7 +107,7 @@ describe("help", () => {
     }
   });
 
-  test("every command stands in one short group, the everyday ones first", async () => {
+  test("lists every command in one short group, with the common commands first", async () => {
     const { out } = await muster(["--help"]);
     const groups = out.split("\n\n").filter((part) => part.startsWith("Commands:"));
     const names = groups.map((group) => group.match(/(?<=^ {2})[a-z-]+/gm) ?? []);
@@ -117,18 +117,18 @@ describe("help", () => {
     expect(names.filter(({ length }) => length < 2 || length > 10)).toEqual([]);
   });
 
-  test("every command has examples, in examples.ts", async () => {
+  test("has examples for every command", async () => {
     const names = commands.map(({ name }) => name);
     expect(names.filter((name) => (examples[name] ?? []).length === 0)).toEqual([]);
   });
 
-  test("a default is told as it would be typed", async () => {
+  test("shows a default value as the user would type it", async () => {
     const help = (await muster(["run", "--help"])).out.replaceAll(/\s+/g, " ");
     expect(help).toContain("(one of always, on-failure, never; default: always)");
     expect(help).not.toContain("[object");
   });
 
-  test("the flags of every example are flags of its command", async () => {
+  test("uses only existing flags in its examples", async () => {
     const tree = await wholeTree();
     const flagsOf = (path: string): readonly string[] =>
       tree.find((command) => command.path === path)?.options.flatMap(({ names }) => names) ?? [];
@@ -153,7 +153,7 @@ describe("help", () => {
     expect(breaches).toEqual([]);
   });
 
-  test("spans, choices and lists read as they would be typed", async () => {
+  test("formats durations, choices and lists as the user would type them", async () => {
     const { out } = await muster(["scale", "--help"]);
     expect(out).toContain("(default: 60s)");
     expect(out).not.toContain("60000");
@@ -162,7 +162,7 @@ describe("help", () => {
     expect((await muster(["--help"])).out).toContain("Exit codes: 0 done");
   });
 
-  test("the flags of an agent become its settings; a wrong one is named", async () => {
+  test("up --show-config shows flags as settings, and an invalid flag is named in the error", async () => {
     const flags = [
       "--join",
       "h,i:2",
@@ -199,7 +199,7 @@ describe("help", () => {
     expect((await muster(["up", "--invite", "a", "--invite-file", "b"])).errors).toContain("--invite-file");
   });
 
-  test("the environment gives the data directory and the namespace", async () => {
+  test("takes the default data directory and namespace from the environment", async () => {
     const env = { MUSTER_DATA_DIR: "/srv/muster", MUSTER_NAMESPACE: "shop" };
     const { out } = await muster(["ps", "--help"], env);
     expect(out).toContain("(default: /srv/muster)");
@@ -216,7 +216,7 @@ describe("help", () => {
   });
 });
 
-/** What a shell proposes for a command line that ends at the cursor, sorted. */
+/** Returns the sorted completions that a shell offers with the cursor at the end of `line`. */
 async function proposals(shell: (typeof shells)[number], line: string): Promise<readonly string[]> {
   const script = join(directory, `muster.${shell}`);
   await Bun.write(script, completionScript(shell, await wholeTree()));
@@ -231,7 +231,7 @@ async function proposals(shell: (typeof shells)[number], line: string): Promise<
       script,
       ...words,
     ],
-    // compsys needs a terminal of its own; the functions below it do not.
+    // The zsh completion system needs a terminal, so the test replaces its functions with stubs.
     zsh: [
       "zsh",
       "-f",
@@ -267,7 +267,7 @@ describe("completion", () => {
   for (const shell of shells) {
     const isThere = Bun.which(shell) !== null;
     if (!isThere) console.log(`completion of ${shell} is left out: ${shell} is not installed`);
-    test.skipIf(!isThere)(`of ${shell} proposes commands, options and values`, async () => {
+    test.skipIf(!isThere)(`in ${shell} offers commands, options and values`, async () => {
       expect(await proposals(shell, "muster sc")).toEqual(["scale"]);
       expect(await proposals(shell, "muster --data-dir /x sta")).toEqual(["stats", "status"]);
       expect(await proposals(shell, "muster cohort s")).toEqual(["show"]);
@@ -284,7 +284,7 @@ describe("completion", () => {
     });
   }
 
-  test("all commands and options are in it, and names come from the agent", async () => {
+  test("covers all commands, and gets deployment names from the agent", async () => {
     const tree = await wholeTree();
     expect(tree.filter(({ path }) => path.split("/").length === 2).map(({ path }) => path.slice(1))).toEqual(
       commands.map(({ name }) => name),

@@ -1,4 +1,7 @@
-/** The command table. commander has sub-commands, help and typed options; `parseArgs` of `node:util` has neither of the first two. */
+/**
+ * The table of top-level commands. The CLI uses Commander because `parseArgs` of `node:util` supports neither
+ * subcommands nor help output.
+ */
 import { createRoot, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { exampleWords, rootHelp } from "./words/examples.ts";
@@ -64,7 +67,7 @@ export interface CommandEntry {
   readonly register: (program: Program, context: CliContext) => void;
 }
 
-/** In the order of the help: a group stands where its first command does. */
+/** The commands in the order of the help. Each group is printed at the position of its first command. */
 export const commands: readonly CommandEntry[] = [
   {
     name: "up",
@@ -382,7 +385,7 @@ export const commands: readonly CommandEntry[] = [
   },
 ];
 
-/** `output` gets commander's own words. */
+/** Builds the command tree. Commander writes its help and error text to `output`. */
 export function createProgram(
   context: CliContext,
   output: { readonly out: (text: string) => void; readonly error: (text: string) => void },

@@ -1,4 +1,4 @@
-/** The program without its commands: the options that all of them share. */
+/** The root command, with the global options and without subcommands. */
 import { Command, Help } from "@commander-js/extra-typings";
 import type { Option } from "commander";
 import { join, resolve } from "node:path";
@@ -20,7 +20,7 @@ export type Program = ReturnType<typeof createRoot>;
 
 export type { AgentFlags };
 
-/** The environment gives the defaults that a shell or a service sets once. */
+/** Creates the root command. Environment variables provide the defaults of the global options. */
 export function createRoot(env: CliContext["env"]) {
   return new Command("muster")
     .description("Runs containers on a fleet of machines that has no control plane.")
@@ -60,7 +60,7 @@ function withoutAlias(usage: string): string {
   return usage.replace(/^([a-z -]+)\|[a-z-]+/, "$1");
 }
 
-/** Whole, because an agent's monitors have working directories of their own. */
+/** Returns an absolute path, because the agent's monitor processes have their own working directories. */
 function parseDirectory(text: string): Outcome<string, string> {
   return text === "" ? refused("is empty") : ok(resolve(text));
 }
@@ -84,7 +84,7 @@ export function givenNamespace(
     : undefined;
 }
 
-/** An option in the help: its default as it would be typed. */
+/** Returns the help text of an option, with its choices and its default as the user would type them. */
 function optionWords(option: Option): string {
   const { description, flags, defaultValue, defaultValueDescription, argChoices } = option;
   const typed = (): string =>
@@ -111,13 +111,19 @@ function inheritedDirectory(env: CliContext["env"]): string {
   return resolve(env["MUSTER_DATA_DIR"] || "/var/lib/muster");
 }
 
-/** What is typed beats what the environment holds, which may name another agent. */
+/**
+ * Returns the agent's socket path. Flags take precedence over environment variables, which may refer to
+ * another agent.
+ */
 export function socketOf(flags: AgentFlags, context: CliContext): string {
   const inherited = flags.dataDir === undefined ? context.env["MUSTER_SOCKET"] || undefined : undefined;
   return flags.socket ?? inherited ?? join(dataDirectoryOf(flags, context), "muster.sock");
 }
 
-/** The same, but where nothing names an agent, a person who is not root has a socket of their own. */
+/**
+ * Like `socketOf`, but returns the per-user socket for a non-root user if no flag or variable selects an
+ * agent.
+ */
 export function callersSocket(flags: AgentFlags, context: CliContext): string {
   const { env } = context;
   const isNamed = Boolean(flags.socket ?? flags.dataDir ?? (env["MUSTER_SOCKET"] || env["MUSTER_DATA_DIR"]));
@@ -131,7 +137,7 @@ export function connect(flags: AgentFlags, context: CliContext): MusterClient {
   );
 }
 
-/** Prints the value as JSON, or as the text that `format` makes of it. */
+/** Prints the value as JSON with `--json`, and otherwise as the text that `format` returns. */
 export async function show<T>(
   context: CliContext,
   flags: { readonly json?: true },

@@ -1,4 +1,4 @@
-/** One command line from start to end; what it returns is the code the process ends with. */
+/** Runs one command line and returns the exit code of the process. */
 import { CommanderError } from "commander";
 import { withoutTokens } from "../model/rights/token.ts";
 import type { CliContext } from "./terminal/console.ts";
@@ -25,7 +25,7 @@ export async function runCli(argv: readonly string[], given: CliContext): Promis
   try {
     return await runCommand(argv, context);
   } catch (error) {
-    // What was to be told has nobody to read it.
+    // The reader closed the pipe, so an error message cannot be printed either.
     if (error instanceof Error && "code" in error && error.code === "EPIPE") return exitCodes.brokenPipe;
     throw error;
   } finally {
@@ -44,7 +44,7 @@ async function runCommand(argv: readonly string[], context: CliContext): Promise
     });
     prepareRemote(program, context);
     await program.parseAsync(separated(argv, program), { from: "user" }).catch(async (error: unknown) => {
-      // Asked for its help or version, commander ends so.
+      // Commander throws with exit code 0 after it handles --help or --version.
       if (!(error instanceof CommanderError) || error.exitCode !== 0) throw error;
       await context.console.write(out);
     });
@@ -65,13 +65,16 @@ async function runCommand(argv: readonly string[], context: CliContext): Promise
   }
 }
 
-/** A command that an agent does not understand met one of another build: who replaced the program has to hear of it. */
+/**
+ * Adds a more specific hint to a problem. For example, an agent that does not understand a request may run
+ * another build, which a user who has just replaced the binary needs to know.
+ */
 async function explained(
   problem: ReportedProblem,
   program: Program | undefined,
   context: CliContext,
 ): Promise<ReportedProblem> {
-  // No login is made for a hint.
+  // A hint does not justify opening a remote connection.
   if (program === undefined || context.remote?.isOpen() === false) return problem;
   const client = connect(program.opts(), context);
   if (problem.code === "invalid-request" || problem.isUnknownRoute === true)
@@ -86,7 +89,10 @@ function aimedProblem(problem: ReportedProblem, { aim }: CliContext): ReportedPr
     : { ...problem, next: aim.advice(problem.next) };
 }
 
-/** `words` begin with the command. Commander prints its help in place of an error when one is missing. */
+/**
+ * Converts a Commander error to a usage failure. `words` starts with the command name. If the command is
+ * missing, Commander prints its help instead of an error.
+ */
 function usageOf(error: CommanderError, complaint: string, words: readonly string[]): Error {
   const [first = "", topic] = words;
   if (error.code === "commander.help" && first === "help" && topic !== undefined)
@@ -101,7 +107,7 @@ function usageOf(error: CommanderError, complaint: string, words: readonly strin
   const ours = ourWordsFor(error, first, topic);
   return ours === undefined
     ? usageFailure(message, helpFor(error, first))
-    : // What is spelled alike is not what was meant.
+    : // Drop Commander's spelling suggestion, because the hint names what the user really meant.
       usageFailure(message.replace(/ \(Did you mean .*\)$/, ""), ours);
 }
 
@@ -114,14 +120,14 @@ function isCommand(word: string): boolean {
   return commands.some(({ name }) => name === word);
 }
 
-/** Of what other tools call so. */
+/** Returns a hint if the user typed a command or option of another tool, such as Docker or kubectl. */
 function ourWordsFor(
   { code, message }: CommanderError,
   command: string,
   topic: string | undefined,
 ): string | undefined {
   if (code === "commander.unknownCommand") {
-    // Options may stand between the two words.
+    // Take the subcommand from the error message, because options may come between it and the command.
     const [, unknown = topic] = /unknown command '([^']*)'/.exec(message) ?? [];
     const whole = `${command} ${isCommand(command) ? unknown : topic}`;
     const theirs = isCommand(command) || otherCommands.has(whole) ? whole : command;

@@ -1,8 +1,8 @@
-/** What this program is. */
+/** The version and commit of this binary. */
 export { version } from "../../package.json";
 
-/** The build puts it in. */
+/** Defined by the build script. */
 declare const MUSTER_COMMIT: string | undefined;
 
-/** Of the sources, short form; `unknown` outside a build. */
+/** The short Git commit hash, or `unknown` when running from source. */
 export const commit = typeof MUSTER_COMMIT === "string" ? MUSTER_COMMIT : "unknown";

@@ -46,7 +46,10 @@ export function registerStop(program: Program, context: CliContext): void {
     });
 }
 
-/** With how many it starts again. A job at rest wants none, and is on all the same. */
+/**
+ * Returns the replica count that starts the deployment again. An idle job has no desired replicas although it
+ * is enabled, so its count comes from the spec.
+ */
 function replicasOf({ spec, desired }: DeploymentView): number {
   return spec.job === undefined ? desired : spec.replicas;
 }

@@ -3,7 +3,7 @@ import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 
-test("a folder is made for a new mount, and not where its service has run elsewhere", async () => {
+test("apply creates the directory of a new mount, but not of a mount that is already deployed", async () => {
   const { muster, directory, close } = await createMemoryNode();
   const file = join(directory, "compose.yaml");
   const [data, logs] = [join(directory, "data"), join(directory, "logs")];
@@ -15,7 +15,7 @@ test("a folder is made for a new mount, and not where its service has run elsewh
   try {
     expect(await apply("./data:/data")).toBe(0);
     expect(existsSync(data)).toBe(true);
-    // As it is on another machine.
+    // Simulate an apply from another machine, where the directory does not exist.
     rmSync(data, { recursive: true });
     expect(await apply("./data:/data", "./logs:/logs")).toBe(0);
     expect([existsSync(data), existsSync(logs)]).toEqual([false, true]);
@@ -24,7 +24,7 @@ test("a folder is made for a new mount, and not where its service has run elsewh
   }
 });
 
-test("plan and apply say whom volumes gather on one machine, and commands take names as the file has them", async () => {
+test("plan and apply report services that shared volumes tie to one machine, and commands accept Compose names", async () => {
   const { muster, directory, close } = await createMemoryNode();
   const file = join(directory, "compose.yaml");
   const services = {

@@ -1,4 +1,4 @@
-/** Commands that depend on a deployment whose cohort does not respond: none of them takes it for empty. */
+/** Tests that no command treats a deployment as empty when its cohort does not respond. */
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
@@ -10,7 +10,9 @@ import type { Transport } from "../../ports/transport.ts";
 import { methods } from "../../wire/calls.ts";
 
 let node: MemoryNode;
-/** While set, no request for a deployment's view gets through. The leaders keep leading, and take writes. */
+/**
+ * While this is true, all requests for a deployment's view fail. The leaders stay in place and accept writes.
+ */
 let isSilent = false;
 
 function transport(real: Transport): Transport {
@@ -28,7 +30,9 @@ async function apply(manifest: object, flags = "--wait") {
   return node.muster(`apply -f ${path} ${flags}`);
 }
 
-/** Starts a deployment on n2, and waits until n1, which gets the commands, is no member of its cohort. */
+/**
+ * Starts a deployment on n2, and waits until n1, which receives the commands, is not a member of its cohort.
+ */
 async function start(manifest: { readonly name: string } & Record<string, unknown>): Promise<void> {
   expect(await apply({ place: { on: ["node!=n1"], prefer: ["node=n2"] }, ...manifest })).toMatchObject({
     code: 0,
@@ -88,7 +92,7 @@ test.each([
   expect(code).not.toBe(0);
 });
 
-test("lists name the unknown deployment that they may lack", async () => {
+test("lists name the unknown deployment that may be missing from them", async () => {
   isSilent = true;
   expect((await node.muster("secret ls")).out).toContain("app (not known: no leader responds)");
   expect((await node.muster("runs")).errors).toContain("no leader of default/app responds");
@@ -105,7 +109,7 @@ test("a new secret is reported as not delivered, and is delivered when the leade
   await waitFor("app has version 3", async () => {
     return copyOf((await viewOf("app")).spec.template.configs, "word")?.version === 3;
   });
-  // The leader's own check comes after ten minutes of simulated time.
+  // The leader's own periodic check would run only after ten minutes of simulated time.
   expect(node.world.node(1).clock.now() - since).toBeLessThan(5 * 60_000);
 });
 
@@ -118,7 +122,7 @@ test("an apply does not prune while a deployment of the namespace is unknown", a
   expect(code).not.toBe(0);
 });
 
-test("a volume is not declared shared while the present mounts are unknown", async () => {
+test("a volume cannot be declared shared while the current mounts are unknown", async () => {
   await start({ name: "db", mounts: [own] });
   const { spec } = await viewOf("db");
   const [container] = spec.template.containers;
@@ -145,7 +149,7 @@ test("a drain does not report success while an unknown deployment runs on the ma
   await node.muster("node uncordon n2");
 });
 
-test("a deleted deployment is not reported as gone while its leader is silent", async () => {
+test("a deleted deployment is not reported as gone while its leader is unresponsive", async () => {
   await start({ name: "slow", image: "deaf", stopTimeout: "1h" });
   expect((await node.muster("delete slow")).code).toBe(0);
   isSilent = true;

@@ -1,4 +1,4 @@
-/** The note below a list that may lack deployments because they are unknown. */
+/** Prints a note below a list that may be incomplete because some deployments have no responding leader. */
 import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { CliContext } from "../terminal/console.ts";

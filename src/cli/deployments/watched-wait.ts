@@ -2,7 +2,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { ProgressLine } from "../terminal/progress-line.ts";
 import type { WaitOptions } from "../../client/waiting/wait.ts";
 
-/** Waits, with a line on the terminal that says how far it is and is gone afterwards. */
+/** Runs a wait while showing its progress on one terminal line, and clears the line afterwards. */
 export async function watchedWait<T>(
   context: CliContext,
   timeoutMs: number,

@@ -1,4 +1,4 @@
-/** What commands that change deployments say, and how they wait. */
+/** Shared output and `--wait` handling for commands that change deployments. */
 import { deploymentName } from "../../model/spec.ts";
 import type { Key, Write } from "../../applying/kind.ts";
 import { kindOf } from "../../applying/kinds.ts";
@@ -19,13 +19,13 @@ export interface WriteFlags {
   readonly json?: true;
   readonly wait?: true;
   readonly timeout: number;
-  /** Nobody has named the timeout: it does not count while a job is at work. */
+  /** Set if the user gave no `--timeout`. The default timeout is then suspended while a job is running. */
   readonly outlastsJobs?: boolean;
 }
 
 /**
- * Waits if asked to, for all at the same time, then prints what was written, with notes on standard error.
- * Throws what went wrong, `refusals` included, once all that went well is told.
+ * With `--wait`, waits for all writes concurrently. Then prints the writes, with notes on standard error.
+ * Throws the failures, including `refusals`, only after the successful writes are printed.
  */
 export async function showWrites(
   context: CliContext,

@@ -49,7 +49,7 @@ test.each([
     "with an EC key and its parameters",
     openssl("ecparam -name prime256v1") + openssl("ec -in leaf.key") + leaf + middle,
   ],
-])("PEM %s is read as the clean one", (_how, text) => {
+])("PEM %s parses to the same result as clean PEM", (_how, text) => {
   expect(readPair(text, host, Date.now())).toMatchObject({ pem: clean });
 });
 
@@ -74,7 +74,7 @@ test.each([
   expect(readPair(text, host, Date.now())).toMatchObject({ fault: expect.stringContaining(cause) });
 });
 
-test("a wildcard covers one label, and a certificate its own days", () => {
+test("a wildcard covers one label, and a certificate is accepted only within its validity period", () => {
   expect(readPair(clean, `a.${host}`)).toEqual({
     fault: `the certificate is for example.org, *.example.org, not for a.${host}`,
   });
@@ -84,7 +84,7 @@ test("a wildcard covers one label, and a certificate its own days", () => {
   expect(readPair(clean, host, 0)).toMatchObject({ fault: expect.stringContaining("not valid before") });
 });
 
-test("--renew ends the pause after failed orders, but not the authority's own", async () => {
+test("--renew resets the backoff after failed requests, but keeps the CA's retry time", async () => {
   const own = await createMemoryNode();
   const { stores } = new MusterClient(own.socketPath);
   const failed = { atMs: 1, why: "rate limit", retryAtMs: 2 };
@@ -111,7 +111,7 @@ test("--renew ends the pause after failed orders, but not the authority's own", 
   }
 });
 
-test("the command stores a sealed pair, refuses without a change, and removes", async () => {
+test("the command stores the pair as a secret, changes nothing on an error, and removes it with --remove", async () => {
   const listed = async () => (await node.muster("store ls muster/entrance --json")).out;
   expect((await node.muster("entrance certificate *.Example.org", alone)).out).toContain(
     "without its issuer",

@@ -1,4 +1,7 @@
-/** `muster entrance certificate`: a certificate of one's own. It goes into the entrance's store, and the feeders take it from there. */
+/**
+ * `muster ingress certificate`: uploads, removes or renews a certificate. An uploaded certificate is written
+ * to the ingress store, where the ingress controllers read it.
+ */
 import { parseHost } from "../../model/entrance/site-values.ts";
 import { entranceKey } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -70,7 +73,7 @@ async function pairOfInput(host: string, { console }: CliContext): Promise<ReadP
     throw usageFailure("the key and the chain come on standard input", usage);
   const bytes = await readAtMost(console.input(), inputBytesMax, console.interrupted);
   if (bytes === undefined) throw usageFailure("the input is larger than 1 MiB", usage);
-  // PEM is ASCII, so without its zeros a file in UTF-16 is the same.
+  // PEM is ASCII, so removing the NUL bytes converts a UTF-16 file.
   const pair = readPair(bytes.toString("latin1").replaceAll("\0", ""), host, Date.now());
   if (!("fault" in pair)) return pair;
   throw new ProblemError({

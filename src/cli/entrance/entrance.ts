@@ -1,4 +1,4 @@
-/** `muster entrance`, and the parent of its subcommands. */
+/** `muster ingress`: shows the status of host names, and registers the subcommands. */
 import { siteValues } from "../../model/entrance/site-values.ts";
 import { refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -41,7 +41,7 @@ function registerEntrance(program: Program, context: CliContext): void {
     });
 }
 
-/** Also as it is copied from a browser, or from the table. */
+/** Parses a host name. Also accepts a URL, as copied from a browser or from the table. */
 function parseHost(text: string): Outcome<string, string> {
   const host = siteValues.host(
     text
@@ -89,7 +89,10 @@ async function lookAt(
   };
 }
 
-/** The host's own, and those of a wildcard that answers for its other paths. */
+/**
+ * Returns the rows of the host, plus the rows of a wildcard that serves the host's remaining paths. Throws if
+ * there are none.
+ */
 function rowsOfHost(
   all: readonly NameRow[],
   host: string,

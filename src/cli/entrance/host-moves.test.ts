@@ -20,7 +20,7 @@ const web = (name: string, hosts: readonly string[], more: object = {}): string 
   return JSON.stringify({ namespace, name: own, image: "web", ports: [80], hosts, ...more });
 };
 
-/** Applies the manifests with pruning, and returns each write in its order. */
+/** Applies the manifests with pruning, and returns the writes in order. */
 async function applied(...manifests: readonly string[]) {
   const client = new MusterClient(node.socketPath);
   const log: string[] = [];
@@ -42,7 +42,7 @@ async function running(...manifests: readonly string[]): Promise<void> {
   expect(ran).toMatchObject({ code: 0 });
 }
 
-test.concurrent("a deployment keeps a name and its replicas until the new owner runs", async () => {
+test.concurrent("a deployment keeps a host name and its replicas until the new owner runs", async () => {
   await running(web("a/blue", ["a.test"]));
   const { log, writes, refusals } = await applied(
     web("a/blue", [], { replicas: 0 }),
@@ -56,7 +56,7 @@ test.concurrent("a deployment keeps a name and its replicas until the new owner 
   ]);
 });
 
-test.concurrent("two deployments swap their names", async () => {
+test.concurrent("two deployments can swap their host names", async () => {
   await running(web("b/blue", ["b1.test"]), web("b/green", ["b2.test"]));
   const { log } = await applied(web("b/blue", ["b2.test"]), web("b/green", ["b1.test"]));
   expect(log.slice(0, 4)).toEqual([
@@ -67,19 +67,19 @@ test.concurrent("two deployments swap their names", async () => {
   ]);
 });
 
-test.concurrent("a renamed deployment hands its name over before it is pruned", async () => {
+test.concurrent("a renamed deployment hands over its host name before it is pruned", async () => {
   await running(web("c/old", ["c.test"]));
   expect((await applied(web("c/new", ["c.test"]))).log).toEqual(["new [c.test]", "old []", "old deleted"]);
 });
 
-test.concurrent("a name stays with its deployment if the new owner cannot start", async () => {
+test.concurrent("a host name stays with its deployment if the new owner cannot start", async () => {
   await running(web("d/blue", ["d.test"]));
   const { log, refusals } = await applied(web("d/blue", []), web("d/green", ["d.test"], { image: "typo" }));
   expect(log).toEqual(["blue [d.test]", "green [d.test]"]);
   expect(refusals).toMatchObject([{ message: "d/blue keeps d.test, because d/green cannot start" }]);
 });
 
-test.concurrent("an operator's apply gives a name to another namespace at once", async () => {
+test.concurrent("an operator's apply moves a host name to another namespace immediately", async () => {
   await running(web("e/web", ["e.test"]));
   await store.update((owners) => new Map(owners).set("e.test", { namespace: "e", places: { "/": "e/web" } }));
   const { writes } = await applied(web("e/web", []), web("f/web", ["e.test"]));
@@ -88,7 +88,7 @@ test.concurrent("an operator's apply gives a name to another namespace at once",
   expect(store.owners?.get("e.test")?.namespace).toBe("f");
 });
 
-test.concurrent("a name that is only dropped costs no further write", async () => {
+test.concurrent("dropping a host name that no other deployment takes needs no extra write", async () => {
   await running(web("g/web", ["g.test"]), web("g/api", ["g.test/api"]));
   expect((await applied(web("g/web", ["g.test"]), web("g/api", []))).log).toEqual([
     "web [g.test]",
@@ -96,7 +96,7 @@ test.concurrent("a name that is only dropped costs no further write", async () =
   ]);
 });
 
-test("plan, apply and run say that a name leads nowhere, until an operator releases it", async () => {
+test("plan, apply and run report that a claimed host name is not routed, until an operator releases it", async () => {
   const said = async (words: string, input?: string): Promise<string> => {
     const { out, errors } = await node.muster(words, input);
     return out + errors;

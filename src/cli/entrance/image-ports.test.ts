@@ -43,7 +43,7 @@ test.each([
   expect((await node.muster("inspect shop/d")).code).toBe(1);
 });
 
-test("a router of Traefik gets the lowest port of the image, and is closed without one", async () => {
+test("a Traefik router gets the image's lowest port, and is closed if the image exposes none", async () => {
   expect((await apply("e", { image: "two", labels: router })).errors).toContain("the lowest");
   expect(await sitesOf("e")).toMatchObject([{ port: 80 }]);
   expect(await apply("f", { image: "web", labels: router })).toMatchObject({

@@ -1,4 +1,6 @@
-/** The words of `muster entrance`: all names in a table, or one host machine by machine. */
+/**
+ * Text output of `muster ingress`: a table of all host names, or the details of one host for each machine.
+ */
 import { joined } from "../../format/counting.ts";
 import {
   certificateWords,
@@ -14,7 +16,7 @@ import type { EntranceReading, NameRow } from "../../client/entrance/overview.ts
 import { addingHelp, type EntranceTrouble } from "../../client/entrance/troubles.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";
 
-/** What `--json` prints. */
+/** The output of `--json`. */
 export interface Shown {
   readonly entrance: EntranceReading["kind"];
   readonly names: readonly NameRow[];
@@ -92,7 +94,7 @@ function machinesTable(row: NameRow, machines: readonly ShownMachine[], nowMs: n
   return formatTable(["Machine", "Ready", "Certificate", ...counterTitles, "Over"].map(upper), rows);
 }
 
-/** Returns one row for each replica and state, with the machines whose proxies see it so. */
+/** Formats one row per replica and state, with the machines whose proxies report that state. */
 function backendsTable({ machines }: NameRow): string {
   const views = machines.flatMap(({ node: proxy, backends = [] }) =>
     backends.map((backend) => ({ proxy, ...backend })),
@@ -120,7 +122,7 @@ function backendsTable({ machines }: NameRow): string {
 function below({ notes, troubles }: Shown): string {
   const lines = [
     ...notes.map((note) => `note: ${note}\n`),
-    // Neighbours that the same thing helps share the advice.
+    // Consecutive problems with the same hint print it only once.
     ...troubles.map(
       ({ what, next }, at) => `trouble: ${what}\n${troubles[at + 1]?.next === next ? "" : `next: ${next}\n`}`,
     ),

@@ -1,4 +1,6 @@
-/** `muster entrance password`: a line for `users` of a host. It asks no agent. */
+/**
+ * `muster ingress password`: prints an entry for the `users` field of a host. It does not contact an agent.
+ */
 import { userPattern } from "../../model/entrance/site-values.ts";
 import { givenContent, onlyLineOf } from "../configs/given-content.ts";
 import { show } from "../root.ts";
@@ -6,9 +8,12 @@ import type { entranceParent } from "./certificate.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 
-/** As htpasswd has it: the proxy pays it at each request. */
+/**
+ * The bcrypt cost, the same as htpasswd's default. It is low because the proxy verifies the hash on every
+ * request.
+ */
 const cost = 5;
-/** bcrypt reads no more. */
+/** bcrypt ignores bytes beyond this length. */
 const passwordBytesMax = 72;
 
 export function registerPassword(entrance: ReturnType<typeof entranceParent>, context: CliContext): void {

@@ -1,4 +1,7 @@
-/** `muster entrance release`: ends the time for which a namespace keeps a host name that it no longer declares. */
+/**
+ * `muster ingress release`: ends the grace period in which a namespace keeps a host name that it no longer
+ * declares.
+ */
 import { claimsOfSpec } from "../../model/entrance/claims.ts";
 import { wildcardOver, type Owners } from "../../model/entrance/owners.ts";
 import { parseHost } from "../../model/entrance/site-values.ts";
@@ -45,7 +48,10 @@ function hostOf(typed: string): string {
   return host.value;
 }
 
-/** Returns the namespace that keeps `host`. Throws if none does, or if one of its deployments still declares the host. */
+/**
+ * Returns the namespace that owns `host`. Throws if there is none, or if one of its deployments still
+ * declares the host.
+ */
 function formerOwner(host: string, owners: Owners, views: readonly ListedDeployment[]): string {
   const owner = owners.get(host);
   if (owner === undefined)
@@ -56,7 +62,8 @@ function formerOwner(host: string, owners: Owners, views: readonly ListedDeploym
         ? `a wildcard covers it: ${releaseCommand(wildcardOver(host))}`
         : "muster entrance lists the names",
     });
-  // The hosts of a deployment without a leader are not known for certain, so it keeps its stored paths.
+  // The hosts of a deployment without a leader are not known for certain, so its stored paths count as still
+  // declared.
   const user = views.find(
     (view) =>
       view.namespace === owner.namespace &&

@@ -1,4 +1,7 @@
-/** `muster entrance certificate HOST --renew`: makes a name's order due in the store. The old certificate is served meanwhile. */
+/**
+ * `muster ingress certificate HOST --renew`: marks a certificate as due for renewal in the store. The old
+ * certificate is served until the new one is issued.
+ */
 import { entranceKey } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { namesCovering, ownCommand } from "../../addons/entrance/certificates/served.ts";
@@ -7,13 +10,16 @@ import type { StoreClient } from "../../client/store-client.ts";
 
 export interface Renewal {
   readonly host: string;
-  /** False: the order was due already, and no pause held it up. */
+  /** False if the renewal was already due and no backoff delayed it. */
   readonly changed: boolean;
 }
 
 const triesMax = 5;
 
-/** Also ends the pause after failed orders, but not a pause that the authority has asked for. */
+/**
+ * Marks the certificate as due. Also resets the backoff after failed requests, but keeps a retry time that
+ * the CA has set.
+ */
 export async function requestRenewal(stores: StoreClient, host: string, nowMs: number): Promise<Renewal> {
   for (const name of namesCovering(host))
     if ((await read(stores, "own", name)) !== undefined)
@@ -58,7 +64,7 @@ async function read<K extends Kind>(stores: StoreClient, kind: K, host?: string)
   const key = keyOf(kind, host);
   const found = await stores.get(entranceKey, key);
   if (found === undefined || readStored(key, found.bytes) === undefined) return undefined;
-  // The JSON as it is stored, with the fields of later releases.
+  // Parse the stored JSON directly, so that fields written by later releases are preserved.
   return { version: found.version, value: JSON.parse(Buffer.from(found.bytes).toString()) as Stored[K] };
 }
 

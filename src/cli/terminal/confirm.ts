@@ -1,11 +1,14 @@
-/** The question that a terminal asks before a command that loses data. */
+/** The confirmation prompt for commands that lose data. */
 import { untilInterrupted } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { Console } from "./console.ts";
 
 const answerLengthMax = 100;
 
-/** Resolves if the user answers yes, or if there is no terminal to ask. Otherwise rejects with CommandFailure. */
+/**
+ * Resolves if the user answers yes, or if there is no terminal to prompt on. Otherwise rejects with
+ * CommandFailure.
+ */
 export async function confirm(console: Console, warning: string, skipFlag = "--yes"): Promise<void> {
   if (console.terminal === undefined) return;
   await console.complain(`${warning}\nContinue? [y/N] `);

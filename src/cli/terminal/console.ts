@@ -1,51 +1,63 @@
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { FarCommand } from "../../client/ssh/far-muster.ts";
 
-/** The caller's terminal, files and signals, as commands see them. */
+/** The interface through which commands access the terminal, the standard streams and signals. */
 export interface Console {
-  /** To standard output. Rejects when nobody reads any more. */
+  /** Writes to standard output. Rejects if the reader has closed the pipe. */
   write(data: string | Uint8Array): Promise<void>;
-  /** To standard error. */
+  /** Writes to standard error. */
   complain(data: string | Uint8Array): Promise<void>;
   input(): AsyncIterable<Uint8Array>;
   /** Aborts at the first SIGINT or SIGTERM. */
   readonly interrupted: AbortSignal;
-  /** Until the returned function is called, these signals go to `listener` and abort nothing. Undefined: the console has no signals. */
+  /**
+   * Sends SIGINT and SIGTERM to `listener` instead of aborting `interrupted`, until the returned function is
+   * called. Undefined if the console has no signals.
+   */
   readonly divertSignals?: ((listener: (signal: "SIGINT" | "SIGTERM") => void) => () => void) | undefined;
   /** Undefined when standard input and output are not both a terminal. */
   readonly terminal: ConsoleTerminal | undefined;
-  /** Whatever standard input is. Absent: as `terminal` says. */
+  /** Whether standard output is a terminal, regardless of standard input. If absent, `terminal` decides. */
   readonly isOutputTerminal?: boolean;
 }
 
 export interface ConsoleTerminal {
   size(): { readonly columns: number; readonly rows: number };
-  /** Keys go through as they are typed, unechoed. The returned function undoes it. */
+  /**
+   * Switches to raw mode: keys are delivered immediately and without echo. Returns a function that restores
+   * the previous mode.
+   */
   raw(): () => void;
   onResize(listener: () => void): () => void;
 }
 
-/** What every command is given besides its own options. */
+/** The context that every command receives in addition to its own options. */
 export interface CliContext {
   readonly console: Console;
   readonly env: Readonly<Record<string, string | undefined>>;
-  /** What the process ends with; a failure that is thrown comes before it. */
+  /** The exit code of the process. A thrown failure overrides it. */
   exitCode: number;
-  /** Set for `muster lock`: the signals that the caller ignores, and its open files above standard error. */
+  /**
+   * Set for `muster lock`: the signals that the caller ignores, and the inherited file descriptors above
+   * standard error.
+   */
   readonly inherited?: { readonly ignored: readonly number[]; readonly fds: readonly number[] };
-  /** Set before a command begins that goes to other machines. */
+  /** Set before the command runs if it connects to a remote machine. */
   remote?: Remote;
-  /** Set where `--host` or `--context` was typed: gives that flag to the commands that a text advises. */
+  /**
+   * Set if the user gave `--host` or `--context`. Adds that flag to the commands that output and hints
+   * suggest.
+   */
   aim?: { readonly output: (text: string) => string; readonly advice: (text: string) => string };
 }
 
 export interface Remote {
   readonly client: MusterClient;
-  /** Runs the machine's own `muster`. */
+  /** Runs the `muster` binary on the remote machine. */
   ask<T>(command: FarCommand<T>): Promise<T>;
-  /** Whether a request would go out without a login. */
+  /** Returns whether a request can be sent without a new login. */
   isOpen(): boolean;
-  /** For a command that takes the whole screen: later logins ask nothing, and say nothing. */
+  /** Stops later logins from prompting or printing. Full-screen commands call this. */
   keepOffTerminal(): void;
   close(): Promise<void>;
 }

@@ -1,4 +1,4 @@
-/** How commands end when they do not succeed, and how that is told. */
+/** Maps errors to exit codes and formats them for the user. */
 import { ProblemError } from "../../model/problem.ts";
 import { OpenQuestion } from "../../applying/failures.ts";
 import { withoutUnseen } from "../../model/unseen.ts";
@@ -9,24 +9,30 @@ import {
   type ReportedProblem,
 } from "../../client/failures.ts";
 
-/** Part of the CLI's contract (docs/reference/cli.md). `exec` ends with the command's own code instead of 0. */
+/**
+ * The exit codes, which are part of the CLI's contract (docs/reference/cli.md). `exec` exits with the
+ * command's own code instead of 0.
+ */
 export const exitCodes = {
   ok: 0,
   refused: 1,
   usage: 2,
   unreachable: 3,
   timeout: 4,
-  /** `plan`: apply would change something. */
+  /** `plan` found that `apply` would change something. */
   changes: 5,
-  /** `run --rm` could not start the program or did not see its end, or a stream of `exec`, `attach` or `cp` broke. Docker's code. */
+  /**
+   * `run --rm` could not start the program or did not observe its exit, or a stream of `exec`, `attach` or
+   * `cp` broke. Docker uses the same code.
+   */
   notRun: 125,
-  /** 128 + SIGINT: what was waited for had not come when the caller gave up. */
+  /** 128 + SIGINT: the user interrupted the command before it finished. */
   interrupted: 130,
-  /** Nobody reads the output any more: 128 + SIGPIPE, as other programs end then. */
+  /** 128 + SIGPIPE: the reader closed the output pipe. Other programs exit with the same code. */
   brokenPipe: 141,
 } as const;
 
-/** What one command failed at where it went on with the rest. */
+/** The failures of a command that continued after each of them. */
 export class SeveralFailures extends Error {
   override readonly name = "SeveralFailures";
   readonly failures: readonly unknown[];
@@ -36,7 +42,10 @@ export class SeveralFailures extends Error {
   }
 }
 
-/** A failure of `run --rm` itself, or a broken stream. Its exit code must not be taken for the program's. */
+/**
+ * A failure of `run --rm` itself, or a broken stream. It has its own exit code, so that it is not mistaken
+ * for the program's.
+ */
 export class RunFailure extends Error {
   override readonly name = "RunFailure";
   constructor(cause: unknown) {
@@ -53,19 +62,22 @@ export interface FailureReport {
   readonly exitCode: number;
 }
 
-/** One for each thing that failed. */
+/** Returns one report per failure. */
 export function reportsOf(error: unknown): readonly FailureReport[] {
   return error instanceof SeveralFailures ? error.failures.map(reportOf) : [reportOf(error)];
 }
 
-/** Theirs where they agree, otherwise that of a refusal. */
+/** Returns the exit code that all reports share, or `exitCodes.refused` if they differ. */
 export function exitCodeOf(reports: readonly FailureReport[]): number {
   const codes = new Set(reports.map(({ exitCode }) => exitCode));
   const [code = exitCodes.refused] = codes;
   return codes.size === 1 ? code : exitCodes.refused;
 }
 
-/** Nobody is there to be asked: a flag is the answer. */
+/**
+ * Converts an open question to an error that names the flag that answers it, because the CLI does not prompt
+ * here.
+ */
 function asked({ question, message }: OpenQuestion): Error {
   switch (question.kind) {
     case "is-whole":
@@ -116,13 +128,15 @@ function reportOf(error: unknown): FailureReport {
   };
 }
 
-/** A system's refusal speaks for itself; anything else is a bug, and its trace says where. */
+/**
+ * Returns the message of a system error. Any other error is a bug, so its stack trace is returned instead.
+ */
 function messageOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   return "code" in error ? error.message : (error.stack ?? error.message);
 }
 
-/** The problem, its places one a line, and what to do next. */
+/** Formats a problem: its message, one line per source location, and the hint. */
 export function formatProblem(problem: ReportedProblem): string {
   const lines = [`muster: ${problem.message}`];
   for (const place of problem.places ?? []) {

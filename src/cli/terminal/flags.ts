@@ -1,10 +1,12 @@
-/** Values of flags. What is wrong with one is a usage failure that names the flag (commander adds it). */
+/**
+ * Parsers for flag values. An invalid value becomes a usage failure, to which Commander adds the flag's name.
+ */
 import { InvalidArgumentError } from "commander";
 import { accessWords, type AccessWord } from "../../model/node-policy.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { parseSpan } from "../../manifest/quantity.ts";
 
-/** A commander parser out of one of ours. */
+/** Adapts a parser that returns an `Outcome` to Commander's interface. */
 export function flag<T>(parse: (text: string) => Outcome<T, string>): (text: string) => T {
   return (text) => {
     const outcome = parse(text);
@@ -13,7 +15,7 @@ export function flag<T>(parse: (text: string) => Outcome<T, string>): (text: str
   };
 }
 
-/** The same for a flag that may be given more than once. */
+/** Like `flag`, for a repeatable flag. */
 export function flags<T>(
   parse: (text: string) => Outcome<T, string>,
 ): (text: string, previous: readonly T[]) => readonly T[] {
@@ -27,7 +29,7 @@ export function parseCount(text: string): Outcome<number, string> {
     : { ok: false, error: /^-\d+$/.test(text) ? "is below 0" : "is not a whole number" };
 }
 
-/** `key=value`, both of the characters that Kubernetes allows in labels. */
+/** Parses `key=value`. Both parts may contain the characters that Kubernetes allows in labels. */
 export function parseLabel(text: string): Outcome<readonly [string, string], string> {
   const match =
     /^([A-Za-z0-9](?:[A-Za-z0-9._/-]{0,251}[A-Za-z0-9])?)=([A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?|)$/.exec(
@@ -40,7 +42,7 @@ export function parseLabel(text: string): Outcome<readonly [string, string], str
   return { ok: false, error };
 }
 
-/** A part of an image's name, or all of it; `*` stands for any text. */
+/** Parses a full or partial image name, in which `*` matches any text. */
 export function parseImagePattern(text: string): Outcome<string, string> {
   return /^[A-Za-z0-9._:/@*[\]-]{1,512}$/.test(text)
     ? { ok: true, value: text }
@@ -54,21 +56,24 @@ export function parseAccessWord(text: string): Outcome<AccessWord, string> {
     : { ok: true, value: word };
 }
 
-/** Names of nodes and zones: what host names are made of. */
+/** Parses a node or zone name, which may contain the characters of a host name. */
 export function parseNodeName(text: string): Outcome<string, string> {
   return /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$/.test(text)
     ? { ok: true, value: text }
     : { ok: false, error: "is not a name of letters, digits, dots, hyphens and underscores, 63 at most" };
 }
 
-/** `host` or `host:port` as it stands before the first slash of an image reference. */
+/** Parses `host` or `host:port`, as written before the first slash of an image reference. */
 export function parseRegistry(text: string): Outcome<string, string> {
   return /^(?:[A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za-z0-9])?|\[[0-9a-fA-F:]+\])(?::\d{1,5})?$/.test(text)
     ? { ok: true, value: text }
     : { ok: false, error: "is not of the form HOST:PORT, as in image references" };
 }
 
-/** `docker.io=10.0.0.1:5000`: a registry as references name it, and who holds the same. */
+/**
+ * Parses `REGISTRY=MIRROR`, such as `docker.io=10.0.0.1:5000`. The registry is written as in image
+ * references.
+ */
 export function parseMirror(text: string): Outcome<readonly [registry: string, mirror: string], string> {
   const at = text.indexOf("=");
   const [registry, mirror] = [
@@ -89,7 +94,7 @@ export function parsePercent(text: string): Outcome<number, string> {
 
 export const defaultPort = 7440;
 
-/** `host:port`, the port 7440 when there is none; IPv6 in brackets, or bare without a port. */
+/** Parses `host:port`; the port defaults to 7440. An IPv6 address needs brackets unless it has no port. */
 export function parseAddress(text: string): Outcome<string, string> {
   const bare = text.includes("::") || text.split(":").length > 2;
   const match = text.startsWith("[")
@@ -106,7 +111,7 @@ export function parseAddress(text: string): Outcome<string, string> {
   return { ok: true, value: `${host.startsWith("[") || !bare ? host : `[${host}]`}:${port}` };
 }
 
-/** What an agent binds: also a port alone, on every address. */
+/** Parses the agent's listen address. A port alone means that port on all addresses. */
 export function parseBind(text: string): Outcome<string, string> {
   return parseAddress(/^\d{1,5}$/.test(text) ? `[::]:${text}` : text);
 }
@@ -116,7 +121,7 @@ export interface ListenAddress {
   readonly port: number;
 }
 
-/** `host:port` to listen on; here the port has no default. */
+/** Parses a `host:port` to listen on. The port is required. */
 export function parseListen(text: string): Outcome<string, string> {
   const address = parseAddress(text);
   if (!address.ok && /^\d+$/.test(text)) return address;
@@ -130,7 +135,7 @@ export function listenAddressOf(address: string): ListenAddress {
   return { hostname: address.slice(0, at).replace(/^\[|\]$/g, ""), port: Number(address.slice(at + 1)) };
 }
 
-/** Several addresses with commas between them. */
+/** Parses a comma-separated list of addresses. */
 export function parseAddresses(text: string): Outcome<readonly string[], string> {
   const addresses: string[] = [];
   for (const part of text.split(",")) {
@@ -156,7 +161,10 @@ export function parseEncryption(text: string): Outcome<EncryptionUse, string> {
     : { ok: true, value: use };
 }
 
-/** Milliseconds; undefined for never. Sooner, a machine that starts anew would be taken for lost. */
+/**
+ * Returns milliseconds, or undefined for `never`. The minimum is one second, because with less a restarting
+ * machine would be considered lost.
+ */
 export function parseRecoverAfter(text: string): Outcome<number | undefined, string> {
   if (text === "never") return { ok: true, value: undefined };
   const span = parseSpan(text);

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { GatheredOutput } from "./gathered-output.ts";
 
-test("pieces of one moment are written at once, later ones later, all in order", async () => {
+test("chunks from one event loop turn are written together, and all chunks stay in order", async () => {
   const written: string[] = [];
   const output = new GatheredOutput({ write: async (data) => void written.push(String(data)) });
   for (const piece of ["a", "b", "c"]) await output.add(piece);
@@ -11,7 +11,7 @@ test("pieces of one moment are written at once, later ones later, all in order",
   expect(written).toEqual(["abc", "d"]);
 });
 
-test("who writes more than can be held waits", async () => {
+test("add waits when the buffer is full", async () => {
   const written: number[] = [];
   const output = new GatheredOutput({ write: async (data) => void written.push(data.length) });
   for (let i = 0; i < 5; i++) await output.add("x".repeat(40_000));
@@ -20,7 +20,7 @@ test("who writes more than can be held waits", async () => {
   expect(written).toEqual([80_000, 80_000, 40_000]);
 });
 
-test("a reader that is gone is told at the next piece, and at the end", async () => {
+test("a failed write rejects both end and the next add", async () => {
   const output = new GatheredOutput({ write: () => Promise.reject(new Error("EPIPE")) });
   await output.add("a");
   await expect(output.end()).rejects.toThrow("EPIPE");

@@ -1,7 +1,7 @@
-/** Output of many small pieces: those of one turn of the loop are written at once. */
+/** Buffered output that combines the small writes of one event loop turn into a single write. */
 import type { Console } from "./console.ts";
 
-/** More than this waits until it is written. */
+/** Buffer size at which `add` waits for the write to finish. */
 const heldMax = 64 * 1024;
 
 export class GatheredOutput {
@@ -14,7 +14,7 @@ export class GatheredOutput {
     this.#console = console;
   }
 
-  /** Rejects with what an earlier piece met. */
+  /** Buffers the text. Rejects if an earlier write failed. */
   async add(text: string): Promise<void> {
     this.#refuseAfterFailure();
     this.#text += text;
@@ -22,13 +22,15 @@ export class GatheredOutput {
     if (this.#text.length >= heldMax) await this.end();
   }
 
-  /** Resolves when all of it is written. */
+  /** Resolves when all buffered text is written. */
   async end(): Promise<void> {
     await this.#writing;
     this.#refuseAfterFailure();
   }
 
-  /** Never rejects: nobody may be waiting. */
+  /**
+   * Writes the buffer. Stores a failure instead of rejecting, because no caller may be awaiting this promise.
+   */
   async #write(): Promise<void> {
     try {
       while (this.#text !== "") {

@@ -12,7 +12,7 @@ function consoleOf(input: Console["input"], interrupted = new AbortController().
 }
 
 test.each(["apply -f -", "plan -f -", "image load -"])(
-  "%s ends at the first signal while nothing comes",
+  "%s exits at the first signal while it waits for input",
   async (line) => {
     const interruption = new AbortController();
     const next = (): Promise<never> => {
@@ -26,13 +26,13 @@ test.each(["apply -f -", "plan -f -", "image load -"])(
   },
 );
 
-test.each(["\0", "y\n", "7"])("endless %j is no archive, and is not kept", async (text) => {
+test.each(["\0", "y\n", "7"])("an endless stream of %j is rejected as not being an archive", async (text) => {
   await expect(spool(endless(Buffer.from(text.repeat(100))), "standard input")).rejects.toThrow(
     "no image archive",
   );
 });
 
-test("what begins as an archive has a limit", async () => {
+test("input that starts like an archive is limited in size", async () => {
   const gzip = Buffer.concat([Bun.gzipSync("a"), Buffer.alloc(1_000)]);
   await expect(Array.fromAsync(checked(endless(gzip), 51_200, "it"))).rejects.toThrow("longer than the 50Ki");
 });

@@ -1,12 +1,15 @@
-/** Small files that flags name. */
+/** Reads small files whose paths are given in flags. */
 import { readAtMost } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { errorMessage } from "../../model/error-message.ts";
 
-/** Far over what settings, an invite or a passphrase take. */
+/** Size limit, far above the size of any settings file, invite or passphrase. */
 const settingBytesMax = 8 * 1024 * 1024;
 
-/** A file that a flag names. Throws CommandFailure, which calls it `what` and says `next`. */
+/**
+ * Reads the file at `path`. Throws a CommandFailure that describes the file as `what` and has `next` as its
+ * hint.
+ */
 export async function readSetting(
   path: string,
   {

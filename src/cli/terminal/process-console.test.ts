@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { join } from "node:path";
 
-/** Ends with 9 at the first write that is rejected, as `runCli` ends with 141. */
+/** A child script that exits with 9 at the first rejected write, where `runCli` would exit with 141. */
 const writer = `
   const { processConsole } = await import(${JSON.stringify(join(import.meta.dir, "process-console.ts"))});
   const console = processConsole();
@@ -9,9 +9,9 @@ const writer = `
   for (let left = 20_000; left > 0; left -= 1) await console.write(piece).catch(() => process.exit(9));
 `;
 
-// Small pieces fail when they are flushed, large ones when they are written, the largest some time after.
+// Small chunks fail on flush, large chunks fail on write, and the largest fail asynchronously later.
 for (const bytes of [100, 16_000, 1_000_000])
-  test(`a reader who leaves ends the writing, and nothing else is said of it: pieces of ${bytes} bytes`, async () => {
+  test(`a closed pipe rejects the write and prints nothing else, with chunks of ${bytes} bytes`, async () => {
     const child = Bun.spawn([process.execPath, "-e", writer, `${bytes}`], {
       stdin: "ignore",
       stdout: "pipe",

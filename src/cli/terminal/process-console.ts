@@ -1,4 +1,4 @@
-/** The Console of the running process. */
+/** The `Console` implementation for the current process. */
 import { isatty } from "node:tty";
 import type { Console, ConsoleTerminal } from "./console.ts";
 
@@ -8,7 +8,8 @@ export function processConsole(): Console {
   const interruption = new AbortController();
   const signals = ["SIGINT", "SIGTERM"] as const;
   const interrupt = (): void => {
-    // Whoever asks twice does not want to wait for the goodbye: the second one takes its usual course.
+    // Restore the default handlers, so that a second signal kills the process without waiting for a graceful
+    // shutdown.
     for (const signal of signals) process.off(signal, interrupt);
     interruption.abort();
   };
@@ -33,7 +34,10 @@ export function processConsole(): Console {
   };
 }
 
-/** Either step may be the one that finds nobody reading any more, at once or later; the other then knows nothing of it. */
+/**
+ * Writes and flushes. Both calls are awaited, because either may be the only one that reports a closed pipe,
+ * synchronously or later.
+ */
 async function writeOut(sink: Bun.FileSink, data: string | Uint8Array): Promise<void> {
   await sink.write(data);
   await sink.flush();
@@ -41,14 +45,15 @@ async function writeOut(sink: Bun.FileSink, data: string | Uint8Array): Promise<
 
 function processTerminal(): ConsoleTerminal {
   return {
-    // A terminal that nobody has told its size says 0.
+    // A terminal whose size was never set reports 0.
     size: () => ({
       columns: process.stdout.columns || 80,
       rows: process.stdout.rows || 24,
     }),
     raw() {
       process.stdin.setRawMode(true);
-      // Raw mode keeps output processing: each newline of a full-screen program would return to the first column.
+      // Raw mode leaves output processing on, so each newline of a full-screen program would also return the
+      // cursor to the first column.
       if (Bun.which("stty") !== null) Bun.spawnSync(["stty", "-opost"], { stdin: "inherit" });
       return () => process.stdin.setRawMode(false);
     },

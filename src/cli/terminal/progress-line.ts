@@ -1,4 +1,4 @@
-/** One line on a terminal that says how far long work is. Nothing where nobody looks. */
+/** A single terminal line that shows the progress of a long operation. Prints nothing without a terminal. */
 import { unseenPattern } from "../../model/unseen.ts";
 import type { CliContext } from "./console.ts";
 

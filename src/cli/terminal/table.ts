@@ -1,6 +1,6 @@
 import { unseenPattern } from "../../model/unseen.ts";
 
-/** Columns for people. Widths are those of a terminal: wide characters count twice. */
+/** Formats aligned columns. Widths are measured in terminal cells, so wide characters count twice. */
 export function formatTable(headings: readonly string[], rows: readonly (readonly string[])[]): string {
   const cells = [headings, ...rows.map((row) => row.map(printable))];
   const widths = headings.map((_, column) =>
@@ -19,12 +19,15 @@ export function formatTable(headings: readonly string[], rows: readonly (readonl
     .join("");
 }
 
-/** What came from elsewhere must not move the cursor or break a line. */
+/**
+ * Replaces control characters, so that untrusted text cannot move the cursor or break a line. An empty cell
+ * becomes `-`.
+ */
 function printable(cell: string): string {
   return cell === "" ? "-" : cell.replace(unseenPattern, " ");
 }
 
-/** `name: value` lines, aligned. */
+/** Formats aligned `name: value` lines. */
 export function formatFacts(facts: readonly (readonly [string, string])[]): string {
   const width = Math.max(...facts.map(([name]) => name.length)) + 2;
   return facts.map(([name, value]) => `${`${name}:`.padEnd(width)}${printable(value)}\n`).join("");

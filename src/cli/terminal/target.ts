@@ -1,4 +1,4 @@
-/** Which deployment, or which replica of it, a command is about. */
+/** Parses the argument that selects a deployment or one of its replicas. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { labelOf } from "../../model/label.ts";
@@ -10,18 +10,21 @@ export interface Target {
   readonly replica: number | undefined;
 }
 
-/** What a service or a project of a Compose file is called here, as `my-db` for `my_db`; any other text stays. */
+/**
+ * Converts a Compose service or project name to its Muster name, such as `my_db` to `my-db`. Returns any
+ * other text unchanged.
+ */
 export function asDeclared(text: string): string {
   const name = /^[a-z0-9][\w.-]*$/i.test(text) && /[A-Z_.]/.test(text) ? labelOf(text) : text;
   return namePattern.test(name) ? name : text;
 }
 
-/** A name that is asked for, also as a Compose file writes it. */
+/** Parses a name, and also accepts its Compose spelling. */
 export function parseAskedName(text: string): Outcome<string, string> {
   return parseName(asDeclared(text));
 }
 
-/** `NAME`, or `NAMESPACE/NAME`, which comes before `--namespace`. */
+/** Parses `NAME` or `NAMESPACE/NAME`. A namespace in the text takes precedence over `--namespace`. */
 export function deploymentTarget(text: string, namespace: string): DeploymentKey {
   const parts = text.split("/").map(asDeclared);
   const [first = "", second] = parts;
@@ -31,7 +34,7 @@ export function deploymentTarget(text: string, namespace: string): DeploymentKey
   return key;
 }
 
-/** As above, with `/REPLICA` behind it: a last part that is a number is a replica. */
+/** Like `deploymentTarget`, with an optional `/REPLICA` suffix. A numeric last part is always a replica. */
 export function replicaTarget(text: string, namespace: string): Target {
   const parts = text.split("/");
   const last = parts.at(-1) ?? "";

@@ -5,9 +5,10 @@ import type { Console } from "./console.ts";
 const retryMs = 10;
 
 /**
- * Writes to the terminal of standard output, one call after the other. A usual write to a terminal that takes nothing stops the
- * whole process, with its handlers of signals. The terminal is opened anew, because the shell shares the flags of standard output.
- * Undefined where that is forbidden, as after `su`.
+ * Returns a function that writes to the terminal in order and without blocking. A normal write to a stalled
+ * terminal blocks the whole process, including its signal handlers. The terminal is reopened because standard
+ * output shares its file flags with the shell. Returns undefined if reopening is not permitted, for example
+ * after `su`.
  */
 export function unblockedWriter(): Console["write"] | undefined {
   let descriptor: number;

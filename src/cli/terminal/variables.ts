@@ -1,12 +1,12 @@
-/** Variables of the environment as `docker run` takes them, from flags and from lines of files. */
+/** Parses environment variables from flags and env files, in the syntax of `docker run`. */
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { envNamePattern } from "../../manifest/fields.ts";
 
 export type Variable = readonly [name: string, value: string];
 
 /**
- * `NAME=value`; the value may be empty and may hold more equals signs.
- * A name alone stands for the caller's own value, and for nothing where the caller has none.
+ * Parses `NAME=value`. The value may be empty or contain more equals signs. A name alone takes the value from
+ * the caller's environment, and yields no variable if it is unset there.
  */
 export function parseVariable(text: string): Outcome<readonly Variable[], string> {
   const at = text.indexOf("=");

@@ -1,4 +1,4 @@
-/** The commands that errors and notes advise must parse, and must name the object that they are about. */
+/** Checks that the commands suggested by errors and notes parse, and that they name the object concerned. */
 import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import { expect, test } from "bun:test";
 import { CommanderError } from "commander";
@@ -14,7 +14,7 @@ import {
 import { createProgram } from "../program.ts";
 import { separated } from "./own-words.ts";
 
-/** Returns the real command line with actions that do nothing. */
+/** Returns the real command tree, with actions that do nothing. */
 function inertProgram() {
   const ignore = async (): Promise<void> => {};
   const console = {
@@ -63,7 +63,7 @@ const samples: readonly Advice[] = [
   { kind: "forget-data", deployment, nodeName: "n2" },
 ];
 
-/** The advice names only the command, and the user has to add these words. */
+/** Arguments that the user must add, for hints that name only the command. */
 const suppliedByUser: Partial<Record<Advice["kind"], string>> = {
   resolve: "web",
   "label-node": "n2 disk=ssd",
@@ -75,11 +75,11 @@ const suppliedByUser: Partial<Record<Advice["kind"], string>> = {
   exec: "-- sh",
 };
 
-test("every kind of advice has a sample", () => {
+test("every kind of hint has a sample", () => {
   expect(samples.map(({ kind }): string => kind).toSorted()).toEqual(Object.keys(adviceCommands).toSorted());
 });
 
-test("the command of every advice parses", async () => {
+test("the command of every hint parses", async () => {
   const lines = samples.map((advice) =>
     [commandOf(advice).replace(/^.*\| /, ""), ...[suppliedByUser[advice.kind] ?? []].flat()].join(" "),
   );
@@ -90,8 +90,8 @@ test("the command of every advice parses", async () => {
   expect((await Promise.all(lines.map(parseError))).filter((error) => error !== undefined)).toEqual([]);
 });
 
-test("the command of every advice names its object", () => {
-  // A manifest names its deployment itself, and a search goes through all namespaces.
+test("the command of every hint names its object", () => {
+  // These two need no object: a manifest contains the deployment's name, and a search covers all namespaces.
   const named = samples.filter(({ kind }) => kind !== "apply" && kind !== "find-deployment");
   const missing = named.flatMap(({ kind, ...object }) => {
     const words = commandOf({ kind, ...object } as Advice).split(/[ /]/);
@@ -101,7 +101,10 @@ test("the command of every advice names its object", () => {
   expect(missing).toEqual([]);
 });
 
-/** Returns the words after each `muster COMMAND` in the strings of the sources that may name commands, up to the end of the clause. An interpolation becomes `X`. */
+/**
+ * Finds each `muster COMMAND` in the string literals of the sources, and returns its arguments up to the end
+ * of the clause. An interpolation becomes `X`.
+ */
 function writtenCommands(): readonly { readonly place: string; readonly words: readonly string[] }[] {
   const root = join(import.meta.dir, "../..");
   const paths = [
@@ -126,8 +129,9 @@ function writtenCommands(): readonly { readonly place: string; readonly words: r
 }
 
 /**
- * Returns the fault of a command at the start of a sentence. The command ends at the first ordinary word that no flag follows.
- * A sentence may mention a command alone; once it has a flag or an operand, the required operands must all be there.
+ * Returns the error in a command at the start of a sentence, if any. The command ends at the first ordinary
+ * word that is not followed by a flag. A sentence may mention a command without arguments, but once it has a
+ * flag or an operand, all required operands must be present.
  */
 function faultOf(program: CommandUnknownOpts, words: readonly string[]): string | undefined {
   const rest = [...words];
@@ -175,7 +179,7 @@ test.each([
   expect(faultOf(inertProgram(), text.split(" "))).toBe(fault);
 });
 
-test("every command that a message spells out exists with its flags, and names its object", () => {
+test("every command quoted in a message exists, has valid flags, and names its object", () => {
   const program = inertProgram();
   const written = writtenCommands();
   expect(written.length).toBeGreaterThan(100);

@@ -1,7 +1,6 @@
 /**
- * Completion for the three shells.
- * Each script holds the tables of commands, options and values, finds out where in the tree the cursor is,
- * and asks `muster completion names` for deployments.
+ * Completion scripts for bash, zsh and fish. Each script contains tables of commands, options and values,
+ * determines the subcommand at the cursor, and runs `muster completion names` to get deployment names.
  */
 import { unreachable } from "../../model/assert.ts";
 import type { Completable, CompletionCommand } from "./completion-tree.ts";
@@ -22,22 +21,22 @@ export function completionScript(shell: Shell, tree: readonly CompletionCommand[
   }
 }
 
-/** Within single quotes of bash and zsh. */
+/** Single-quotes a string for bash and zsh. */
 function quoted(text: string): string {
   return `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
-/** Within single quotes of fish. */
+/** Single-quotes a string for fish. */
 function fishQuoted(text: string): string {
   return `'${text.replaceAll("\\", "\\\\").replaceAll("'", "\\'")}'`;
 }
 
-/** `@path`, `@deployment`, `@free`, or the words. */
+/** Encodes a completion as `@path`, `@deployment`, `@free` or a list of choices. */
 function kindWords(value: Completable): string {
   return value.kind === "words" ? value.words.join(" ") : `@${value.kind}`;
 }
 
-/** A function of bash and zsh that prints what a table has for its key. */
+/** Returns a bash/zsh function that prints the table's value for the key in its first argument. */
 function shellTable(name: string, rows: readonly (readonly [string, string])[]): string {
   const cases = rows.map(([key, value]) => `    ${quoted(key)}) printf '%s\\n' ${quoted(value)} ;;`);
   return `${name}() {\n  case "$1" in\n${cases.join("\n")}\n  esac\n}\n`;
@@ -71,9 +70,10 @@ function tables(tree: readonly CompletionCommand[], item: (name: string, about: 
 }
 
 /**
- * Sets `where` to the command that the words before the cursor name, `awaited` to what the word before it waits for, and
- * `given` to the number of arguments so far; it fails behind `--`, where words belong to somebody else's command.
- * Both shells read it alike: no array is indexed.
+ * A shell function that parses the arguments before the cursor. It sets `where` to the current subcommand,
+ * `awaited` to the kind of value that the previous option expects, and `given` to the number of positional
+ * arguments so far. It fails after `--`, where the arguments belong to another program. It indexes no array,
+ * so it works in both bash and zsh.
  */
 const walk = `_muster_walk() {
   where= awaited= given=0
@@ -123,7 +123,7 @@ complete -o filenames -F _muster muster
 }
 
 function zshScript(tree: readonly CompletionCommand[]): string {
-  // _describe reads the first colon as the end of the word.
+  // `_describe` treats the first colon as the end of the word.
   const item = (name: string, about: string): string =>
     about === "" ? name : `${name}\t${about.replace(/\s+/g, " ")}`;
   return `#compdef muster

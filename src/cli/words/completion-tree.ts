@@ -1,36 +1,36 @@
-/** What can be completed, read from the program itself: nothing is listed a second time. */
+/** Derives the completion data from the command tree, so that commands and options are defined only once. */
 import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import { addOnNames } from "../addons/add-on-names.ts";
 
 export type Completable =
-  /** One of these words. */
+  /** A fixed list of choices. */
   | { readonly kind: "words"; readonly words: readonly string[] }
-  /** A path of this machine. */
+  /** A local file path. */
   | { readonly kind: "path" }
-  /** A deployment, as the agent knows them. */
+  /** A deployment name, queried from the agent. */
   | { readonly kind: "deployment" }
-  /** Anything; nothing can be proposed. */
+  /** Free text, without suggestions. */
   | { readonly kind: "free" };
 
 export interface CompletionOption {
-  /** As typed: `-n`, `--namespace`. */
+  /** The option's names as typed, such as `-n` and `--namespace`. */
   readonly names: readonly string[];
   readonly description: string;
-  /** Undefined for a switch. */
+  /** The kind of value. Undefined for a boolean flag. */
   readonly value: Completable | undefined;
 }
 
 export interface CompletionCommand {
-  /** `/cohort/show`; empty for the program itself. */
+  /** The command's path, such as `/cohort/show`. Empty for the root command. */
   readonly path: string;
   readonly description: string;
   readonly options: readonly CompletionOption[];
   readonly commands: readonly { readonly name: string; readonly description: string }[];
-  /** What its first argument is. */
+  /** The kind of the first positional argument. */
   readonly argument: Completable;
 }
 
-/** Every command of the tree, its global options included in each. */
+/** Returns every command in the tree. Each entry includes the global options. */
 export function completionTree(program: CommandUnknownOpts): readonly CompletionCommand[] {
   return below(program, "", optionsOf(program));
 }

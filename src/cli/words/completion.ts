@@ -27,7 +27,7 @@ export function registerCompletion(program: Program, context: CliContext): void 
             views.map(({ namespace, name }) =>
               namespace === flags.namespace ? name : `${namespace}/${name}`,
             ),
-          // Who completes wants no words about it.
+          // An error message would disturb the shell's prompt during completion.
           (error: unknown) => {
             if (error instanceof AgentUnreachable) return [];
             throw error;

@@ -3,10 +3,13 @@ import { deploymentName } from "../../model/spec.ts";
 import type { ReportedProblem } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
-/** Most deployments that are named. */
+/** Maximum number of deployments that the hint lists. */
 const namedMax = 3;
 
-/** Who names a service of a Compose file forgets that its project is a namespace: where there is one of that name, it is told. */
+/**
+ * Adds a hint if a missing deployment exists in another namespace. Users often forget that a Compose project
+ * has its own namespace.
+ */
 export async function withElsewhere(
   problem: ReportedProblem,
   client: MusterClient,

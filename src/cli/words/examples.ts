@@ -1,6 +1,6 @@
 /**
- * What the help of each command shows at its end: command lines as they are typed.
- * A test holds each against its command's flags.
+ * The example command lines at the end of each command's help. A test checks each example against the
+ * command's flags.
  */
 export const examples: Readonly<Record<string, readonly string[]>> = {
   up: [

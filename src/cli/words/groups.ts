@@ -1,6 +1,6 @@
 /**
- * The headings of `muster --help`. Each begins with `Commands:`, as the one list of a sub-command does:
- * scripts that read the help find the commands by that word.
+ * The headings of `muster --help`. Each begins with `Commands:`, like the heading in a subcommand's help,
+ * because scripts that parse the help look for that word.
  */
 export const groups = {
   everyday: "Commands: every day",

@@ -1,8 +1,11 @@
-/** What Docker, Kubernetes and their kin call things, for those who come from there: named in errors, never understood. */
+/**
+ * Hints for users who type the commands and options of Docker, Kubernetes and similar tools. They appear only
+ * in error messages and are not aliases.
+ */
 import { refusedFlags } from "../../manifest/not-supported.ts";
 import { allRows } from "../../manifest/tables/spec-fields.ts";
 
-/** Their command, or one below ours, and what is typed here. */
+/** Maps another tool's command or subcommand to the Muster equivalent. */
 export const otherCommands: ReadonlyMap<string, string> = new Map([
   ["build", "muster image load ARCHIVE: docker build or buildah make the image"],
   ["compose build", "muster apply -f FILE, which says how to build and push each image"],
@@ -118,7 +121,7 @@ const retag =
   "Muster gives images no second name; muster image push IMAGE DESTINATION pushes one under another";
 const logins = "Muster has none: agents use the logins that docker login writes";
 
-/** Commands of theirs that nothing here is the like of, and why. */
+/** Commands of other tools that have no Muster equivalent, with the reason. */
 export const noCommands: ReadonlyMap<string, string> = new Map([
   ["commit", "Muster makes no images: docker build and buildah do"],
   ["image tag", retag],
@@ -149,7 +152,7 @@ const oneOrAll = (command: string): string =>
 
 const none = "Muster has none";
 
-/** What a command is for that is given words where it takes none. */
+/** Hints for commands that get more arguments than they accept. */
 export const otherArguments: ReadonlyMap<string, string> = new Map([
   ["delete", oneOrAll("delete")],
   ["down", downIsTheMachine],
@@ -161,7 +164,7 @@ export const otherArguments: ReadonlyMap<string, string> = new Map([
   ["up", upIsTheAgent],
 ]);
 
-/** What a command that lacks a word is mostly for. */
+/** Hints that show the typical usage of commands when an argument is missing. */
 export const wholeCommands: ReadonlyMap<string, string> = new Map([
   ["exec", "muster exec -it NAME -- sh"],
   ["scale", "muster scale NAME N"],
@@ -170,13 +173,13 @@ export const wholeCommands: ReadonlyMap<string, string> = new Map([
 const forPrograms = (command: string): string => `muster ${command} --json, for programs`;
 const asksNothing = "leave it out: nothing is asked";
 
-/** Of `docker run`, about what is declared. */
+/** Hints for the options of `docker run` that correspond to manifest fields. */
 const runOptions = [
   ...allRows.flatMap(({ flags }) => flags.flatMap(({ others = {} }) => Object.entries(others))),
   ...Object.entries(refusedFlags),
 ];
 
-/** Options of theirs, by our command or one below it, and what there is in their place. */
+/** Maps a Muster command plus another tool's option to a hint about the equivalent. */
 export const otherOptions: ReadonlyMap<string, string> = new Map([
   ["apply --build", "leave it out: muster apply says how to build and push each image"],
   ["apply -d", "leave it out: deployments run in the background"],

@@ -20,7 +20,7 @@ const wordsOf = async (line: string): Promise<string> => {
   return separated(argv, await createProgram(context, output)).join(" ");
 };
 
-test("what follows the name of a replica is the program's, options included", async () => {
+test("arguments after the container's command are passed to it, including options", async () => {
   expect(await wordsOf("exec web sh -c ls")).toBe("exec web -- sh -c ls");
   expect(await wordsOf("exec -it -c app -n shop web sh -c ls")).toBe(
     "exec -it -c app -n shop web -- sh -c ls",
@@ -35,12 +35,12 @@ test("what follows the name of a replica is the program's, options included", as
   );
 });
 
-test("a command under a lock keeps its own --", async () => {
+test("the command of muster lock keeps its own --", async () => {
   expect(await wordsOf("lock files rm -f -- -old")).toBe("lock files -- rm -f -- -old");
   expect(await wordsOf("lock files --no-wait -- rm -- -old")).toBe("lock files --no-wait -- rm -- -old");
 });
 
-test("what is clear already stays as it is", async () => {
+test("an unambiguous command line is left unchanged", async () => {
   for (const line of [
     "exec web -c app -- ls -l",
     "run busybox --wait",

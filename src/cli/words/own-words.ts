@@ -1,6 +1,7 @@
 /**
- * Where the words of a program begin, as in `exec web sh -c 'ls /'`, all that follows is the program's, options included:
- * what users of other tools expect. Commander would take `-c` for ours without the `--` that is put there.
+ * Inserts `--` before the user's own command, as in `exec web sh -c 'ls /'`. Users of other tools expect all
+ * following arguments, including options, to go to that command. Without `--`, Commander would parse `-c` as
+ * a Muster option.
  */
 import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import type { Option } from "commander";
@@ -9,7 +10,7 @@ import type { Program } from "../root.ts";
 export function separated(argv: readonly string[], program: Program): readonly string[] {
   let command: CommandUnknownOpts = program;
   let operands = 0;
-  // `run --from` names no image.
+  // `run --from` has no image argument.
   let isFrom = false;
   for (let index = 0; index < argv.length; index++) {
     const word = argv[index] ?? "";
@@ -19,7 +20,7 @@ export function separated(argv: readonly string[], program: Program): readonly s
       if (takesNext(word, [...command.options, ...program.options])) index += 1;
       continue;
     }
-    // A command of a command, as in `lab exec`, comes before any operand.
+    // A subcommand, as in `lab exec`, comes before any operand.
     const own = command.commands.find((one) => one.name() === word);
     if (own !== undefined) {
       command = own;
@@ -27,14 +28,17 @@ export function separated(argv: readonly string[], program: Program): readonly s
     }
     const [last, ...before] = command.registeredArguments.toReversed();
     if (last?.name() !== "command") return argv;
-    // As under flock, a later `--` is the program's own: `muster lock files rm -- -old`.
+    // As with flock, a later `--` belongs to the user's command: `muster lock files rm -- -old`.
     if (argv.includes("--") && command.name() !== "lock") return argv;
     if (isFrom || operands++ === before.length) return [...argv.slice(0, index), "--", ...argv.slice(index)];
   }
   return argv;
 }
 
-/** Whether the word behind `word` is its value: of `-it` and the like, the last letter tells. */
+/**
+ * Returns whether the option `word` consumes the next argument as its value. For combined short options such
+ * as `-it`, the last letter decides.
+ */
 function takesNext(word: string, options: readonly Option[]): boolean {
   if (word.startsWith("--")) return options.some((one) => one.long === word && one.required);
   const letters = [...word.slice(1)];
