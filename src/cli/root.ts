@@ -23,7 +23,7 @@ export type { AgentFlags };
 /** Creates the root command. Environment variables provide the defaults of the global options. */
 export function createRoot(env: CliContext["env"]) {
   return new Command("muster")
-    .description("Runs containers on a fleet of machines that has no control plane.")
+    .description("Muster runs containers on a fleet of machines, without a control plane.")
     .version(`${version} (${commit})`, "-V, --version", "print the version")
     .option("--json", "print JSON instead of text")
     .option(
@@ -37,9 +37,9 @@ export function createRoot(env: CliContext["env"]) {
     )
     .option(
       "--host <url>",
-      "the agent of another machine, as ssh://[USER@]MACHINE[:PORT], or https://NAME with $MUSTER_TOKEN ($MUSTER_HOST)",
+      "connect to a remote agent: ssh://[USER@]MACHINE[:PORT], or https://NAME with $MUSTER_TOKEN ($MUSTER_HOST)",
     )
-    .option("--context <name>", "the first machine of this context that answers ($MUSTER_CONTEXT)")
+    .option("--context <name>", "connect to the first reachable machine of this context ($MUSTER_CONTEXT)")
     .option(
       "-n, --namespace <name>",
       "the namespace of the deployment ($MUSTER_NAMESPACE)",

@@ -96,7 +96,7 @@ function aimedProblem(problem: ReportedProblem, { aim }: CliContext): ReportedPr
 function usageOf(error: CommanderError, complaint: string, words: readonly string[]): Error {
   const [first = "", topic] = words;
   if (error.code === "commander.help" && first === "help" && topic !== undefined)
-    return usageFailure(`there is no command '${topic}'`, "muster --help lists the commands");
+    return usageFailure(`unknown command '${topic}'`, "muster --help lists the commands");
   if (error.code === "commander.help") return usageFailure(`no command given\n\n${complaint.trimEnd()}`);
   const [written = error.message] = complaint.trim().split("\n\n");
   const message = written
@@ -112,7 +112,7 @@ function usageOf(error: CommanderError, complaint: string, words: readonly strin
 }
 
 function helpFor({ code }: CommanderError, command: string): string {
-  if (code !== "commander.unknownCommand") return "add --help to see what it takes";
+  if (code !== "commander.unknownCommand") return "add --help to see the usage";
   return `muster ${isCommand(command) ? `${command} ` : ""}--help lists the commands`;
 }
 
@@ -132,7 +132,7 @@ function ourWordsFor(
     const whole = `${command} ${isCommand(command) ? unknown : topic}`;
     const theirs = isCommand(command) || otherCommands.has(whole) ? whole : command;
     const ours = otherCommands.get(theirs);
-    return ours === undefined ? noCommands.get(theirs) : `here it is ${ours}`;
+    return ours === undefined ? noCommands.get(theirs) : `use ${ours}`;
   }
   if (code === "commander.missingArgument") return wholeCommands.get(command);
   if (code === "commander.excessArguments") return otherArguments.get(command);

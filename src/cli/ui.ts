@@ -15,17 +15,19 @@ export function registerUi(program: Program, context: CliContext): void {
   program
     .command("ui")
     .option("--lines", "print each change as a line, for screen readers (default without a terminal)")
-    .addOption(new Option("--web", "serve a page on 127.0.0.1, and print a link to it").conflicts("lines"))
-    .option("--port <port>", "with --web: the port of the page, in place of any free one", flag(parsePort))
-    .option("--read-only", "with --web: the page only looks, whatever your role")
+    .addOption(
+      new Option("--web", "serve the web dashboard on 127.0.0.1 and print its URL").conflicts("lines"),
+    )
+    .option("--port <port>", "with --web: the port to listen on (default: any free port)", flag(parsePort))
+    .option("--read-only", "with --web: disable all actions, regardless of your role")
     .action(async (_options, command) => {
       const flags = command.optsWithGlobals();
       if (flags.web !== true && (flags.port !== undefined || flags.readOnly === true))
-        throw usageFailure("--port and --read-only are for the page", "add --web");
+        throw usageFailure("--port and --read-only apply only to the web dashboard", "add --web");
       if (flags.web !== true && flags.json === true)
         throw usageFailure(
-          "muster ui is for people",
-          "muster events --follow --json tells programs what happens",
+          "muster ui does not support --json",
+          "use muster events --follow --json for machine-readable output",
         );
       const { console, remote, env } = context;
       const socket = remote === undefined ? callersSocket(flags, context) : undefined;
@@ -69,5 +71,5 @@ async function showInTerminal(
 
 function parsePort(text: string): Outcome<number, string> {
   const isPort = /^[1-9]\d{0,4}$/.test(text) && Number(text) <= 65_535;
-  return isPort ? ok(Number(text)) : refused("is no port from 1 to 65535");
+  return isPort ? ok(Number(text)) : refused("is not a port from 1 to 65535");
 }

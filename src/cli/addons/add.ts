@@ -24,17 +24,27 @@ import { parametersHelp, readParameters } from "./parameters.ts";
 export function registerAdd(program: Program, context: CliContext): void {
   program
     .command("add")
-    .argument("[add-on]", "without it: list the programs, and where they are added")
-    .argument("[parameters...]", "KEY=VALUE, KEY=@FILE, KEY=- for standard input, or KEY= to take one back")
-    .option("--name <name>", "of the deployment, for a second one (default: the program's)", flag(parseName))
-    .option("--manifest", "print its manifest, and change nothing")
-    .option("--keep-data", "use the values in its store, even if an editor may have written them")
-    .option("--no-wait", "end before it runs")
+    .argument("[add-on]", "the add-on to install or update (default: list all add-ons and where they run)")
+    .argument(
+      "[parameters...]",
+      "KEY=VALUE, KEY=@FILE, KEY=- to read standard input, or KEY= to unset a parameter",
+    )
+    .option(
+      "--name <name>",
+      "the deployment's name, to run a second instance (default: the add-on's default name)",
+      flag(parseName),
+    )
+    .option("--manifest", "print the add-on's manifest without applying it")
+    .option(
+      "--keep-data",
+      "use the existing values in the add-on's store, even if an editor may have written them",
+    )
+    .option("--no-wait", "do not wait until the add-on is running")
     .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .addHelpText("after", ({ command }) => {
       const named = findAddOn(command.args[0]);
       return named === undefined
-        ? "\nmuster add PROGRAM --help lists its parameters."
+        ? "\nmuster add ADD-ON --help lists the parameters of an add-on."
         : parametersHelp(named).trimEnd();
     })
     .action(async (name, words, options, command) => {
@@ -52,15 +62,15 @@ export function registerAdd(program: Program, context: CliContext): void {
       const before = await declaredAs(client, self).catch(withoutAgent);
       if (before !== undefined && programOf(before) !== shipped.name)
         throw usageFailure(
-          `${deploymentName(self)} is there, and is not the program ${displayName(shipped.name)}`,
-          "choose another name with --name, or another namespace with -n; or delete that deployment first",
+          `${deploymentName(self)} already exists and is not the add-on ${displayName(shipped.name)}`,
+          "choose another name with --name or another namespace with -n, or delete that deployment first",
         );
       const quota = await quotaOf(client, self).catch(withoutAgent);
       const { declarations, declaring, kept } = additionOf(shipped, self, typed, before, quota);
       const tell = async (line: string): Promise<void> => {
         if (flags.json !== true) await context.console.complain(withoutUnseen(`${line}\n`));
       };
-      if (kept.length > 0) await tell(`note: kept as before: ${kept.join(", ")}; KEY= takes one back`);
+      if (kept.length > 0) await tell(`note: kept as before: ${kept.join(", ")}; KEY= unsets a parameter`);
       if (options.manifest === true) return writeManifests(context, flags, declarations);
       if (before === undefined && options.keepData !== true) await refuseForeignStore(client, self);
       const { writes, left: _left, ...rest } = await apply(client, { declarations });

@@ -34,7 +34,7 @@ export function shippedProgram(name: string): Shipped {
   if (found !== undefined) return found;
   const near = nearest(name, addOnNames);
   const hint = near === undefined ? "" : `; did you mean ${near}?`;
-  throw usageFailure(`there is no program ${JSON.stringify(name)}${hint}`, "muster add lists the programs");
+  throw usageFailure(`unknown add-on ${JSON.stringify(name)}${hint}`, "muster add lists the add-ons");
 }
 
 export async function addedIn(

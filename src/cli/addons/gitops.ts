@@ -22,7 +22,9 @@ export function registerGitops(program: Program, context: CliContext): void {
   const gitops = program.command("gitops").helpCommand(false);
   gitops
     .command("pause")
-    .description("stop applying commits and reverting changes in the namespace; waits for a running apply")
+    .description(
+      "stop applying commits and reverting manual changes in the namespace; waits for a running apply to finish",
+    )
     .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
@@ -39,7 +41,7 @@ export function registerGitops(program: Program, context: CliContext): void {
     });
   gitops
     .command("resume")
-    .description("apply commits and revert changes again")
+    .description("resume applying commits and reverting manual changes")
     .action(async (_options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
@@ -51,14 +53,14 @@ export function registerGitops(program: Program, context: CliContext): void {
       await show(context, flags, results, () => results.map(formatResult).join(""));
     });
   gitops
-    .argument("[name]", "NAME or NAMESPACE/NAME of the program's deployment", "gitops")
+    .argument("[name]", "NAME or NAMESPACE/NAME of the GitOps deployment", "gitops")
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const self = deploymentTarget(name, flags.namespace);
       const { running } = await client.inspect(self).catch((error: unknown) => {
         if (!(error instanceof ProblemError) || error.problem.code !== "not-found") throw error;
-        const next = "muster add lists the add-ons, and the subcommands are pause and resume";
+        const next = "muster add lists the add-ons; the subcommands of gitops are pause and resume";
         throw new CommandFailure({ code: "not-found", message: error.message, next });
       });
       // The add-on cannot record in its store that the store has lost quorum, so this command detects that
@@ -68,7 +70,7 @@ export function registerGitops(program: Program, context: CliContext): void {
         if (error.problem.code === "forbidden")
           throw new CommandFailure({
             code: "forbidden",
-            message: `the status of GitOps is a value in its store: ${error.message}`,
+            message: `cannot read the GitOps status from its store: ${error.message}`,
             next: `muster logs ${deploymentName(self)} shows each outcome and its causes`,
           });
         if (error.problem.code !== "no-quorum") throw error;
@@ -76,7 +78,7 @@ export function registerGitops(program: Program, context: CliContext): void {
         await show(context, flags, last.status, () => textOf(last.lines));
         throw error;
       });
-      const idle = `${deploymentName(self)} does not run: muster inspect ${deploymentName(self)} says why`;
+      const idle = `${deploymentName(self)} is not running: muster inspect ${deploymentName(self)} shows why`;
       await show(context, flags, { ...status, isRunning: running > 0 }, () =>
         textOf([...lines, ...(running === 0 ? [idle] : [])]),
       );
@@ -122,7 +124,7 @@ async function instancesIn(client: MusterClient, namespace: string): Promise<rea
   throw new CommandFailure({
     code: "not-found",
     message: `no GitOps add-on was found in the namespace ${namespace}`,
-    next: "muster add lists the add-ons; -n names another namespace",
+    next: "muster add lists the add-ons; -n selects another namespace",
   });
 }
 
@@ -132,13 +134,13 @@ async function instancesIn(client: MusterClient, namespace: string): Promise<rea
  */
 async function waitUntilPaused(client: MusterClient, self: Instance, options: WaitOptions): Promise<void> {
   const name = deploymentName(self);
-  const next = `the pause stays requested, and muster logs ${name} shows what the add-on does. An add-on of 0.2.0 cannot pause: muster stop ${name} stops it`;
+  const next = `the pause is still requested; muster logs ${name} shows what the add-on is doing. The add-on of version 0.2.0 cannot pause: muster stop ${name} stops it`;
   await poll({ name, lacks: "has not confirmed the pause", next }, options, async () => {
     const version = await readPause({ client, self });
     if (version === undefined)
       throw new CommandFailure({
         code: "conflict",
-        message: `${name} was resumed by somebody else before it confirmed the pause`,
+        message: `${name} was resumed by another user before it confirmed the pause`,
         next: `muster gitops pause -n ${self.namespace} pauses it again`,
       });
     const { status } = await readStatus(client, self, false);

@@ -28,7 +28,7 @@ export async function readParameters(
     const [name, text] = pairIn(word) ?? [];
     if (name === undefined || text === undefined || !/^[\w-]{1,64}$/.test(name))
       throw usageFailure(
-        `word ${at + 1} after ${displayName(program.name)} is not KEY=VALUE`,
+        `argument ${at + 1} after ${displayName(program.name)} is not KEY=VALUE`,
         helpOf(program),
       );
     return { parameter: parameterOf(program, name), text };
@@ -36,7 +36,7 @@ export async function readParameters(
   const twice = pairs.find((one, at) => pairs.findIndex((other) => other.parameter === one.parameter) < at);
   if (twice !== undefined) throw usageFailure(`${twice.parameter.name} is given twice`, "give it once");
   if (pairs.filter(({ text }) => text === "-").length > 1)
-    throw usageFailure("standard input can be read once only", "give the other values as KEY=@FILE");
+    throw usageFailure("standard input can be read only once", "give the other values as KEY=@FILE");
   const values: Record<string, string> = {};
   for (const { parameter, text } of pairs) {
     const value = await valueOf(parameter, text, console);
@@ -60,7 +60,7 @@ function parameterOf(program: Shipped, name: string): Parameter {
 
 function faultOf({ fault }: Parameter, value: string): string | undefined {
   if (Buffer.byteLength(value) > valueBytesMax) return "longer than 64 KiB";
-  return value.includes("\0") ? "expected text, and it has a zero byte" : fault?.(value);
+  return value.includes("\0") ? "expected text, but the value contains a NUL byte" : fault?.(value);
 }
 
 async function valueOf({ name }: Parameter, text: string, console: Console): Promise<string> {
@@ -73,19 +73,19 @@ async function valueOf({ name }: Parameter, text: string, console: Console): Pro
       : await readSetting(text.slice(1), { what: `the file of ${name}`, next }, console.interrupted);
   if (bytes === undefined) throw usageFailure(`${name}: longer than 64 KiB`);
   const all = textIn(bytes)?.replaceAll(/\r\n?/g, "\n");
-  if (all === undefined) throw usageFailure(`${name}: expected text in UTF-8`);
+  if (all === undefined) throw usageFailure(`${name}: expected UTF-8 text`);
   const line = onlyLineOf(all);
   const value = line?.trim() ?? all.replace(/\n$/, "");
   if (line !== undefined && line !== value)
     await console.complain(
-      `note: ${name}: the white space around the value is removed; ${name}=VALUE keeps it\n`,
+      `note: ${name}: leading and trailing white space was removed; use ${name}=VALUE to keep it\n`,
     );
   // Empty input often means that an earlier command in the pipeline failed, and that must not unset a
   // password.
   if (value === "")
     throw usageFailure(
       `${name}: ${text === "-" ? "standard input" : "the file"} is empty`,
-      `${name}= takes the parameter back`,
+      `${name}= unsets the parameter`,
     );
   return value;
 }

@@ -21,8 +21,8 @@ export async function programMain(words: readonly string[], context: CliContext)
     const program = shippedPrograms.find(({ name }) => name === launch?.program);
     if (launch === undefined || program === undefined)
       throw usageFailure(
-        `this machine's release has no program ${words[0] ?? ""}`,
-        "upgrade the machine; muster add lists the programs of a release",
+        `the Muster version on this machine has no add-on ${words[0] ?? ""}`,
+        "upgrade the machine; muster add lists the add-ons of a version",
       );
     await program.run({
       client: new MusterClient(socketOf({}, context), console.interrupted),

@@ -19,16 +19,16 @@ import { addedIn, programOf } from "./added.ts";
 import { markRemoval } from "./left-store.ts";
 
 const storeLines = {
-  deleted: "its store is deleted\n",
-  kept: "its store stays, and the program finds it when it is added again\n",
+  deleted: "its store was deleted\n",
+  kept: "its store is kept, and is used again if you reinstall the add-on\n",
   none: "",
 } as const;
 
 export function registerRemove(program: Program, context: CliContext): void {
   program
     .command("remove")
-    .argument("<name>", "NAME or NAMESPACE/NAME, as muster add lists it")
-    .option("--data", "delete its store, too")
+    .argument("<name>", "NAME or NAMESPACE/NAME, as listed by muster add")
+    .option("--data", "also delete the add-on's store")
     .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (given, options, command) => {
       const flags = command.optsWithGlobals();
@@ -50,15 +50,15 @@ export function registerRemove(program: Program, context: CliContext): void {
           : added.filter(({ name, spec }) => name === defaultName && programOf(spec) === defaultName);
       if (found.length > 1)
         throw usageFailure(
-          `${given} is added more than once: ${found.map(deploymentName).join(", ")}`,
-          "name one as NAMESPACE/NAME",
+          `${given} is installed more than once: ${found.map(deploymentName).join(", ")}`,
+          "select one with NAMESPACE/NAME",
         );
       const [view] = found;
       if (view === undefined)
         throw new CommandFailure({
           code: "not-found",
-          message: `no program is added as ${given}`,
-          next: "muster add lists what is added; muster delete NAME ends any other deployment",
+          message: `no add-on named ${given} is installed`,
+          next: "muster add lists the installed add-ons; muster delete NAME deletes any other deployment",
         });
       const key = { namespace: view.namespace, name: view.name };
       const hasStore = (await client.stores.list(key.namespace)).some(({ name }) => name === key.name);
@@ -86,7 +86,7 @@ async function deleteStore(client: MusterClient, store: StoreKey): Promise<boole
     if (!(error instanceof ProblemError)) throw error;
     const { problem } = error;
     if (problem.code === "not-found") return false;
-    const message = `the program is gone, and its store is not: ${problem.message}`;
+    const message = `the add-on was removed, but its store could not be deleted: ${problem.message}`;
     throw new ProblemError({ ...problem, message }, { cause: error });
   }
 }

@@ -35,19 +35,19 @@ import { interruptedUsers } from "./interrupted-users.ts";
 import { groups } from "../words/groups.ts";
 
 const nameHelp = "NAME or NAMESPACE/NAME";
-const waitHelp = "until the deployments that use it run with it, or have gone back";
+const waitHelp = "wait until the deployments that use it run the new version, or have rolled back";
 
 export const configCommands = [
   {
     name: "secret",
     group: groups.files,
-    description: "set passwords and keys that deployments name, and see their versions",
+    description: "manage secrets (passwords and keys) that deployments reference by name",
     register: registerSecret,
   },
   {
     name: "config",
     group: groups.files,
-    description: "the same for configuration, which can be read again",
+    description: "manage configs, which work like secrets but can be read back",
     register: registerConfig,
   },
 ];
@@ -61,7 +61,7 @@ function registerConfig(program: Program, context: CliContext): void {
     .command("get")
     .description("print a config")
     .argument("<name>", nameHelp)
-    .option("--at <version>", "a version that history lists (default: the newest)", flag(parseCount))
+    .option("--at <version>", "a version from the history (default: the newest)", flag(parseCount))
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const found = await connect(flags, context).configs.content(
@@ -71,7 +71,10 @@ function registerConfig(program: Program, context: CliContext): void {
       if (flags.json === true) return show(context, flags, found, () => "");
       const { console } = context;
       if (found.binary === true && (console.isOutputTerminal ?? console.terminal !== undefined))
-        throw usageFailure("the config is binary, and this is a terminal", "redirect it into a file");
+        throw usageFailure(
+          "the config is binary and cannot be printed to a terminal",
+          "redirect the output to a file",
+        );
       await console.write(found.binary === true ? bytesOfContent(found) : found.content);
     });
 }
@@ -81,7 +84,7 @@ function registerKind(program: Program, context: CliContext, kind: ConfigKind) {
   registerWrites(group, context, kind);
   group
     .command("ls")
-    .description(`list the ${kind}s of the namespace, and who uses them`)
+    .description(`list the ${kind}s of the namespace and the deployments that use them`)
     .action(async (_options, command) => {
       const flags = command.optsWithGlobals();
       const views = await connect(flags, context).configs.list(kind, flags.namespace);
@@ -89,7 +92,7 @@ function registerKind(program: Program, context: CliContext, kind: ConfigKind) {
     });
   group
     .command("history")
-    .description(`list the versions of a ${kind} that are kept`)
+    .description(`list the retained versions of a ${kind}`)
     .argument("<name>", nameHelp)
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
@@ -98,7 +101,7 @@ function registerKind(program: Program, context: CliContext, kind: ConfigKind) {
     });
   group
     .command("rm")
-    .description(`remove a ${kind} that no deployment uses, with all its versions`)
+    .description(`remove an unused ${kind} and all its versions`)
     .argument("<name>", nameHelp)
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
@@ -136,19 +139,22 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
   };
   group
     .command("set")
-    .description(`make a ${kind}, or its next version`)
+    .description(`create a ${kind}, or add a new version of it`)
     .argument("<name>", nameHelp)
     .argument(
       "[file]",
-      `has the content (default: standard input${kind === "secret" ? "; a terminal asks" : ""})`,
+      `file with the content (default: standard input${kind === "secret" ? ", or a prompt on a terminal" : ""})`,
     )
     .option(
       "--exact",
       kind === "secret"
-        ? "keep the line ends around a single line, and take an empty value or UTF-16"
-        : "take an empty value or UTF-16",
+        ? "keep the line breaks around a single line, and accept an empty or UTF-16 value"
+        : "accept an empty or UTF-16 value",
     )
-    .option("--again", "a new version also of the same content: who went back from it tries again")
+    .option(
+      "--again",
+      "create a version even if the content is unchanged, so that deployments that rolled it back retry it",
+    )
     .option(...discardOption)
     .option("--wait", waitHelp)
     .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
@@ -170,11 +176,11 @@ function registerWrites(group: ReturnType<typeof groupOf>, context: CliContext, 
     });
   group
     .command("undo")
-    .description("make a new version with the content of an earlier one")
+    .description("create a new version with the content of an earlier version")
     .argument("<name>", nameHelp)
     .option(
       "--to <version>",
-      "a version that history lists (default: the one that runs where the newest has failed, else the last with another content)",
+      "a version from the history (default: the running version if the newest failed, otherwise the last one with different content)",
       flag(parseCount),
     )
     .option(...discardOption)
@@ -202,7 +208,7 @@ function targetOf(text: string, namespace: string): DeploymentKey {
   );
 }
 
-const declinedNext = "set a value that works; --again tries this one once more";
+const declinedNext = "set a working value, or retry this value with --again";
 
 /**
  * Waits until one deployment runs with the version, and returns the line to print. Throws if the deployment
@@ -217,7 +223,7 @@ async function waitForUser(
   const name = `${own.namespace}/${own.name}`;
   const aim = {
     name,
-    lacks: `has not taken version ${version} yet`,
+    lacks: `has not received version ${version} yet`,
     next: "it gets the version when its leader responds again",
   };
   const view = await poll(aim, options, async () => {
@@ -262,8 +268,8 @@ async function waitForUser(
 
 const effectWords: Readonly<Record<ToldUser["effect"], string | undefined>> = {
   update: "its replicas are replaced",
-  reload: "its files are written anew, and its containers signalled",
-  "next-run": "has it at its next run",
+  reload: "its files are rewritten and its containers are signalled",
+  "next-run": "uses it from its next run",
   untold: "its leader did not respond; if it uses this name, it gets the version later",
   none: undefined,
 };
@@ -288,7 +294,7 @@ function formatList(views: readonly ConfigView[]): string {
           return `${name} (stays on version ${version}: version ${declined.version} ${declined.cause})`;
         return version === newest ? name : `${name} (has version ${version})`;
       })
-      .concat(unknown.map((name) => `${name} (not known: no leader responds)`));
+      .concat(unknown.map((name) => `${name} (unknown: no leader responds)`));
   return formatTable(
     ["NAME", "VERSION", "SET", "USED BY"],
     views.map((view) => [view.name, `${view.version}`, ago(view), usersOf(view).join(", ")]),

@@ -40,13 +40,13 @@ export async function givenContent(
     // is not printed.
     throw usageFailure(
       `cannot read ${kind === "secret" ? source : (path ?? source)}: ${String(error.code)}`,
-      `the second argument is a file; the value itself comes by standard input: muster ${kind} set ${name} < FILE`,
+      `the second argument is a file; pass the value itself on standard input: muster ${kind} set ${name} < FILE`,
     );
   });
   if (bytes === undefined)
     throw usageFailure(
-      `${source} has more than ${configBytesMax / 1024} KiB`,
-      "put it onto a volume or into the image",
+      `${source} is larger than ${configBytesMax / 1024} KiB`,
+      "store it on a volume or in the image",
     );
   const { content: text, binary } = contentOfBytes(bytes);
   if (isExact) return binary === true ? bytes : text;
@@ -54,11 +54,11 @@ export async function givenContent(
     // PowerShell redirects command output as UTF-16.
     if (readText(bytes).unreadable === undefined)
       throw usageFailure(
-        `${source} is text in UTF-16; nothing was changed`,
+        `${source} is UTF-16 text; nothing was changed`,
         "save it as UTF-8, or keep its bytes with --exact",
       );
     await console.complain(
-      `note: ${source} is no text in UTF-8: every byte is kept, and only a file can hold the ${kind}\n`,
+      `note: ${source} is not UTF-8 text: every byte is kept, and the ${kind} can be used only as a file\n`,
     );
     return bytes;
   }
@@ -113,7 +113,8 @@ async function* typedUnseen(
     else if (key === "\x15") typed = [];
     else if (key >= " " || key === "\n" || key === "\t") typed.push(key);
     // Without echo, the user would not notice that an unsupported editing key became part of the value.
-    else if (key !== "\x04") throw usageFailure("only Backspace and Ctrl-U edit the value; nothing was set");
+    else if (key !== "\x04")
+      throw usageFailure("only Backspace and Ctrl-U can edit the value; nothing was set");
   }
   yield Buffer.from(bareLine(typed.join("")));
 }

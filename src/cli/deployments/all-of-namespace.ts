@@ -8,7 +8,7 @@ import { readAll } from "../../client/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { usageFailure } from "../terminal/failure.ts";
 
-export const allOption = ["--all", "all deployments of the namespace, in place of a name"] as const;
+export const allOption = ["--all", "select all deployments of the namespace instead of one name"] as const;
 
 /**
  * Returns the name, or undefined for `--all`. Throws if neither is given, so that a forgotten name never
@@ -20,11 +20,11 @@ export function nameUnlessAll(
 ): string | undefined {
   if (name !== undefined && all === true)
     throw usageFailure(
-      `--all takes no name: it means every deployment of the namespace ${namespace}`,
-      "-n names another namespace",
+      `--all cannot be used with a name: it selects every deployment of the namespace ${namespace}`,
+      "-n selects another namespace",
     );
   if (name === undefined && all !== true)
-    throw usageFailure("missing required argument 'name'", "name a deployment, or take all with --all");
+    throw usageFailure("missing required argument 'name'", "name a deployment, or select all with --all");
   return name;
 }
 
@@ -37,12 +37,12 @@ export async function allOf(client: MusterClient, namespace: string): Promise<re
   if (2 * away > members.length)
     throw new ProblemError({
       code: "no-quorum",
-      message: `no deployment in the namespace ${namespace} is known here, and ${away} of ${members.length} machines cannot be reached`,
-      next: "muster nodes shows them; run the command again when they answer",
+      message: `this node knows no deployment in the namespace ${namespace}, and ${away} of ${members.length} machines are unreachable`,
+      next: "muster nodes shows them; run the command again when they are reachable",
     });
   throw new ProblemError({
     code: "not-found",
     message: `there is no deployment in the namespace ${namespace}`,
-    next: "muster namespace ls lists the namespaces; -n names one",
+    next: "muster namespace ls lists the namespaces; -n selects one",
   });
 }

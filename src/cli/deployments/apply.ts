@@ -34,11 +34,11 @@ export function registerApply(program: Program, context: CliContext): void {
     .option(...pruneOption)
     .option(...applicationOption)
     .addOption(pullOption())
-    .option("--manifest", "print manifests that declare the same, and change nothing")
-    .option("--wait", "until all replicas run, and jobs without a schedule have ended well")
+    .option("--manifest", "print the equivalent manifests without applying them")
+    .option("--wait", "wait until all replicas are running and unscheduled jobs have succeeded")
     .option(
       "--timeout <span>",
-      "how long to wait, also before pruning",
+      "how long to wait; also limits the wait before pruning",
       flag(parseSpan),
       waitTimeoutMsDefault,
     )

@@ -15,48 +15,48 @@ const several = (path: string, previous: readonly string[]): readonly string[] =
 
 export const fileOption = [
   "-f, --file <path>",
-  "manifest or Compose file, directory of manifests and of directories, or - for standard input; may be repeated",
+  "a manifest or Compose file, a directory of manifests (read recursively), or - for standard input; may be repeated",
   several,
   [],
 ] as const;
 
 export const namesArgument = [
   "[names...]",
-  "of what the files declare only these, with what they name in after",
+  "select only these deployments from the files, plus their dependencies (the after field)",
 ] as const;
 
 export const onlyOption = [
   "--only",
-  "leave out what the named ones have in after, and wait for none of it",
+  "skip the dependencies of the named deployments, and do not wait for them",
 ] as const;
 
 export const envFileOption = [
   "--env-file <path>",
-  "variables for Compose files, in place of the .env beside them; may be repeated",
+  "read variables for Compose files from this file instead of .env; may be repeated",
   several,
   [],
 ] as const;
 
 export const profileOption = [
   "--profile <name>",
-  "services of Compose files to switch on, or * for all; may be repeated",
+  "enable the Compose services of this profile, or * for all; may be repeated",
   several,
   [],
 ] as const;
 
 export const pruneOption = [
   "--prune",
-  "delete what the application had by these files before, and they do not name any more",
+  "delete the application's deployments that are no longer in the files",
 ] as const;
 
 export const applicationOption = [
   "--application <name>",
-  "the manifests are this application, and all of it; a Compose project is one anyway",
+  "treat the manifests as the complete application of this name (not needed for a Compose project)",
   flag(parseName),
 ] as const;
 
 export function pullOption() {
-  return new Option("--pull <policy>", "bring the images that the tags mean now").choices([
+  return new Option("--pull <policy>", "pull the images that the tags currently point to").choices([
     "always",
   ] as const);
 }
@@ -90,11 +90,11 @@ export async function readFiles(
   const paths = flags.file.length === 0 ? usualComposeFiles(options) : flags.file;
   if (paths.length === 0)
     throw usageFailure(
-      "no file given, and neither this folder nor one around it has a Compose file",
-      "name one with -f",
+      "no file given, and no Compose file was found in this directory or its parents",
+      "specify a file with -f",
     );
   if (paths.filter((path) => path === "-").length > 1)
-    throw usageFailure("standard input can be read once only", "give -f - once");
+    throw usageFailure("standard input can be read only once", "give -f - once");
   const input = { file: "-", called: "standard input", open: () => console.input() };
   const sources = paths.map((path) => (path === "-" ? input : path));
   const declared = await readDeclarations(sources, options);
@@ -120,13 +120,13 @@ export async function readChosen(
   const { command, names, only = false } = flags;
   const file = names.find((name) => /^[./]|^-$|\/$|\.(?:ya?ml|json)$/.test(name));
   if (file !== undefined)
-    throw usageFailure(`${JSON.stringify(file)} is no name of a deployment`, `muster ${command} -f FILE`);
+    throw usageFailure(`${JSON.stringify(file)} is not a deployment name`, `muster ${command} -f FILE`);
   if (only && names.length === 0)
-    throw usageFailure("--only is for named deployments, and none is named", `muster ${command} NAME --only`);
+    throw usageFailure("--only requires at least one deployment name", `muster ${command} NAME --only`);
   if (flags.prune === true && names.length > 0)
     throw usageFailure(
-      "--prune needs all that the files declare, and names choose a part",
-      "leave out the names, or --prune",
+      "--prune cannot be used with deployment names: it needs everything that the files declare",
+      "omit the names, or omit --prune",
     );
   const declared = await readFiles(flags, namespace, context);
   return names.length === 0 ? declared : chosen(declared, names, { only });

@@ -17,14 +17,14 @@ export function noteWords(key: Key, note: Note): string {
     case "host-port":
       return note.reason;
     case "no-entrance":
-      return "its hosts lead nowhere until the fleet has an entrance: muster add entrance mail=YOUR-ADDRESS";
+      return "its hosts are not routed until the ingress is installed: muster add ingress mail=YOUR-ADDRESS";
     case "stops-first":
       return stopsFirstWarning;
     case "ends-failure":
       return "apply clears the problem of the version that failed and was rolled back";
     case "host-taken": {
       const { cause, next } = formatBlock(note.host, note);
-      return `${note.name} leads nowhere: ${cause}; ${next}`;
+      return `${note.name} is not routed: ${cause}; ${next}`;
     }
     case "port-nowhere":
       return symptomWords({ kind: "port-nowhere", ...note.place });
@@ -33,22 +33,22 @@ export function noteWords(key: Key, note: Note): string {
       return `${what}; ${next}`;
     }
     case "gathered":
-      return `${together.format(note.names)} share the ${note.volumes.length === 1 ? "volume" : "volumes"} ${together.format(note.volumes)}: all ${note.replicas} replicas run on one machine, and are down while it is`;
+      return `${together.format(note.names)} share the ${note.volumes.length === 1 ? "volume" : "volumes"} ${together.format(note.volumes)}: all ${note.replicas} replicas run on one machine, and fail together if it goes down`;
     case "replicas-gathered":
       return note.replicas === "everywhere"
-        ? `it does not run everywhere but ${onMachineWith(note.volumes)}`
-        : `all ${note.replicas} replicas run ${onMachineWith(note.volumes)}, and are down while it is`;
+        ? `it runs only ${onMachineWith(note.volumes)}, instead of everywhere`
+        : `all ${note.replicas} replicas run ${onMachineWith(note.volumes)}, and fail together if it goes down`;
     case "image-brought":
-      return `${note.image} is ${note.after} now, in place of ${note.before}`;
+      return `${note.image} now points to ${note.after} instead of ${note.before}`;
     case "image-not-brought":
-      return `${note.image} means another image now (${note.after}, not ${note.before}); --pull always brings it`;
+      return `${note.image} now points to another image (${note.after}, not ${note.before}); use --pull always to deploy it`;
     case "tag-not-known":
-      return `what ${note.image} means now is not known: ${note.reason}`;
+      return `cannot check which image ${note.image} points to: ${note.reason}`;
   }
 }
 
 function onMachineWith(volumes: readonly string[]): string {
-  return `on one machine, the one with the ${volumes.length === 1 ? "volume" : "volumes"} ${volumes.join(", ")}`;
+  return `on the machine that has the ${volumes.length === 1 ? "volume" : "volumes"} ${volumes.join(", ")}`;
 }
 
 /**
@@ -64,9 +64,9 @@ export async function tellLeftOver(
   for (const name of left.map(deploymentName)) {
     const next =
       flags.prune === true
-        ? `it stays, because not all others were accepted and run; muster delete ${name} ends it`
+        ? `it was kept because other deployments were rejected or are not running; muster delete ${name} deletes it`
         : "--prune deletes it";
-    await console.complain(`note: ${name} is not in the file any more: ${next}\n`);
+    await console.complain(`note: ${name} is no longer in the file: ${next}\n`);
   }
 }
 
@@ -75,6 +75,6 @@ export function stayingWords({ key, update }: Write): string {
   const name = deploymentName(key);
   const version = update?.undoTo;
   const undo =
-    version === undefined ? "" : `; ${commandOf({ kind: "undo", deployment: name, version })} takes it back`;
-  return `${name} has its new version and keeps it${undo}`;
+    version === undefined ? "" : `; ${commandOf({ kind: "undo", deployment: name, version })} rolls it back`;
+  return `${name} was updated and keeps its new version${undo}`;
 }

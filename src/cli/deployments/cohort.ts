@@ -9,7 +9,7 @@ export function registerCohort(program: Program, context: CliContext): void {
   program
     .command("cohort")
     .command("show")
-    .description("show a deployment's members, their roles, and what they can lose")
+    .description("show the members of a deployment's cohort, their roles, and how many failures it tolerates")
     .argument("<name>", "NAME or NAMESPACE/NAME")
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();

@@ -21,12 +21,12 @@ export function registerCompose(program: Program, context: CliContext): void {
     .option(...envFileOption)
     .option(...profileOption)
     .command("config")
-    .description("print what is understood of Compose files, as manifests with everything filled in")
+    .description("validate Compose files and print them as manifests, with all variables resolved")
     .option(...fileOption)
     .option(...envFileOption)
     .option(...profileOption)
-    .option("-q, --quiet", "print nothing: the exit code says whether the files are right")
-    .option("--services", "print the names of the services, in the order in which they start")
+    .option("-q, --quiet", "print nothing; the exit code shows whether the files are valid")
+    .option("--services", "print the service names in start order")
     .option("--images", "print the images of the services")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();

@@ -18,8 +18,8 @@ export function registerDelete(program: Program, context: CliContext): void {
     .command("delete")
     .argument("[name]", "NAME or NAMESPACE/NAME")
     .option(...allOption)
-    .option("--yes", "with --all: do it, and not only say what would be deleted")
-    .option("--wait", "until nothing of it is left")
+    .option("--yes", "confirm --all; without this flag, --all only lists what it would delete")
+    .option("--wait", "wait until the deployment is completely removed")
     .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (given, options, command) => {
       const flags = command.optsWithGlobals();
@@ -29,8 +29,8 @@ export function registerDelete(program: Program, context: CliContext): void {
         const all = await allOf(client, flags.namespace);
         if (options.yes !== true)
           throw usageFailure(
-            `this deletes ${all.length === 1 ? "1 deployment" : `${all.length} deployments`} for good: ${all.map(deploymentName).join(", ")}`,
-            "add --yes to do it; what their volumes hold stays, and muster volume ls shows it",
+            `this permanently deletes ${all.length === 1 ? "1 deployment" : `${all.length} deployments`}: ${all.map(deploymentName).join(", ")}`,
+            "add --yes to confirm; their volumes are kept, and muster volume ls lists them",
           );
         const noteGitops = await prepareGitopsNotes(context, flags, client, all);
         const { writes, ...rest } = await writeEach(all, (key) => deletion(client, key));

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 
-test("--timeline tells episodes of one deployment or of all, as text or JSON, and does not follow", async () => {
+test("--timeline and --story print incidents as text or JSON, and reject --follow", async () => {
   const node = await createMemoryNode();
   try {
     await node.muster("run web --name web --wait");

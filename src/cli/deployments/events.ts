@@ -30,10 +30,10 @@ export function registerEvents(program: Program, context: CliContext): void {
       "[name]",
       "NAME or NAMESPACE/NAME (default: all deployments of the namespace, and the machines)",
     )
-    .option("-A, --all-namespaces", "of every namespace, without a name")
-    .option("-f, --follow", "go on with what happens next")
-    .option("--since <index>", "only what came from this log index on", flag(parseIndex), 0)
-    .option("--nodes", "with --json and without a name: also what happens to machines, as the text tells it")
+    .option("-A, --all-namespaces", "show the events of all namespaces (without a name)")
+    .option("-f, --follow", "keep printing new events")
+    .option("--since <index>", "show only events from this log index onward", flag(parseIndex), 0)
+    .option("--nodes", "with --json and without a name: include machine events, as the text output does")
     .option(
       "--timeline",
       "group related events into incidents, each with a headline and the time of each step",
@@ -42,9 +42,11 @@ export function registerEvents(program: Program, context: CliContext): void {
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       if (name !== undefined && options.nodes === true)
-        throw usageFailure("--nodes goes with the events of all deployments", "leave out the name");
+        throw usageFailure("--nodes cannot be used with a deployment name", "omit the name");
       if (name === undefined && options.since > 0)
-        throw usageFailure("--since is an index of one deployment's log: name it");
+        throw usageFailure(
+          "--since requires a deployment name, because it is an index into one deployment's log",
+        );
       const isTimeline = options.timeline === true || options.story === true;
       if (isTimeline && (options.follow === true || options.nodes === true))
         throw usageFailure(
@@ -121,7 +123,7 @@ async function showAll(
     // The list is printed only once it is complete, so the fallback cannot print an event twice.
     const isFull = !follow && error instanceof ProblemError && error.problem.code === "too-many-requests";
     if (!isFull) throw error;
-    if (wantsNodes) await console.complain("no events of machines: the agent has too many readers\n");
+    if (wantsNodes) await console.complain("machine events are omitted: the agent has too many watchers\n");
     names = isJson && story === undefined ? String : await nodeNames(client);
     for (const event of await eventsOneByOne(client, namespace, console.interrupted)) await tell(event);
   }
@@ -146,7 +148,7 @@ function patience(console: CliContext["console"]): Resuming {
   return {
     signal: console.interrupted,
     onHeard() {
-      if (brokenAt !== undefined) say("the events go on");
+      if (brokenAt !== undefined) say("reconnected");
       [isHeard, brokenAt] = [true, undefined];
     },
     onBreak(failure) {
@@ -159,10 +161,10 @@ function patience(console: CliContext["console"]): Resuming {
 
 function gapWords(gap: Extract<Happening, { readonly kind: "missed" | "unsure" }>): string {
   if (gap.kind === "missed")
-    return `some events of ${gap.deployment} are lost: its cohort no longer keeps them`;
+    return `some events of ${gap.deployment} were missed: its cohort no longer retains them`;
   const [first, ...others] = gap.deployments;
   const who = others.length === 0 ? first : `${first} and ${others.length} more`;
-  return `no steward speaks for ${who}: the events come when one does`;
+  return `no leader responds for ${who}: the events will follow when a leader is available`;
 }
 
 function jsonLine(event: HistoryEvent | NodeEvent | Episode): string {

@@ -16,7 +16,7 @@ export function registerExplain(program: Program, context: CliContext): void {
   program
     .command("explain")
     .argument("[path]", "a field of the manifest, such as spec.containers.resources", rootName)
-    .option("-r, --recursive", "all fields below it, as a tree")
+    .option("-r, --recursive", "show all nested fields as a tree")
     .action(async (path, options, command) => {
       const flags = command.optsWithGlobals();
       const found = explain(path);
@@ -41,15 +41,15 @@ function pageOf({ field, fields }: Explained, columns: number): string {
     .join("");
   const short =
     field === undefined
-      ? `\n${wrap(`With one container its fields may stand here instead of \`containers\`: ${shortFormNames.join(", ")}.`, 0, columns)}`
+      ? `\n${wrap(`If there is only one container, its fields can be written at the top level instead of under \`containers\`: ${shortFormNames.join(", ")}.`, 0, columns)}`
       : "";
-  return `${about}\nfields:\n${list}${short}\nmuster explain ${rootName}.${field === undefined ? "" : `${field.path}.`}FIELD tells more.\n`;
+  return `${about}\nfields:\n${list}${short}\nmuster explain ${rootName}.${field === undefined ? "" : `${field.path}.`}FIELD shows details.\n`;
 }
 
 function factsOf(field: FieldManual): string {
   const facts = [
     ["type", field.type],
-    ["default", field.isRequired ? "it must be given" : (field.default ?? "it may be left out")],
+    ["default", field.isRequired ? "none (required)" : (field.default ?? "none (optional)")],
     ["example", `${field.name}: ${field.example}`],
   ];
   return facts.map(([name, value]) => `${`${name}:`.padEnd(10)}${value}\n`).join("");

@@ -26,13 +26,13 @@ import { reservedCpuOf, scaleWords } from "../../model/scale.ts";
 import { kindOf, stayWords } from "../../model/config.ts";
 import { withPlaceholders } from "../../model/listed-deployment.ts";
 
-const withheldWords = `a viewer sees ${withheld} in place of commands, variables and the contents of files`;
+const withheldWords = `viewers see ${withheld} instead of commands, variables and file contents`;
 
 export function registerInspect(program: Program, context: CliContext): void {
   program
     .command("inspect")
     .argument("<name>", "NAME or NAMESPACE/NAME")
-    .option("--manifest", "print a manifest that declares the same")
+    .option("--manifest", "print the deployment as a manifest")
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
@@ -113,9 +113,9 @@ function formatDeployment(view: JudgedDeployment, names: NodeNames): string {
 function loadWords({ scale, spec, desired }: DeploymentView): string {
   if (desired === 0) return "none: it is stopped";
   if (reservedCpuOf(spec.template) === 0)
-    return "not known: this version reserves no CPU, so the number stays";
+    return "unknown: this version reserves no CPU, so the replica count does not change";
   return scale?.loadPercent === undefined
-    ? "not known: no replica has told of a whole minute since it became ready"
+    ? "unknown: no replica has reported a full minute of usage since it became ready"
     : `${scale.loadPercent}% of the reserved CPU over the last minute`;
 }
 

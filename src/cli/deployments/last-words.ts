@@ -70,7 +70,7 @@ async function ofRun(
   signal: AbortSignal,
 ): Promise<string> {
   const text = run === undefined ? "" : await excerpt(client, key, { run, signal });
-  return text === "" ? "" : `run ${run} of ${deploymentName(key)} wrote last:\n${text}`;
+  return text === "" ? "" : `last output of run ${run} of ${deploymentName(key)}:\n${text}`;
 }
 
 /**
@@ -96,7 +96,7 @@ async function ofVersion(
 ): Promise<string> {
   if (version === undefined) return "";
   const text = await excerpt(client, view, { previous: true, version, signal });
-  return text === "" ? "" : `version ${version} of ${deploymentName(view)} wrote last:\n${text}`;
+  return text === "" ? "" : `last output of version ${version} of ${deploymentName(view)}:\n${text}`;
 }
 
 async function ofReplica(client: MusterClient, view: DeploymentView, signal: AbortSignal): Promise<string> {
@@ -106,7 +106,7 @@ async function ofReplica(client: MusterClient, view: DeploymentView, signal: Abo
   if (failed === undefined) return "";
   const { replica, container } = failed;
   const text = await excerpt(client, view, { replica, container: container.name, signal });
-  return text === "" ? "" : `${deploymentName(view)}/${replica} wrote last:\n${text}`;
+  return text === "" ? "" : `last output of ${deploymentName(view)}/${replica}:\n${text}`;
 }
 
 /**

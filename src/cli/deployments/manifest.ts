@@ -16,7 +16,7 @@ export function registerManifest(program: Program, context: CliContext): void {
     .option(...envFileOption)
     .option(...profileOption)
     .option(...applicationOption)
-    .option("--seal", "with the content of secret files, sealed by the agent for its fleet")
+    .option("--seal", "include the content of secret files, encrypted by the agent for this fleet")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const { declarations } = await readFiles(flags, givenNamespace(command, flags, context), context);
@@ -56,7 +56,7 @@ export async function writeManifests(
     for (const path of untoldFiles(spec))
       await context.console.complain(
         withoutUnseen(
-          `note: ${deploymentName(spec)}: the content of ${path} is secret and left out: applied, the manifest keeps what the fleet has; muster manifest --seal writes it sealed\n`,
+          `note: ${deploymentName(spec)}: the content of ${path} is secret and is omitted; applying this manifest keeps the current content, and muster manifest --seal includes it encrypted\n`,
         ),
       );
 }

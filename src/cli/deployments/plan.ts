@@ -32,11 +32,11 @@ export function registerPlan(program: Program, context: CliContext): void {
     .addOption(pullOption())
     .option(
       "--values",
-      "show values of variables and headers, and lines of files: passwords may be among them",
+      "show the values of variables and headers, and file contents; these may include passwords",
     )
     .addHelpText(
       "after",
-      `\nExit code 0: apply would change nothing. ${exitCodes.changes}: it would change something. ${exitCodes.refused}: a quota or a taken port would refuse it.`,
+      `\nExit codes: 0 no changes, ${exitCodes.changes} apply would change something, ${exitCodes.refused} apply would fail because of a quota or a port conflict.`,
     )
     .action(async (names, options, command) => {
       const flags = command.optsWithGlobals();
@@ -73,7 +73,7 @@ function formatChanges(changes: readonly Change[]): string {
 }
 
 function portLine({ port, holder }: { readonly port: string; readonly holder: string }): string {
-  return `  port ${port} is ${holder}'s on every machine\n`;
+  return "  port ${port} is used by ${holder} on every machine\n";
 }
 
 function lineOf({ path, before, after }: Difference): string {

@@ -9,13 +9,13 @@ import { formatAge } from "../../format/duration.ts";
 export function registerPromises(program: Program, context: CliContext): void {
   program
     .command("promises")
-    .option("--node", "only those of the node that answers")
+    .option("--node", "list only the promises of the connected node")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const answer = await connect(flags, context).promises(options.node === true ? "node" : "fleet");
       await show(context, flags, answer, formatPromises);
       if (flags.json !== true && answer.unreachable.length > 0)
-        await context.console.complain(`not asked, out of reach: ${answer.unreachable.join(", ")}\n`);
+        await context.console.complain(`skipped unreachable nodes: ${answer.unreachable.join(", ")}\n`);
     });
 }
 

@@ -14,7 +14,7 @@ import { withPlaceholders } from "../../model/listed-deployment.ts";
 export function registerPs(program: Program, context: CliContext): void {
   program
     .command("ps")
-    .option("-A, --all-namespaces", "of every namespace")
+    .option("-A, --all-namespaces", "list the deployments of all namespaces")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const namespace = options.allNamespaces === true ? undefined : flags.namespace;
@@ -45,7 +45,7 @@ async function tellOthers({ console }: CliContext, client: MusterClient, namespa
   if (first === undefined) return;
   const named = `${others.slice(0, namedMax).join(", ")}${others.length > namedMax ? " and others" : ""}`;
   await console.complain(
-    `note: nothing is in the namespace ${namespace}, but there is in ${named}: -n ${first} shows it, and -A all\n`,
+    `note: the namespace ${namespace} is empty, but there are deployments in ${named}: use -n ${first}, or -A for all namespaces\n`,
   );
 }
 

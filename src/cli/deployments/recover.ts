@@ -11,9 +11,9 @@ export function registerRecover(program: Program, context: CliContext): void {
     .argument("<name>", "NAME or NAMESPACE/NAME")
     .option(
       "--may-run-twice",
-      "an exclusive deployment, too: a machine that is taken for lost and is not may run it at the same time",
+      "also recover an exclusive deployment; a machine that is wrongly considered lost may then run a second copy",
     )
-    .option("--wait", "until all replicas run and are ready")
+    .option("--wait", "wait until all replicas are running and ready")
     .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();

@@ -37,12 +37,12 @@ interface RestartFlags extends AgentFlags, WriteFlags, DiscardOption {
 export function registerRestart(program: Program, context: CliContext): void {
   program
     .command("restart")
-    .argument("[name]", "NAME or NAME/REPLICA, a namespace may stand before it")
+    .argument("[name]", "NAME or NAME/REPLICA, optionally prefixed with NAMESPACE/")
     .option(...allOption)
-    .option("-c, --container <name>", "of one replica: this container alone", flag(parseName))
+    .option("-c, --container <name>", "restart only this container (requires NAME/REPLICA)", flag(parseName))
     .addOption(pullOption())
     .option(...discardOption)
-    .option("--wait", "until what was restarted runs and is ready")
+    .option("--wait", "wait until the restarted replicas are running and ready")
     .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (given, _options, command) => {
       const flags = command.optsWithGlobals();
@@ -55,8 +55,8 @@ export function registerRestart(program: Program, context: CliContext): void {
       const { key, replica } = replicaTarget(name, flags.namespace);
       if (replica !== undefined && flags.pull !== undefined)
         throw usageFailure(
-          "all replicas have one image, so --pull is for all of them",
-          `leave the replica out: muster restart ${deploymentName(key)} --pull always`,
+          "--pull cannot be used with a single replica, because all replicas run the same image",
+          `omit the replica: muster restart ${deploymentName(key)} --pull always`,
         );
       if (replica !== undefined) await restartOne(context, { key, replica }, flags);
       else if (flags.container === undefined) await restartAll(context, key, flags);
@@ -109,7 +109,7 @@ async function silentHosts(
 }
 
 function containerAlone(): Error {
-  return usageFailure("--container needs a replica", "name one: NAME/REPLICA");
+  return usageFailure("--container needs a replica", "specify one as NAME/REPLICA");
 }
 
 async function restartNamespace(
@@ -122,7 +122,7 @@ async function restartNamespace(
   if (flags.json !== true)
     for (const name of ended.map(deploymentName))
       await context.console.complain(
-        `note: ${name} has done its work, and is not run again: muster restart ${name} does that\n`,
+        `note: ${name} has completed and was skipped; muster restart ${name} runs it again\n`,
       );
   const others = all.filter((view) => !ended.includes(view));
   await warnOfUnnamedData(context, client, others, flags);

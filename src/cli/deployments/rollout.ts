@@ -66,33 +66,33 @@ export function registerRollout(program: Program, context: CliContext): void {
   };
   rollout
     .command("status")
-    .description("show how far the version is that is declared, what is watched, and what has failed")
+    .description("show the progress of the current rollout, the replicas it waits for, and failures")
     .argument(...nameWords)
     .action((name, _options, command) => look(name, command.optsWithGlobals(), formatStatus));
   rollout
     .command("history")
-    .description("list the versions, when they were declared and what became of them")
+    .description("list the versions with their declaration time and outcome")
     .argument(...nameWords)
     .action((name, _options, command) =>
       look(name, command.optsWithGlobals(), formatHistory, failedVersions),
     );
   rollout
     .command("undo")
-    .description("go back to the last version that ran, as by an update")
+    .description("roll back to the last working version with a rolling update")
     .argument(...nameWords)
     .option(
       "--to <version>",
-      "to this version of the history, with the current secrets and configs",
+      "roll back to this version from the history, with the current secrets and configs",
       flag(parseVersion),
     )
-    .option("--wait", "until all replicas run it")
+    .option("--wait", "wait until all replicas run that version")
     .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action((name, { to }, command) =>
       steer(name, command.optsWithGlobals(), { kind: "undo", ...(to === undefined ? {} : { to }) }),
     );
   rollout
     .command("pause")
-    .description("let no further replica get another version; lost ones run again as they were")
+    .description("pause the rollout; lost replicas are recreated with the version they had")
     .argument(...nameWords)
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
@@ -107,9 +107,9 @@ export function registerRollout(program: Program, context: CliContext): void {
     });
   rollout
     .command("resume")
-    .description("let an update go on that is paused, or try a version anew that has failed")
+    .description("resume a paused rollout, or retry a failed version")
     .argument(...nameWords)
-    .option("--wait", "until all replicas run what is declared")
+    .option("--wait", "wait until all replicas run the declared version")
     .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action((name, _options, command) => steer(name, command.optsWithGlobals(), { kind: "resume" }));
 }
@@ -119,7 +119,7 @@ function returnedValueNotes(view: DeploymentView | undefined): readonly string[]
   return (view?.spec.template.configs ?? []).flatMap(({ declined, ...copy }) =>
     declined === undefined
       ? []
-      : `goes back to ${copyWords(copy)}, although version ${declined.version} is the newest; ` +
+      : "rolls back to ${copyWords(copy)}, although version ${declined.version} is the newest; " +
         `to use the newest value, set it again with muster ${kindOf(copy)} set ${view?.namespace}/${copy.name} --again`,
   );
 }
@@ -142,12 +142,12 @@ function hasNewerValues(
 function unknownRollout(view: DeploymentView): Error {
   return new CommandFailure({
     code: "no-steward",
-    message: `no member of the cohort of ${deploymentName(view)} tells of its versions`,
-    next: "muster cohort shows who is in it",
+    message: `no cohort member of ${deploymentName(view)} reports its version history`,
+    next: "muster cohort shows the members",
   });
 }
 
-const statusWords: Readonly<Record<string, string>> = { "under-way": "under way", done: "out" };
+const statusWords: Readonly<Record<string, string>> = { "under-way": "in progress", done: "complete" };
 
 function formatStatus(view: DeploymentView, { version, status, declaredMs }: RolloutView): string {
   const nowMs = Date.now();
@@ -182,7 +182,7 @@ function watched(view: DeploymentView, fresh: readonly ReplicaView[], nowMs: num
   const watchMs = view.spec.update?.watchMs ?? watchMsDefault;
   const young = fresh.filter(({ ready, sinceMs }) => ready && nowMs - sinceMs < watchMs);
   const more = waiting.length - namedMax;
-  const replicas = young.length === 1 ? "1 replica runs" : `${young.length} replicas run`;
+  const replicas = young.length === 1 ? "1 replica has run" : `${young.length} replicas have run`;
   return [
     ...waiting.slice(0, namedMax).map((replica) => waitingWords(view, replica)),
     ...(more > 0 ? [`${more} more that are not ready`] : []),
@@ -192,7 +192,7 @@ function watched(view: DeploymentView, fresh: readonly ReplicaView[], nowMs: num
 
 function waitingWords(view: DeploymentView, replica: ReplicaView): string {
   const { phase, nodeName, restarts } = replica;
-  const again = restarts === 0 ? "" : `, started again ${restarts === 1 ? "once" : `${restarts} times`}`;
+  const again = restarts === 0 ? "" : `, restarted ${restarts === 1 ? "once" : `${restarts} times`}`;
   const why = waitsFor(view, replica);
   const how = phase === "running" ? "not ready" : phase;
   return `${view.name}/${replica.replica} on ${nodeName}, ${how}${again}${why === undefined ? "" : `: ${why}`}`;
@@ -211,7 +211,13 @@ function formatHistory(
   const isFailed = failure?.templateHash === view.templateHash;
   const current = {
     ...{ version, declaredMs, images: versionContents(view.spec.template), ...pinsField(view.pins) },
-    outcome: isFailed ? "failed" : status === "done" ? "runs" : status === "paused" ? "paused" : "under way",
+    outcome: isFailed
+      ? "failed"
+      : status === "done"
+        ? "runs"
+        : status === "paused"
+          ? "paused"
+          : "in progress",
     ...(isFailed ? { cause: failure.cause } : {}),
   };
   // Former versions can be out of order: a cancelled update is added to them before the version that it was

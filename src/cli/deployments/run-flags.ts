@@ -31,42 +31,42 @@ const helpOrder =
 export const ownFlags = {
   env: {
     usage: "-e, --env <name=value>",
-    help: "variable of the environment, or the name of one of yours",
+    help: "set an environment variable; a name alone passes its value from your environment",
     repeats: "items",
     check: parseVariable,
   },
   envFile: {
     usage: "--env-file <file>",
-    help: "lines as of -e, quotes and # taken as they are, and before those",
+    help: "read NAME=value lines from a file; quotes and # are part of the value, and -e takes precedence",
     repeats: "items",
   },
   file: {
     usage: "--file <place>",
-    help: "SOURCE:TARGET[:MODE[:OWNER]], a file of yours put into the spec",
+    help: "copy a local file into the spec, as SOURCE:TARGET[:MODE[:OWNER]]",
     repeats: "items",
     check: parseFilePlace,
   },
   secret: {
     usage: "--secret <place>",
-    help: "as --file, for a password or a key: its content is shown nowhere",
+    help: "like --file, but for a password or key; the content is never shown",
     repeats: "items",
     check: parseFilePlace,
   },
   envFrom: {
     usage: "--env-from <variable=name>",
-    help: "a variable from a config or secret of the namespace",
+    help: "set an environment variable from a config or secret of the namespace",
     repeats: "items",
     check: parseVariableFrom,
   },
   fileFrom: {
     usage: "--file-from <place>",
-    help: "NAME:TARGET[:MODE[:OWNER]][,reload=SIGNAL], a file from a config or secret of the namespace",
+    help: "create a file from a config or secret of the namespace, as NAME:TARGET[:MODE[:OWNER]][,reload=SIGNAL]",
     repeats: "items",
     check: parseFileFrom,
   },
   restart: {
     usage: "--restart <policy>",
-    help: "when a container that ended is started again; on-failure:5 is so often at most",
+    help: "when to restart a container that exits; on-failure:5 restarts at most 5 times",
     choices: restartPolicies,
     check: parseRestart,
     default: "always",
@@ -76,20 +76,22 @@ export const ownFlags = {
 export function runCommand(program: Program) {
   const command = program
     .command("run")
-    .argument("[image]", "image reference, such as registry.example.com/team/app:1.2; none with --from")
-    .argument("[command...]", "replaces the image's command; options behind it are its own");
+    .argument("[image]", "image reference, such as registry.example.com/team/app:1.2; omit it with --from")
+    .argument("[command...]", "override the image's command; options after it are passed to the command");
   const options = [...allRows.flatMap((row) => row.flags), ...Object.values(ownFlags)].map(optionOf);
   for (const option of inOrder(options, helpOrder, (one) => one.name())) command.addOption(option);
   return command
-    .option("--rm", "run it once: show its output, end with its exit code, and leave nothing")
-    .option("--from <name>", "as --rm, with the image, variables, files and volumes of NAME or NAME/REPLICA")
     .option(
-      "--container <name>",
-      "with --from: which of its containers (default: the first)",
-      flag(parseName),
+      "--rm",
+      "run once: print the output, exit with the container's exit code, then delete the deployment",
     )
-    .option("--manifest", "print a manifest that declares the same, and run nothing")
-    .option("--wait", "until all replicas run")
+    .option(
+      "--from <name>",
+      "like --rm, but with the image, variables, files and volumes of NAME or NAME/REPLICA",
+    )
+    .option("--container <name>", "with --from: the container to copy (default: the first)", flag(parseName))
+    .option("--manifest", "print the equivalent manifest without running it")
+    .option("--wait", "wait until all replicas are running")
     .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault);
 }
 

@@ -126,7 +126,7 @@ export function nameOfImage(image: string): string {
   const path = image.replace(/@.*$/, "").split("/").at(-1) ?? "";
   const name = path.replace(/:.*$/, "").replace(/[._]+/g, "-").slice(0, 63).replace(/-+$/, "");
   if (namePattern.test(name)) return name;
-  throw usageFailure(`no name can be made of ${image}`, "give one with --name");
+  throw usageFailure(`cannot derive a deployment name from ${image}`, "specify one with --name");
 }
 
 /**
@@ -163,7 +163,7 @@ async function variablesIn(path: string, signal: AbortSignal): Promise<readonly 
   const bytes = await bytesIn("--env-file", path, signal);
   const { text: all, unreadable } = readText(bytes);
   if (unreadable !== undefined && contentOfBytes(bytes).binary === true)
-    throw usageFailure(`--env-file: ${path} is no text in UTF-8`, "save it as UTF-8");
+    throw usageFailure(`--env-file: ${path} is not UTF-8 text`, "save it as UTF-8");
   const lines = all.replace(/^\ufeff/, "").split(/\r\n?|\n/);
   return lines.flatMap((text, index): readonly Variable[] => {
     const line = text.trimStart();

@@ -20,9 +20,10 @@ export function registerRun(program: Program, context: CliContext): void {
       if (given.json !== true) await context.console.complain(`note: ${text}\n`);
     };
     const { from, container, rm, timeout } = options;
-    if (container !== undefined && from === undefined) throw usageFailure("--container is for --from");
+    if (container !== undefined && from === undefined) throw usageFailure("--container requires --from");
     if (from !== undefined || rm === true) {
-      if (options.wait === true) throw usageFailure("--wait: a one-off is waited for anyway", "leave it out");
+      if (options.wait === true)
+        throw usageFailure("--wait is not needed: the command always waits for a one-off", "omit the flag");
       const words = image === undefined ? args : [image, ...args];
       const origin =
         from === undefined ? { image: imageOf(image), command: args } : { from, container, command: words };
@@ -67,7 +68,7 @@ export function registerRun(program: Program, context: CliContext): void {
 }
 
 function imageOf(typed: string | undefined): string {
-  const help = "add --help to see what it takes";
+  const help = "add --help to see the usage";
   if (typed === undefined) throw usageFailure("missing required argument 'image'", help);
   const image = parseImage(typed);
   if (image.ok) return image.value;

@@ -29,7 +29,7 @@ export function registerRuns(program: Program, context: CliContext): void {
     .command("runs")
     .helpCommand(false)
     .argument("[name]", "NAME or NAMESPACE/NAME (default: the newest run of each job)")
-    .option("-A, --all-namespaces", "without a name: of every namespace")
+    .option("-A, --all-namespaces", "list the jobs of all namespaces (without a name)")
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
@@ -49,9 +49,9 @@ export function registerRuns(program: Program, context: CliContext): void {
     watchedWait(context, timeoutMs, (wait) => waitUntilOver(client, key, run, wait));
   runs
     .command("begin")
-    .description("begin a run now, beside those of the schedule")
+    .description("start a run now, in addition to the scheduled runs")
     .argument(...nameWords)
-    .option("--wait", "until it is over; exit code 1 unless it ended well")
+    .option("--wait", "wait until the run finishes; exit with 1 unless it succeeded")
     .option(...timeoutOption)
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
@@ -73,9 +73,9 @@ export function registerRuns(program: Program, context: CliContext): void {
     });
   runs
     .command("end")
-    .description("end the run that is at work; the schedule goes on")
+    .description("stop the active run; later scheduled runs are not affected")
     .argument(...nameWords)
-    .option("--wait", "until it is over")
+    .option("--wait", "wait until the run has stopped")
     .option(...timeoutOption)
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
@@ -120,8 +120,8 @@ function cellsOf(run: RunView, zone: string): readonly string[] {
   const { number, dueMs, untilMs, begunMs, tries, nodeNames, cause, by } = run;
   const remarks = [
     ...(untilMs === undefined ? [] : [`all times until ${dueWords(untilMs, zone)}`]),
-    ...(cause === "asked" ? [`begun by ${by ?? "hand"}`] : []),
-    ...(run.isOfOtherSide === true ? ["on the other side of a cut"] : []),
+    ...(cause === "asked" ? [`started ${by === undefined ? "manually" : `by ${by}`}`] : []),
+    ...(run.isOfOtherSide === true ? ["on the other side of a network partition"] : []),
   ];
   return [
     `${number}`,

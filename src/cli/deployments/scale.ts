@@ -11,8 +11,8 @@ export function registerScale(program: Program, context: CliContext): void {
   program
     .command("scale")
     .argument("<name>", "NAME or NAMESPACE/NAME")
-    .argument("<replicas>", "how many there shall be", flag(parseReplicas))
-    .option("--wait", "until exactly these run")
+    .argument("<replicas>", "the desired number of replicas", flag(parseReplicas))
+    .option("--wait", "wait until exactly that many replicas are running")
     .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (name, replicas, options, command) => {
       const flags = command.optsWithGlobals();

@@ -17,7 +17,7 @@ export function registerStop(program: Program, context: CliContext): void {
     .command("stop")
     .argument("[name]", "NAME or NAMESPACE/NAME")
     .option(...allOption)
-    .option("--wait", "until no replica runs")
+    .option("--wait", "wait until all replicas have stopped")
     .option("--timeout <span>", "how long to wait", flag(parseSpan), waitTimeoutMsDefault)
     .action(async (given, options, command) => {
       const flags = command.optsWithGlobals();

@@ -54,7 +54,7 @@ export async function showWrites(
     for (const { write } of arrived.filter(isUpdated))
       await context.console.complain(withoutUnseen(`note: ${stayingWords(write)}\n`));
   if (flags.json !== true && untried.length > 0)
-    await context.console.complain(withoutUnseen(`note: not tried any more: ${someOf(untried)}\n`));
+    await context.console.complain(withoutUnseen(`note: skipped: ${someOf(untried)}\n`));
   if (failures.length > 1) throw new SeveralFailures(failures);
   if (failures.length === 1) throw failures[0];
 }
@@ -103,5 +103,5 @@ export function stopLine(
   const name = deploymentName(key);
   return answer.changed
     ? `${name}: ${hasWaited ? "stopped" : "stopping"}; muster scale ${name} ${replicasBefore} starts it again\n`
-    : `${name}: stopped already; muster scale ${name} N starts it\n`;
+    : `${name}: already stopped; muster scale ${name} N starts it\n`;
 }

@@ -25,10 +25,12 @@ const inputBytesMax = 1024 * 1024;
 export function registerCertificate(entrance: ReturnType<typeof entranceParent>, context: CliContext): void {
   entrance
     .command("certificate")
-    .description("serve a certificate of your own for a name: its key and chain, as PEM on standard input")
-    .argument("<host>", "the name, or a wildcard for all its names")
-    .option("--remove", "take it away, so that one is ordered")
-    .option("--renew", "order a new certificate now; the old one is served until then")
+    .description(
+      "upload your own certificate for a host name; reads the key and chain as PEM from standard input",
+    )
+    .argument("<host>", "a host name, or a wildcard such as *.example.org")
+    .option("--remove", "remove the uploaded certificate, so that one is requested automatically")
+    .option("--renew", "request a new certificate now; the old one is served until the new one is issued")
     .action(async (typed, options, command) => {
       const flags = command.optsWithGlobals();
       const read = parseHost(typed);
@@ -37,8 +39,8 @@ export function registerCertificate(entrance: ReturnType<typeof entranceParent>,
       if (options.renew === true) {
         if (options.remove === true) throw usageFailure("--renew and --remove cannot be used together");
         const renewal = await requestRenewal(connect(flags, context).stores, host, Date.now());
-        const what = renewal.changed ? "a new certificate is requested" : "a new certificate is due already";
-        return show(context, flags, renewal, () => `${host}: ${what}. muster entrance shows the result.\n`);
+        const what = renewal.changed ? "a new certificate is requested" : "a new certificate is already due";
+        return show(context, flags, renewal, () => `${host}: ${what}. muster ingress shows the result.\n`);
       }
       if (options.remove === true) {
         await remove(connect(flags, context), host);
@@ -56,9 +58,9 @@ export function registerCertificate(entrance: ReturnType<typeof entranceParent>,
       });
       const isAlone = lacksIssuer(pair);
       const lines = [
-        `${host}: your own certificate is ${changed ? "stored" : "unchanged"}. It ends on ${timeWords(pair.notAfterMs)}, and nothing renews it.\n`,
+        `${host}: your own certificate is ${changed ? "stored" : "unchanged"}. It expires on ${timeWords(pair.notAfterMs)}, and is not renewed automatically.\n`,
         isAlone
-          ? "It came without its issuer's certificate, which many clients need: give the whole chain, such as fullchain.pem.\n"
+          ? "The issuer's certificate is missing, and many clients need it: upload the full chain, such as fullchain.pem.\n"
           : "",
       ];
       return show(context, flags, { host, changed, notAfterMs: pair.notAfterMs, lacksIssuer: isAlone }, () =>
@@ -70,7 +72,7 @@ export function registerCertificate(entrance: ReturnType<typeof entranceParent>,
 async function pairOfInput(host: string, { console }: CliContext): Promise<ReadPair> {
   const usage = `cat privkey.pem fullchain.pem | ${ownCommand(host)}`;
   if (console.terminal !== undefined)
-    throw usageFailure("the key and the chain come on standard input", usage);
+    throw usageFailure("pass the key and the certificate chain on standard input", usage);
   const bytes = await readAtMost(console.input(), inputBytesMax, console.interrupted);
   if (bytes === undefined) throw usageFailure("the input is larger than 1 MiB", usage);
   // PEM is ASCII, so removing the NUL bytes converts a UTF-16 file.
@@ -78,7 +80,7 @@ async function pairOfInput(host: string, { console }: CliContext): Promise<ReadP
   if (!("fault" in pair)) return pair;
   throw new ProblemError({
     code: "invalid-request",
-    message: `the input is refused: ${pair.fault}`,
+    message: `invalid certificate input: ${pair.fault}`,
     ...(pair.next === undefined ? {} : { next: pair.next }),
   });
 }
@@ -90,9 +92,9 @@ async function remove(client: MusterClient, host: string): Promise<void> {
   const [, wildcard = host] = namesCovering(host);
   throw new ProblemError({
     code: "not-found",
-    message: `no certificate of your own was given for ${host}`,
+    message: `no certificate was uploaded for ${host}`,
     next: (await has(wildcard))
       ? `a wildcard covers it: ${ownCommand(wildcard)} --remove`
-      : "muster entrance lists the names with their certificates",
+      : "muster ingress lists the host names and their certificates",
   });
 }

@@ -20,7 +20,7 @@ import { registerRelease } from "./release.ts";
 export const entranceCommand = {
   name: "ingress",
   group: groups.network,
-  description: "list the host names of the fleet: where they lead, their certificates, requests and errors",
+  description: "list host names with their targets, certificates, request counts and errors",
   register: registerEntrance,
 };
 
@@ -30,7 +30,7 @@ function registerEntrance(program: Program, context: CliContext): void {
   registerPassword(entrance, context);
   registerRelease(entrance, context);
   entrance
-    .argument("[host]", "show this name in full, machine by machine", flag(parseHost))
+    .argument("[host]", "show details of this host name for each machine", flag(parseHost))
     .action(async (host, _options, command) => {
       const flags = command.optsWithGlobals();
       const namespace = givenNamespace(command, flags, context);
@@ -49,7 +49,7 @@ function parseHost(text: string): Outcome<string, string> {
       .replace(/^https?:\/\//i, "")
       .replace(/(:\d+)?([/?#].*)?$/, ""),
   );
-  return host.ok ? host : refused("is no host name such as shop.example.org");
+  return host.ok ? host : refused("is not a host name such as shop.example.org");
 }
 
 async function lookAt(
@@ -105,7 +105,7 @@ function rowsOfHost(
   if (rows.length > 0) return rows;
   throw new ProblemError({
     code: "not-found",
-    message: `no deployment ${namespace === undefined ? "that you see" : `of ${namespace}`} has the name ${host}`,
-    next: "muster entrance lists the names",
+    message: `no deployment ${namespace === undefined ? "that you can see" : `in the namespace ${namespace}`} has the host name ${host}`,
+    next: "muster ingress lists the host names",
   });
 }

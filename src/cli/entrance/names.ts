@@ -36,9 +36,9 @@ const upper = (title: string): string => title.toUpperCase();
 
 export function formatNames(shown: Shown, namespace: string | undefined, nowMs: number): string {
   if (shown.names.length === 0) {
-    const none = `no deployment${namespace === undefined ? "" : ` of ${namespace}`} has a name`;
-    const how = "next: give one a name in its manifest, as hosts: [shop.example.org]\n";
-    const absent = `note: the fleet has no entrance\nnext: ${addingHelp.next}\n`;
+    const none = `no deployment${namespace === undefined ? "" : ` in the namespace ${namespace}`} has a host name`;
+    const how = "next: add a host name to a manifest, such as hosts: [shop.example.org]\n";
+    const absent = `note: the ingress is not installed\nnext: ${addingHelp.next}\n`;
     const hidden = shown.entrance === "read" ? { ...shown, notes: [] } : shown;
     return `${none}\n${how}${shown.entrance === "absent" ? absent : ""}${below(hidden)}`;
   }
@@ -53,11 +53,11 @@ export function formatHost(shown: Shown, nowMs: number): string {
     const { served } = row.certificate ?? {};
     const facts: readonly (readonly [string, string])[] = [
       ["name", row.name.endsWith("*") ? row.name : (row.url ?? row.name)],
-      ["leads to", leadsToWords(row)],
+      ["routes to", leadsToWords(row)],
       ["ready", readyWords(row)],
       ["certificate", certificateWords(row, nowMs)],
       ["valid", served ? [served.notBeforeMs, served.notAfterMs].map(momentWords).join(" to ") : ""],
-      ["ordering", row.certificate === undefined || served?.isOwn ? "" : (orderer ?? "")],
+      ["requested by", row.certificate === undefined || served?.isOwn ? "" : (orderer ?? "")],
     ];
     const said = formatFacts(facts.filter(([, value]) => value !== ""));
     const leads = row.takenBy === undefined && row.kind !== "closed";
@@ -79,7 +79,7 @@ function machinesTable(row: NameRow, machines: readonly ShownMachine[], nowMs: n
       return [
         node,
         "",
-        silence === undefined ? "does not know the name yet" : "no answer",
+        silence === undefined ? "does not know the name yet" : "no response",
         ...counterWords(undefined),
         "",
       ];

@@ -20,15 +20,15 @@ export function registerPassword(entrance: ReturnType<typeof entranceParent>, co
   entrance
     .command("password")
     .description(
-      "print a line for the users of a host; the password is asked for, or comes by standard input",
+      "print an entry for the users field of a host; prompts for the password or reads it from standard input",
     )
-    .argument("<user>", "the name that the visitor types")
-    .option("--compose", "write each $ as $$, as a Compose file needs it")
+    .argument("<user>", "the user name for HTTP basic authentication")
+    .option("--compose", "escape each $ as $$, for use in a Compose file")
     .action(async (user, options, command) => {
       if (!userPattern.test(user))
         throw usageFailure(
-          "a user's name has letters, digits and ._@+-, 64 at most",
-          "the password is no argument: it is asked for",
+          "a user name must consist of at most 64 letters, digits and ._@+-",
+          "do not pass the password as an argument: the command prompts for it",
         );
       const name = `${user}'s password`;
       const password = await givenContent(context.console, {
@@ -39,7 +39,7 @@ export function registerPassword(entrance: ReturnType<typeof entranceParent>, co
       });
       const typed = (typeof password === "string" ? onlyLineOf(password) : undefined) ?? "";
       if (typed === "" || /\p{Cc}/u.test(typed) || Buffer.byteLength(typed) > passwordBytesMax)
-        throw usageFailure(`a password is one line of 1 to ${passwordBytesMax} bytes in UTF-8`);
+        throw usageFailure(`a password must be one line of 1 to ${passwordBytesMax} bytes of UTF-8`);
       const plain = `${user}:${await Bun.password.hash(typed, { algorithm: "bcrypt", cost })}`;
       const line = options.compose === true ? plain.replaceAll("$", () => "$$") : plain;
       await show(context, command.optsWithGlobals(), { line }, () => `${line}\n`);

@@ -21,7 +21,7 @@ export function registerRelease(entrance: ReturnType<typeof entranceParent>, con
   entrance
     .command("release")
     .description(
-      "free host names that their namespace no longer declares, so that another can have them at once",
+      "release host names that their namespace no longer declares, so that another namespace can use them immediately",
     )
     .argument("<host...>", "host names or wildcards")
     .action(async (typed, _options, command) => {
@@ -57,10 +57,10 @@ function formerOwner(host: string, owners: Owners, views: readonly ListedDeploym
   if (owner === undefined)
     throw new ProblemError({
       code: "not-found",
-      message: `no namespace has the name ${host}`,
+      message: `no namespace owns the host name ${host}`,
       next: owners.has(wildcardOver(host))
         ? `a wildcard covers it: ${releaseCommand(wildcardOver(host))}`
-        : "muster entrance lists the names",
+        : "muster ingress lists the host names",
     });
   // The hosts of a deployment without a leader are not known for certain, so its stored paths count as still
   // declared.

@@ -26,7 +26,7 @@ export async function requestRenewal(stores: StoreClient, host: string, nowMs: n
       throw new ProblemError({
         code: "conflict",
         message: `${host} has an uploaded certificate, which the ingress cannot renew`,
-        next: `upload a new one with ${ownCommand(name)} < FILE, or have one ordered with ${ownCommand(name)} --remove`,
+        next: `upload a new one with ${ownCommand(name)} < FILE, or switch to an automatic certificate with ${ownCommand(name)} --remove`,
       });
   const ordered = await read(stores, "ordered", host);
   const isKnown =
@@ -53,10 +53,10 @@ async function nothingToRenew(stores: StoreClient, host: string): Promise<Proble
   const isCovered = covering !== undefined && covering.value.unwantedSinceMs === undefined;
   return new ProblemError({
     code: "not-found",
-    message: `${host} has no ordered certificate in use, and waits for none`,
+    message: `${host} has no automatic certificate in use, and none is pending`,
     next: isCovered
       ? `a wildcard covers it: ${ownCommand(wildcard)} --renew`
-      : "muster entrance lists the names with their certificates",
+      : "muster ingress lists the host names and their certificates",
   });
 }
 

@@ -21,6 +21,6 @@ export async function confirm(console: Console, warning: string, skipFlag = "--y
   throw new CommandFailure({
     code: "failed",
     message: "not confirmed; nothing was changed",
-    next: `answer y, or add ${skipFlag} to skip the question`,
+    next: `answer y, or add ${skipFlag} to skip the prompt`,
   });
 }

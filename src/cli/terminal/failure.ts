@@ -82,17 +82,17 @@ function asked({ question, message }: OpenQuestion): Error {
   switch (question.kind) {
     case "is-whole":
       return usageFailure(
-        "--prune deletes what these files do not name, and they may be only a part of the application",
-        `add --application ${question.application ?? "NAME"} if they are all of it`,
+        "--prune deletes every deployment that is not in these files, but they may be only part of the application",
+        `add --application ${question.application ?? "NAME"} if they are the complete application`,
       );
     case "may-give-way":
       return new ProblemError({
         code: "unplaceable",
         message,
-        next: `add --prune, and ${question.holder} gives way`,
+        next: `add --prune to replace ${question.holder}`,
       });
     case "which-compose-file":
-      return usageFailure("--env-file and --profile are for Compose files, and none is named");
+      return usageFailure("--env-file and --profile require a Compose file, but none was given");
   }
 }
 
@@ -105,7 +105,7 @@ function reportOf(error: unknown): FailureReport {
   if (error instanceof OpenQuestion) return reportOf(asked(error));
   if (error instanceof AgentUnreachable) return { problem: error.problem, exitCode: exitCodes.unreachable };
   if (error instanceof Interrupted) {
-    const next = "what was asked for may have been done all the same: muster ps shows it";
+    const next = "the request may still have been applied; check with muster ps";
     return {
       problem: { code: "interrupted", message: error.message, next },
       exitCode: exitCodes.interrupted,

@@ -37,7 +37,7 @@ export function parseLabel(text: string): Outcome<readonly [string, string], str
     );
   if (match !== null) return { ok: true, value: [match[1] ?? "", match[2] ?? ""] };
   const error = text.includes("=")
-    ? "is no label: key and value begin and end with a letter or digit, have dots, hyphens and underscores between, and at most 63 characters"
+    ? "is not a valid label: key and value must begin and end with a letter or digit, may contain dots, hyphens and underscores, and have at most 63 characters"
     : "is not of the form key=value";
   return { ok: false, error };
 }
@@ -46,7 +46,7 @@ export function parseLabel(text: string): Outcome<readonly [string, string], str
 export function parseImagePattern(text: string): Outcome<string, string> {
   return /^[A-Za-z0-9._:/@*[\]-]{1,512}$/.test(text)
     ? { ok: true, value: text }
-    : { ok: false, error: "is no name of images such as docker.io/* or registry.example.com/shop" };
+    : { ok: false, error: "is not an image pattern such as docker.io/* or registry.example.com/shop" };
 }
 
 export function parseAccessWord(text: string): Outcome<AccessWord, string> {
@@ -60,7 +60,10 @@ export function parseAccessWord(text: string): Outcome<AccessWord, string> {
 export function parseNodeName(text: string): Outcome<string, string> {
   return /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$/.test(text)
     ? { ok: true, value: text }
-    : { ok: false, error: "is not a name of letters, digits, dots, hyphens and underscores, 63 at most" };
+    : {
+        ok: false,
+        error: "is not a valid name: use at most 63 letters, digits, dots, hyphens and underscores",
+      };
 }
 
 /** Parses `host` or `host:port`, as written before the first slash of an image reference. */
@@ -168,7 +171,7 @@ export function parseEncryption(text: string): Outcome<EncryptionUse, string> {
 export function parseRecoverAfter(text: string): Outcome<number | undefined, string> {
   if (text === "never") return { ok: true, value: undefined };
   const span = parseSpan(text);
-  if (!span.ok) return { ok: false, error: `${span.error}, nor never` };
+  if (!span.ok) return { ok: false, error: `${span.error}, and is not "never"` };
   return span.value >= 1_000 ? span : { ok: false, error: "is less than 1s" };
 }
 

@@ -30,7 +30,10 @@ export function deploymentTarget(text: string, namespace: string): DeploymentKey
   const [first = "", second] = parts;
   const key = second === undefined ? { namespace, name: first } : { namespace: first, name: second };
   if (parts.length > 2 || !namePattern.test(key.name) || !namePattern.test(key.namespace))
-    throw usageFailure(`${JSON.stringify(text)} names no deployment`, "use NAME, or NAMESPACE/NAME");
+    throw usageFailure(
+      `${JSON.stringify(text)} is not a valid deployment name`,
+      "use NAME, or NAMESPACE/NAME",
+    );
   return key;
 }
 

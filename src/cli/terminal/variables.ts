@@ -14,8 +14,8 @@ export function parseVariable(text: string): Outcome<readonly Variable[], string
   if (!envNamePattern.test(name))
     return refused(
       at < 0
-        ? "is neither NAME=value nor the name of a variable"
-        : `sets ${JSON.stringify(name.slice(0, 64))}, which is no name of a variable`,
+        ? "is neither NAME=value nor a variable name"
+        : `sets ${JSON.stringify(name.slice(0, 64))}, which is not a valid variable name`,
     );
   const value = at < 0 ? process.env[name] : text.slice(at + 1);
   return ok(value === undefined ? [] : [[name, value]]);

@@ -20,6 +20,6 @@ export async function withElsewhere(
   const found = all.filter((view) => view.name === name).slice(0, namedMax);
   const [first] = found;
   if (first === undefined) return problem;
-  const next = `there is ${found.map(deploymentName).join(", ")}: name it so, or add -n ${first.namespace}`;
+  const next = `did you mean ${found.map(deploymentName).join(", ")}? Use the full name, or add -n ${first.namespace}`;
   return withNext(problem, next);
 }

@@ -204,10 +204,10 @@ export function exampleWords(command: string): string {
 
 export const rootHelp = `
 Examples:
-  muster up --detach                        this machine is a fleet of one
-  muster run nginx:1.27 --name web --wait   and runs a web server
-  muster ps
-  muster <command> --help                   options and examples of a command
+  muster up --detach                        create a fleet on this machine
+  muster run nginx:1.27 --name web --wait   run a web server
+  muster ps                                 list the deployments
+  muster <command> --help                   show the options and examples of a command
 
-Exit codes: 0 done, 1 refused or failed, 2 not understood, 3 no agent answers, 4 timed out, 5 plan found changes, 130 interrupted.
+Exit codes: 0 success, 1 rejected or failed, 2 usage error, 3 agent unreachable, 4 timed out, 5 plan found changes, 130 interrupted.
 `;

@@ -3,12 +3,12 @@
  * because scripts that parse the help look for that word.
  */
 export const groups = {
-  everyday: "Commands: every day",
+  everyday: "Commands: common",
   changing: "Commands: changing deployments",
-  looking: "Commands: looking into deployments",
-  replicas: "Commands: inside replicas",
+  looking: "Commands: inspecting deployments",
+  replicas: "Commands: accessing replicas",
   files: "Commands: manifests, images and volumes",
   network: "Commands: network",
   machines: "Commands: machines and the fleet",
-  others: "Commands: contexts, the lab, the shell and help",
+  others: "Commands: contexts, testing, completion and help",
 } as const;

@@ -7,8 +7,8 @@ import { allRows } from "../../manifest/tables/spec-fields.ts";
 
 /** Maps another tool's command or subcommand to the Muster equivalent. */
 export const otherCommands: ReadonlyMap<string, string> = new Map([
-  ["build", "muster image load ARCHIVE: docker build or buildah make the image"],
-  ["compose build", "muster apply -f FILE, which says how to build and push each image"],
+  ["build", "muster image load ARCHIVE, after building the image with docker build or buildah"],
+  ["compose build", "muster apply -f FILE, which prints how to build and push each image"],
   ["compose convert", "muster compose config"],
   ["compose cp", "muster cp SERVICE:PATH TARGET -n PROJECT"],
   ["compose create", "muster apply -f FILE"],
@@ -17,23 +17,23 @@ export const otherCommands: ReadonlyMap<string, string> = new Map([
   ["compose exec", "muster exec SERVICE -n PROJECT -- COMMAND"],
   ["compose images", "muster compose config --images, or muster image ls"],
   ["compose kill", "muster stop --all -n PROJECT"],
-  ["compose logs", "muster logs --all -n PROJECT, or one: muster logs SERVICE -n PROJECT"],
+  ["compose logs", "muster logs --all -n PROJECT, or muster logs SERVICE -n PROJECT"],
   ["compose ls", "muster namespace ls"],
   ["compose port", "muster inspect SERVICE -n PROJECT"],
   ["compose ps", "muster ps -n PROJECT"],
   ["compose pull", "muster apply -f FILE --pull always, or muster image pull IMAGE"],
-  ["compose restart", "muster restart --all -n PROJECT, or one: muster restart SERVICE -n PROJECT"],
+  ["compose restart", "muster restart --all -n PROJECT, or muster restart SERVICE -n PROJECT"],
   ["compose rm", "muster delete SERVICE -n PROJECT"],
-  ["compose run", "muster run IMAGE, or muster exec SERVICE -n PROJECT -- COMMAND where it runs"],
+  ["compose run", "muster run IMAGE, or muster exec SERVICE -n PROJECT -- COMMAND for a running service"],
   ["compose scale", "muster scale SERVICE N -n PROJECT"],
-  ["compose start", "muster apply -f FILE, or one: muster scale SERVICE 1 -n PROJECT"],
+  ["compose start", "muster apply -f FILE, or muster scale SERVICE 1 -n PROJECT"],
   ["compose stats", "muster stats -n PROJECT"],
-  ["compose stop", "muster stop --all -n PROJECT, or one: muster stop SERVICE -n PROJECT"],
+  ["compose stop", "muster stop --all -n PROJECT, or muster stop SERVICE -n PROJECT"],
   ["compose top", "muster stats -n PROJECT"],
   ["compose up", "muster apply -f FILE --wait"],
   ["compose version", "muster --version"],
   ["compose volumes", "muster volume ls"],
-  ["container", "muster ps for deployments, muster inspect NAME for the replicas of one"],
+  ["container", "muster ps to list deployments, or muster inspect NAME to list replicas"],
   ["cordon", "muster node cordon NODE"],
   ["create", "muster run IMAGE, or muster apply -f FILE"],
   ["deploy", "muster run IMAGE, or muster apply -f FILE"],
@@ -71,7 +71,7 @@ export const otherCommands: ReadonlyMap<string, string> = new Map([
   ["node inspect", "muster nodes"],
   ["node ls", "muster nodes"],
   ["node ps", "muster promises"],
-  ["node rm", "muster down on that machine, or muster node forget NODE when it never comes back"],
+  ["node rm", "muster down on that machine, or muster node forget NODE if it is permanently lost"],
   ["node update", "muster node drain NODE, or cordon and uncordon; muster node label NODE KEY=VALUE"],
   ["ns", "muster namespace ls"],
   ["pods", "muster promises"],
@@ -107,7 +107,7 @@ export const otherCommands: ReadonlyMap<string, string> = new Map([
   ["swarm leave", "muster down"],
   ["taint", "muster node taint NODE WORD"],
   ["system", "muster status for the machine, or muster image prune"],
-  ["system df", "muster image ls and muster volume ls, which tell sizes"],
+  ["system df", "muster image ls and muster volume ls, which show sizes"],
   ["system info", "muster status"],
   ["system prune", "muster image prune for images, muster volume rm for volumes"],
   ["token", "muster invite"],
@@ -118,39 +118,41 @@ export const otherCommands: ReadonlyMap<string, string> = new Map([
 ]);
 
 const retag =
-  "Muster gives images no second name; muster image push IMAGE DESTINATION pushes one under another";
-const logins = "Muster has none: agents use the logins that docker login writes";
+  "Muster cannot retag images; muster image push IMAGE DESTINATION pushes an image under another name";
+const logins = "Muster has no login of its own: agents use the credentials that docker login saves";
 
 /** Commands of other tools that have no Muster equivalent, with the reason. */
 export const noCommands: ReadonlyMap<string, string> = new Map([
-  ["commit", "Muster makes no images: docker build and buildah do"],
+  ["commit", "Muster does not build images: use docker build or buildah"],
   ["image tag", retag],
   ["login", logins],
   ["logout", logins],
-  ["network", "Muster has no networks to make: each replica has one of its own, and publishes ports by -p"],
-  ["node demote", "all machines are alike"],
-  ["node promote", "all machines are alike"],
+  [
+    "network",
+    "Muster has no user-defined networks: each replica has its own network namespace, and -p publishes its ports",
+  ],
+  ["node demote", "Muster has no manager nodes: all machines have the same role"],
+  ["node promote", "Muster has no manager nodes: all machines have the same role"],
   [
     "pause",
-    "no program is frozen; muster stop NAME ends all replicas, muster rollout pause NAME holds an update",
+    "Muster cannot freeze containers; muster stop NAME stops all replicas, and muster rollout pause NAME pauses an update",
   ],
-  ["rename", "a deployment keeps its name: run it under the other one, then muster delete NAME"],
-  ["search", "Muster searches no registry"],
+  ["rename", "a deployment cannot be renamed: run it under the new name, then muster delete NAME"],
+  ["search", "Muster cannot search registries"],
   ["tag", retag],
-  ["unpause", "no program is frozen; muster rollout resume NAME lets an update go on"],
-  ["volume create", "a volume is made with the first replica that has it: -v NAME:TARGET"],
-  ["volume inspect", "muster volume ls tells all there is about volumes"],
+  ["unpause", "Muster cannot freeze containers; muster rollout resume NAME resumes an update"],
+  ["volume create", "a volume is created with the first replica that mounts it: -v NAME:TARGET"],
+  ["volume inspect", "muster volume ls shows all details of volumes"],
   ["volume prune", "muster volume ls shows unused volumes, muster volume rm removes one"],
 ]);
 
-const upIsTheAgent =
-  "muster apply -f FILE runs what a Compose file has; muster up starts this machine's agent";
+const upIsTheAgent = "muster apply -f FILE runs a Compose file; muster up starts this machine's agent";
 const downIsTheMachine =
-  "muster delete --all -n PROJECT --yes ends an application, muster volume rm its data; muster down is for this machine";
+  "muster delete --all -n PROJECT --yes deletes an application, and muster volume rm its data; muster down stops this machine's agent";
 const oneOrAll = (command: string): string =>
-  `muster ${command} NAME, one at a time; --all takes all of the namespace`;
+  `muster ${command} NAME accepts one name; --all selects the whole namespace`;
 
-const none = "Muster has none";
+const none = "not supported";
 
 /** Hints for commands that get more arguments than they accept. */
 export const otherArguments: ReadonlyMap<string, string> = new Map([
@@ -170,8 +172,8 @@ export const wholeCommands: ReadonlyMap<string, string> = new Map([
   ["scale", "muster scale NAME N"],
 ]);
 
-const forPrograms = (command: string): string => `muster ${command} --json, for programs`;
-const asksNothing = "leave it out: nothing is asked";
+const forPrograms = (command: string): string => `muster ${command} --json prints machine-readable output`;
+const asksNothing = "omit the flag: the command does not prompt";
 
 /** Hints for the options of `docker run` that correspond to manifest fields. */
 const runOptions = [
@@ -181,35 +183,35 @@ const runOptions = [
 
 /** Maps a Muster command plus another tool's option to a hint about the equivalent. */
 export const otherOptions: ReadonlyMap<string, string> = new Map([
-  ["apply --build", "leave it out: muster apply says how to build and push each image"],
-  ["apply -d", "leave it out: deployments run in the background"],
-  ["apply --detach", "leave it out: deployments run in the background"],
+  ["apply --build", "omit the flag: muster apply prints how to build and push each image"],
+  ["apply -d", "omit the flag: deployments run in the background"],
+  ["apply --detach", "omit the flag: deployments run in the background"],
   ["apply --dry-run", "muster plan -f FILE"],
   ["apply --force-recreate", "muster restart --all -n PROJECT"],
   ["apply --remove-orphans", "--prune"],
-  ["apply --scale", "muster scale NAME N -n PROJECT, until the next apply"],
+  ["apply --scale", "muster scale NAME N -n PROJECT, which lasts until the next apply"],
   ["compose -p", "-n PROJECT: a project is a namespace"],
   ["compose --project-name", "-n PROJECT: a project is a namespace"],
   ["compose --format", "muster compose config --json"],
   ["compose -o", "muster compose config > FILE"],
   ["compose --output", "muster compose config > FILE"],
-  ["cp -a", "leave it out: owners, modes and times are kept"],
-  ["cp --archive", "leave it out: owners, modes and times are kept"],
+  ["cp -a", "omit the flag: owners, modes and times are always preserved"],
+  ["cp --archive", "omit the flag: owners, modes and times are always preserved"],
   ["delete -f", "muster delete NAME"],
-  ["events --all", "leave it out: without a name it tells of all"],
+  ["events --all", "omit the flag: without a name, the command shows all deployments"],
   ["events --filter", forPrograms("events")],
   ["events --format", forPrograms("events")],
   ["exec -d", "muster exec NAME -- sh -c 'COMMAND >/dev/null 2>&1 &'"],
-  ["delete --force", "leave it out: muster delete NAME asks nothing"],
+  ["delete --force", "omit the flag: muster delete NAME does not prompt"],
   ["delete -v", "muster volume rm NAME/VOLUME, once the deployment is gone"],
   ["delete --volumes", "muster volume rm NAME/VOLUME, once the deployment is gone"],
   ["down -v", downIsTheMachine],
   ["down --volumes", downIsTheMachine],
   ["down --remove-orphans", downIsTheMachine],
   ["down --rmi", downIsTheMachine],
-  ["image ls -a", "leave it out: every image is listed"],
-  ["image ls --all", "leave it out: every image is listed"],
-  ["image ls --digests", "leave it out: digests are shown"],
+  ["image ls -a", "omit the flag: every image is listed"],
+  ["image ls --all", "omit the flag: every image is listed"],
+  ["image ls --digests", "omit the flag: digests are shown"],
   ["image ls -q", forPrograms("image ls")],
   ["image ls --quiet", forPrograms("image ls")],
   ["image ls --filter", forPrograms("image ls")],
@@ -219,44 +221,41 @@ export const otherOptions: ReadonlyMap<string, string> = new Map([
   ["image prune -a", "--all"],
   ["image prune -f", asksNothing],
   ["image prune --force", asksNothing],
-  ["image pull --platform", `${none}: a node takes the image for its own processor`],
-  ["logs --tail all", "leave it out: all that is kept is shown"],
+  ["image pull --platform", `${none}: each node pulls the image for its own architecture`],
+  ["logs --tail all", "omit the flag: all retained lines are shown by default"],
   ["nodes -q", forPrograms("nodes")],
   ["nodes --quiet", forPrograms("nodes")],
   ["nodes --filter", forPrograms("nodes")],
   ["nodes --format", forPrograms("nodes")],
   ["scale --replicas", "muster scale NAME N"],
-  ["ps -a", "leave it out: every deployment is listed; -A lists those of all namespaces"],
-  ["ps --all", "leave it out: every deployment is listed; -A lists those of all namespaces"],
-  ["ps -aq", "muster ps --json, for programs"],
-  ["ps -q", "muster ps --json, for programs"],
-  ["ps --quiet", "muster ps --json, for programs"],
-  ["ps --filter", "muster ps --json, for programs"],
-  ["ps --format", "muster ps --json, for programs"],
-  ["ps --no-trunc", "leave it out: nothing is cut"],
-  ["inspect -f", "muster inspect NAME --json, for programs"],
-  ["inspect --format", "muster inspect NAME --json, for programs"],
+  ["ps -a", "omit the flag: every deployment is listed; -A lists those of all namespaces"],
+  ["ps --all", "omit the flag: every deployment is listed; -A lists those of all namespaces"],
+  ["ps -aq", "muster ps --json prints machine-readable output"],
+  ["ps -q", "muster ps --json prints machine-readable output"],
+  ["ps --quiet", "muster ps --json prints machine-readable output"],
+  ["ps --filter", "muster ps --json prints machine-readable output"],
+  ["ps --format", "muster ps --json prints machine-readable output"],
+  ["ps --no-trunc", "omit the flag: the output is never truncated"],
+  ["inspect -f", "muster inspect NAME --json prints machine-readable output"],
+  ["inspect --format", "muster inspect NAME --json prints machine-readable output"],
   ...runOptions.map(([theirs, ours]) => [`run ${theirs}`, ours] as const),
-  ["run -a", "leave it out, and use muster attach NAME or muster logs NAME -f"],
-  ["run --attach", "leave it out, and use muster attach NAME or muster logs NAME -f"],
-  ["run --cidfile", "leave it out: a deployment is found by its name"],
-  ["run -q", "leave it out: run prints nothing of a pull"],
-  ["run --quiet", "leave it out: run prints nothing of a pull"],
+  ["run -a", "omit the flag, and use muster attach NAME or muster logs NAME -f"],
+  ["run --attach", "omit the flag, and use muster attach NAME or muster logs NAME -f"],
+  ["run --cidfile", "omit the flag: a deployment is identified by its name"],
+  ["run -q", "omit the flag: run prints no pull progress"],
+  ["run --quiet", "omit the flag: run prints no pull progress"],
   ["run --restart no", "--restart never"],
-  ["run --restart unless-stopped", "--restart always: what was stopped stays stopped anyway"],
-  ["run -d", "leave it out: a deployment always runs in the background"],
-  ["run --detach", "leave it out: a deployment always runs in the background"],
-  ["stats --no-stream", "leave it out: muster stats reads once, and goes on with -f"],
-  ["stats --all", "leave it out: without a name it reads all"],
-  ["stats -a", "leave it out: without a name it reads all"],
+  ["run --restart unless-stopped", "--restart always: a stopped deployment stays stopped with every policy"],
+  ["run -d", "omit the flag: a deployment always runs in the background"],
+  ["run --detach", "omit the flag: a deployment always runs in the background"],
+  ["stats --no-stream", "omit the flag: muster stats prints once, and streams only with -f"],
+  ["stats --all", "omit the flag: without a name, the command shows all deployments"],
+  ["stats -a", "omit the flag: without a name, the command shows all deployments"],
   ["stats --format", forPrograms("stats")],
   ["stop -t", "stopTimeout in a manifest, or --stop-timeout of muster run"],
   ["stop --time", "stopTimeout in a manifest, or --stop-timeout of muster run"],
   ["restart -t", "stopTimeout in a manifest, or --stop-timeout of muster run"],
-  [
-    "up -d",
-    "muster up --detach starts this machine's agent; muster apply -f FILE runs what a Compose file has",
-  ],
+  ["up -d", "muster up --detach starts this machine's agent; muster apply -f FILE runs a Compose file"],
   ["up -f", upIsTheAgent],
   ["up --file", upIsTheAgent],
   ["up --build", upIsTheAgent],

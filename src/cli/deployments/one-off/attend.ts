@@ -33,7 +33,7 @@ export async function runOneOff(
 ): Promise<number> {
   const { stdin, terminal } = mainContainer(spec.template);
   if (stdin === true && terminal === true && context.console.terminal === undefined)
-    throw usageFailure("-it needs a terminal for input and output", "leave -t out in scripts");
+    throw usageFailure("-it requires a terminal on standard input and output", "omit -t in scripts");
   await waitForSourceVolumes(client, spec, { timeoutMs, signal: context.console.interrupted });
   const run = new Attendance(client, context, spec);
   const undo = context.console.divertSignals?.((signal) => run.interrupt(signal));
@@ -65,7 +65,7 @@ class Attendance {
     this.#context = context;
     this.#spec = spec;
     const name = deploymentName(spec);
-    this.#aim = { name, lacks: "has not begun", next: "run it again, with a longer --timeout if need be" };
+    this.#aim = { name, lacks: "has not started", next: "run it again, with a longer --timeout if needed" };
   }
 
   /**
@@ -131,8 +131,8 @@ class Attendance {
       const { name } = this.#aim;
       throw new CommandFailure({
         code: "unreachable",
-        message: `${name} may run on: ${error.problem.message}`,
-        next: `muster logs ${name} shows its output, and muster delete ${name} ends it`,
+        message: `${name} may still be running: ${error.problem.message}`,
+        next: `muster logs ${name} shows its output, and muster delete ${name} stops it`,
       });
     }
   }
@@ -220,7 +220,7 @@ class Attendance {
     } catch (error) {
       if (!(error instanceof ProblemError || error instanceof AgentUnreachable)) throw error;
       if (error.problem.code !== "not-found")
-        await this.#note(`is left, until muster delete removes it: ${error.problem.message}`);
+        await this.#note(`could not be deleted, so remove it with muster delete: ${error.problem.message}`);
     }
   }
 

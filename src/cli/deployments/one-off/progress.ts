@@ -35,7 +35,7 @@ export async function progressOf(
   const [replica] = view.replicas;
   if (replica?.phase === "completed") return { replica, state: "ended" };
   if (view.status !== "active")
-    throw new ProblemError({ code: "conflict", message: `${name} was deleted before its end` });
+    throw new ProblemError({ code: "conflict", message: `${name} was deleted before it finished` });
   if (replica !== undefined && (hasBegun || replica.phase === "starting"))
     await refuseLost(client, name, replica);
   const troubles = troublesOf(view, { nowMs: Date.now() });
@@ -63,19 +63,19 @@ async function refuseLost(
   if (status !== "dead" && status !== "left") return;
   throw new ProblemError({
     code: "conflict",
-    message: `${nodeName} was lost under ${name}: the program may have run halfway, and is not started again`,
-    next: "look at what it has done before you run it again",
+    message: `${nodeName} was lost while it ran ${name}: the program may have run partially, and will not be restarted`,
+    next: "check what the program has done before you run it again",
   });
 }
 
 /** Returns the replica's exit code. Throws if the exit was not observed. */
 export function exitCodeOf(
   key: DeploymentKey,
-  { exitCode, message = "ended, and nobody saw how" }: ReplicaView,
+  { exitCode, message = "ended with an unknown exit code" }: ReplicaView,
 ): number {
   if (exitCode !== undefined) return exitCode;
   throw new ProblemError({
     code: "unreachable",
-    message: `${deploymentName(key)}: ${message}; it may have run halfway, and is not started again`,
+    message: `${deploymentName(key)}: ${message}; it may have run partially, and will not be restarted`,
   });
 }

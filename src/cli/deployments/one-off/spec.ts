@@ -34,11 +34,14 @@ export async function oneOffOf(
   signal: AbortSignal,
 ): Promise<OneOffRun> {
   if (line.typed(ownFlags.restart).some((policy) => policy !== "never"))
-    throw usageFailure("--restart: a one-off runs once", "leave it out, or declare a job with tries");
+    throw usageFailure(
+      "--restart cannot be used here: a one-off runs once",
+      "omit --restart, or declare a job with tries",
+    );
   const run =
     "from" in line ? await derived(line, client(), signal) : { spec: await plain(line, signal), pins: [] };
   if (run.spec.replicas !== 1 || run.spec.place?.everywhere === true)
-    throw usageFailure("a one-off has one replica", "leave --replicas and --everywhere out");
+    throw usageFailure("a one-off has one replica", "omit --replicas and --everywhere");
   return run;
 }
 
@@ -55,8 +58,8 @@ async function plain(line: RunLine, signal: AbortSignal): Promise<DeploymentSpec
   const own = allVolumeMountsOf(spec.template).find(({ shared }) => shared !== true);
   if (own !== undefined && !isNamed(line))
     throw usageFailure(
-      `the volume ${own.volume} would belong to this run alone, and stay behind under a random name`,
-      "--from NAME mounts the volumes of a deployment; with --name, the next run of that name finds the volume again",
+      `the volume ${own.volume} would belong only to this run, and would be left behind under a random name`,
+      "use --from NAME to mount the volumes of a deployment, or --name so that the next run with that name reuses the volume",
     );
   const name = isNamed(line) ? spec.name : freshName(spec.name);
   return { ...spec, name, template: { ...spec.template, restart: "never", oneOff: {} } };
