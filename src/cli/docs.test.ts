@@ -117,7 +117,7 @@ test("the limits reference matches the constants in the code", () => {
     "events of a deployment": historyMax,
     "versions in `rollout history`": versionsMax,
     "size of these versions together": versionLengthMax,
-    "a value of a [store](stores.md)": stores.valueBytesMax,
+    "a value of a [store](../guides/stores.md)": stores.valueBytesMax,
     "all values of a store": stores.storeBytesMax,
     "keys of a store": stores.storeKeysMax,
     "a key of a store": stores.valueKeyLengthMax,

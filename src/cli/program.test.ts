@@ -41,10 +41,10 @@ async function wholeTree(): Promise<readonly CompletionCommand[]> {
 
 describe("hints for users of other tools", () => {
   test("an unknown command gets a hint with the Muster equivalent, and every equivalent exists", async () => {
-    expect((await muster(["rm", "web"])).errors).toEndWith("next: here it is muster delete NAME\n");
-    expect((await muster(["image", "list"])).errors).toEndWith("next: here it is muster image ls\n");
+    expect((await muster(["rm", "web"])).errors).toEndWith("next: use muster delete NAME\n");
+    expect((await muster(["image", "list"])).errors).toEndWith("next: use muster image ls\n");
     expect((await muster(["compose", "up", "-d"])).errors).toEndWith("muster apply -f FILE --wait\n");
-    expect((await muster(["stack", "frob"])).errors).toEndWith("here it is muster apply -f FILE\n");
+    expect((await muster(["stack", "frob"])).errors).toEndWith("use muster apply -f FILE\n");
     expect((await muster(["down", "--volumes"])).errors).toContain("next: muster delete --all -n PROJECT");
     expect((await muster(["exec", "web"])).errors).toEndWith("next: muster exec -it NAME -- sh\n");
     expect((await muster(["image", "frob"])).errors).toEndWith(
@@ -70,7 +70,9 @@ describe("hints for users of other tools", () => {
     expect(await saysOf("run", "--restart", "unless-stopped", "x")).toContain("next: --restart always");
     expect(await saysOf("apply", "web.yaml")).toEndWith("next: muster apply -f FILE\n");
     expect(await saysOf("login")).not.toContain("logs");
-    expect(await saysOf("image", "ls", "-q")).toEndWith("next: muster image ls --json, for programs\n");
+    expect(await saysOf("image", "ls", "-q")).toEndWith(
+      "next: muster image ls --json prints machine-readable output\n",
+    );
     expect(await saysOf("image", "prune", "-a")).toEndWith("next: --all\n");
     expect(await saysOf("run", "--volum", "a:/b", "x")).toContain("(Did you mean --volume?)");
     const tree = await wholeTree();
@@ -92,7 +94,7 @@ describe("hints for users of other tools", () => {
     const { code, errors } = await muster(["help", "nonsense"]);
     expect([code, errors]).toEqual([
       2,
-      "muster: there is no command 'nonsense'\nnext: muster --help lists the commands\n",
+      "muster: unknown command 'nonsense'\nnext: muster --help lists the commands\n",
     ]);
   });
 });
@@ -111,7 +113,7 @@ describe("help", () => {
     const { out } = await muster(["--help"]);
     const groups = out.split("\n\n").filter((part) => part.startsWith("Commands:"));
     const names = groups.map((group) => group.match(/(?<=^ {2})[a-z-]+/gm) ?? []);
-    expect(groups[0]).toStartWith("Commands: every day\n");
+    expect(groups[0]).toStartWith("Commands: common\n");
     expect(names[0]).toEqual(expect.arrayContaining(["up", "run", "apply", "ps", "logs"]));
     expect(names.flat()).toEqual([...commands.map(({ name }) => name), "help"]);
     expect(names.filter(({ length }) => length < 2 || length > 10)).toEqual([]);
@@ -159,7 +161,7 @@ describe("help", () => {
     expect(out).not.toContain("60000");
     expect(out).toContain("Examples:\n  muster scale web 5 --wait\n");
     expect((await muster(["up", "--help"])).out).not.toContain("default: [])");
-    expect((await muster(["--help"])).out).toContain("Exit codes: 0 done");
+    expect((await muster(["--help"])).out).toContain("Exit codes: 0 success");
   });
 
   test("up --show-config shows flags as settings, and an invalid flag is named in the error", async () => {

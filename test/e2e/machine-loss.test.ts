@@ -48,7 +48,7 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     await child.stdout.getReader().read();
     await fleet.lab("kill", "n2");
     expect(await child.exited).toBe(125);
-    expect(await new Response(child.stderr).text()).toContain("n2 was lost under default/halfway");
+    expect(await new Response(child.stderr).text()).toContain("n2 was lost while it ran default/halfway");
     expect(fleet.containers("halfway")).toEqual([]);
   });
 

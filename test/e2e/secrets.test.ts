@@ -63,7 +63,7 @@ describe.skipIf(missing.length > 0)("secrets", () => {
   test("a password that does not work goes back, and the same file does not bring it out again", async () => {
     const ran = await set("secret", "pw", "wrong\n");
     expect([ran.code, ran.errors]).toEqual([1, expect.stringContaining("exited with 3")]);
-    expect(ran.errors).toContain("next: set a value that works");
+    expect(ran.errors).toContain("next: set a working value");
     expect((await apply()).out).toContain("secrets/user: unchanged");
     for (const words of [["ps"], ["inspect", "user"], ["secret", "ls"]])
       expect(await fleet.text("n1", ...words)).toMatch(/stays on .*version 2: version 3 has failed/);

@@ -133,7 +133,7 @@ describe("a fleet of two", () => {
 
   test("without an entrance the declared names are listed, with how to add one", async () => {
     expect(await out("entrance")).toContain(
-      "the fleet has no entrance\nnext: an operator adds one: muster add entrance",
+      "the ingress is not installed\nnext: an operator adds one: muster add entrance",
     );
     expect((await watched(({ sight }) => sight.isSynced)).sight.entrance).toBeUndefined();
     const hosts = ["shop.example.org", "new.example.org", "*.old.example.org"].map((host) => ({
@@ -233,7 +233,7 @@ describe("a fleet of two", () => {
     await apply({ name: "admin", namespace: "shop", programs: { entrance } });
     const ann = personAt(node, { name: "ann", role: "viewer" });
     const { out: shown } = await ann.muster("entrance admin.example.org").finally(() => ann.close());
-    expect(shown).toContain("name:     admin.example.org/admin*\nleads to: shop/admin:80\n");
+    expect(shown).toContain("name:      admin.example.org/admin*\nroutes to: shop/admin:80\n");
     expect(shown).not.toContain("invalid");
   });
 

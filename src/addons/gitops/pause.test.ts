@@ -107,7 +107,7 @@ test("a stopped add-on is paused at once, and a namespace without one is refused
 });
 
 test("a mistyped subcommand names the subcommands", async () => {
-  expect((await muster("gitops puase")).errors).toContain("the subcommands are pause and resume");
+  expect((await muster("gitops puase")).errors).toContain("the subcommands of gitops are pause and resume");
 });
 
 test("a viewer who asks for the status is sent to the add-on's log", async () => {

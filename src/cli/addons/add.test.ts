@@ -47,10 +47,10 @@ test("remove deletes an add-on's store only with --data", async () => {
   const store = { namespace: "tasks", name: "tasks" };
   await node.muster("add tasks");
   await stores.put(store, "seen", "1");
-  expect((await node.muster("remove tasks")).out).toContain("its store stays");
+  expect((await node.muster("remove tasks")).out).toContain("its store is kept");
   expect(await stores.get(store, "seen")).toBeDefined();
   await node.muster("add tasks");
-  expect((await node.muster("remove tasks --data")).out).toContain("its store is deleted");
+  expect((await node.muster("remove tasks --data")).out).toContain("its store was deleted");
   expect(await stores.get(store, "seen")).toBeUndefined();
   await node.muster("add tasks --name other");
   expect((await node.muster("remove other --data")).out).toBe("tasks/other: gone\n");
@@ -61,7 +61,7 @@ test("an invalid parameter is reported without its value, and nothing changes", 
     ["add task", "did you mean tasks?"],
     ["add tasks prot=1", "did you mean port?"],
     ["add tasks port=sesame", "port: expected a whole number"],
-    ["add tasks sesame", "word 1 after tasks is not KEY=VALUE"],
+    ["add tasks sesame", "argument 1 after tasks is not KEY=VALUE"],
     ["add tasks port=1 port=2", "given twice"],
     ["add tasks token=-", "standard input is empty"],
     ["add tasks token=@/nowhere", "cannot read the file of token"],
@@ -80,7 +80,7 @@ test("an invalid parameter is reported without its value, and nothing changes", 
 
 test("add and remove leave a deployment that is not an add-on unchanged", async () => {
   await node.muster("run --name web web");
-  expect((await node.muster("add tasks --name web -n default")).errors).toContain("is not the program tasks");
+  expect((await node.muster("add tasks --name web -n default")).errors).toContain("is not the add-on tasks");
   expect((await node.muster("remove web")).errors).toContain("muster delete");
   expect((await node.muster("inspect web --manifest")).out).toContain("image: web");
 });
@@ -92,7 +92,7 @@ test("a deployment with the add-on label but without api is not treated as an ad
   for (const words of ["add tasks -n shop", "add tasks -n shop --manifest"])
     expect(await node.muster(words)).toMatchObject({
       out: "",
-      errors: expect.stringContaining("is not the program tasks"),
+      errors: expect.stringContaining("is not the add-on tasks"),
     });
   expect((await node.muster("add")).out).not.toContain("shop/tasks");
 });

@@ -122,7 +122,7 @@ test("a new version does not rerun a finished job, and the next run uses it", as
   await out("secret set pw", "one");
   const job = "name: migrate\nimage: job\njob: {}\nenv: {PW: {from: pw}}\n";
   await out("apply -f - --wait", job);
-  expect(await out("secret set pw --wait", "two")).toContain("has it at its next run");
+  expect(await out("secret set pw --wait", "two")).toContain("uses it from its next run");
   expect(await out("apply -f - --wait", job)).toContain("unchanged");
   expect(JSON.parse(await out("runs migrate --json")).runs).toHaveLength(1);
   const { machine } = node.world.node(1);
@@ -136,7 +136,7 @@ test.each([
   ["secret set pw", "", "is empty"],
   ["secret set pw", " \n\n", "has only white space"],
   ["apply -f -", "name: a\nimage: web\nfiles: [{path: /a, content: a*b=, binary: true}]", "is not base64"],
-  ["secret set pw", "x".repeat(95 * 1024 + 1), "more than 95 KiB"],
+  ["secret set pw", "x".repeat(95 * 1024 + 1), "larger than 95 KiB"],
   ["secret set pw hunter2", "", "the second argument is a file"],
   ["secret set pw=hunter2", "x", "expected a name"],
   [
@@ -310,7 +310,7 @@ test.each([
 
 test("UTF-16 text is accepted as a secret only with --exact", async () => {
   const path = fileWith("pw", Buffer.from("\ufeffhunter2\r\n", "utf16le"));
-  expect((await node.muster(`secret set pw ${path}`)).errors).toContain("is text in UTF-16");
+  expect((await node.muster(`secret set pw ${path}`)).errors).toContain("is UTF-16 text");
   await out(`secret set pw ${path} --exact`);
 });
 

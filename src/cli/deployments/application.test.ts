@@ -26,7 +26,7 @@ async function names(namespace = "shop"): Promise<readonly string[]> {
 const withoutNotes = ({ errors }: Ran): string => errors.replaceAll(/^note: .*no loss is tolerated\n/gm, "");
 
 test("a service removed from the file is reported, and --prune deletes it once all others are accepted", async () => {
-  const left = "note: shop/old is not in the file any more: --prune deletes it\n";
+  const left = "note: shop/old is no longer in the file: --prune deletes it\n";
   const applied = await node.muster("apply -f -", project("web"));
   expect([applied.code, withoutNotes(applied)]).toEqual([0, left]);
   expect(await node.muster("plan -f -", project("web"))).toMatchObject({ code: 0, errors: left });
@@ -45,7 +45,9 @@ test("a service removed from the file is reported, and --prune deletes it once a
   });
   const refused = await node.muster("apply -f - --prune", project("web"));
   expect(refused.code).toBe(1);
-  expect(refused.errors).toContain("shop/old is not in the file any more: it stays, because not all others");
+  expect(refused.errors).toContain(
+    "shop/old is no longer in the file: it was kept because other deployments",
+  );
   refusing.mockRestore();
 
   const pruned = await node.muster("apply -f - --prune --wait", project("web"));
@@ -71,8 +73,8 @@ test("pruning with manifests requires --application to confirm that they are the
       code: 2,
       out: "",
       errors:
-        "muster: --prune deletes what these files do not name, and they may be only a part of the application\n" +
-        "next: add --application crm if they are all of it\n",
+        "muster: --prune deletes every deployment that is not in these files, but they may be only part of the application\n" +
+        "next: add --application crm if they are the complete application\n",
     });
   expect(await names("default")).toEqual(["a", "alone", "b"]);
   expect((await node.muster("apply -f - --prune --application blog", part("a"))).errors).toContain(
@@ -102,7 +104,7 @@ test("with --prune, a renamed service keeps its published port", async () => {
     1,
     expect.stringContaining(
       "muster: shop/after was not created: port 8080/tcp is that of shop/before, which is not in the file any more\n" +
-        "next: add --prune, and shop/before gives way\n",
+        "next: add --prune to replace shop/before\n",
     ),
   ]);
   // The fleet does not try to schedule the service until its dependency exists.
@@ -152,7 +154,7 @@ test("restart, stop and delete with --all act on the whole namespace", async () 
   );
   expect(await node.muster("delete --all -n shop")).toMatchObject({
     code: 2,
-    errors: expect.stringContaining("this deletes 3 deployments for good: shop/mine, shop/old, shop/web"),
+    errors: expect.stringContaining("this permanently deletes 3 deployments: shop/mine, shop/old, shop/web"),
   });
   expect(await names()).toHaveLength(3);
   expect(await node.muster("delete --all -n shop --yes --wait")).toMatchObject({
@@ -171,7 +173,7 @@ test("restart --all skips a deployment that has completed successfully", async (
     "shop/mine: running, 1 replica\nshop/old: running, 1 replica\nshop/web: running, 1 replica\n",
   );
   expect(errors).toContain(
-    "note: shop/migrate has done its work, and is not run again: muster restart shop/migrate does that\n",
+    "note: shop/migrate has completed and was skipped; muster restart shop/migrate runs it again\n",
   );
   expect((await node.muster("restart shop/migrate --wait")).out).toBe("shop/migrate: completed, 1 replica\n");
 });
@@ -180,7 +182,7 @@ test("restart --all skips a job that has completed its run", async () => {
   await node.muster("run job --name migrate -n shop --tries 1 --wait");
   const { errors, out } = await node.muster("restart --all -n shop --wait");
   expect(out).not.toContain("migrate");
-  expect(errors).toContain("note: shop/migrate has done its work");
+  expect(errors).toContain("note: shop/migrate has completed");
   expect(JSON.parse((await node.muster("runs shop/migrate --json")).out).runs).toHaveLength(1);
 });
 
@@ -200,7 +202,7 @@ test("an apply that is interrupted midway lists the deployments that it skipped"
     { interrupted: interrupt.signal },
   );
   expect(code).toBe(130);
-  expect(errors).toContain("note: not tried any more: shop/c, shop/d\n");
+  expect(errors).toContain("note: skipped: shop/c, shop/d\n");
 });
 
 test("when one deployment fails, --all continues with the others and exits with 1", async () => {
@@ -223,7 +225,7 @@ test("a missing name, or a name together with --all, is a usage error", async ()
     const { code, errors } = await node.muster(command);
     expect([code, errors]).toEqual([
       2,
-      "muster: missing required argument 'name'\nnext: name a deployment, or take all with --all\n",
+      "muster: missing required argument 'name'\nnext: name a deployment, or select all with --all\n",
     ]);
     expect((await node.muster(`${command} web --all`)).code).toBe(2);
   }
@@ -232,7 +234,7 @@ test("a missing name, or a name together with --all, is a usage error", async ()
 test("a name from another namespace gets a hint with that namespace", async () => {
   for (const command of ["logs web", "exec web true", "inspect web"])
     expect((await node.muster(command)).errors).toBe(
-      "muster: there is no deployment default/web\nnext: there is shop/web: name it so, or add -n shop\n",
+      "muster: there is no deployment default/web\nnext: did you mean shop/web? Use the full name, or add -n shop\n",
     );
 });
 
@@ -274,7 +276,7 @@ test.each(["image: misspelt", "image: web, entrypoint: [exit, 3]"])(
       const { code, errors } = await node.muster(words, renamed);
       expect([code, errors]).toEqual([
         1,
-        expect.stringContaining("shop/old is not in the file any more: it stays"),
+        expect.stringContaining("shop/old is no longer in the file: it was kept"),
       ]);
     }
     expect(await names()).toEqual(["mine", "new", "old", "web"]);

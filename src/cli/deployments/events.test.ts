@@ -43,7 +43,7 @@ test("--follow reconnects, prints each event once, and includes machines in JSON
   const [text, json, withNodes] = await Promise.all(readers);
   expect([text?.code, text?.errors]).toEqual([
     0,
-    expect.stringMatching(/trying again for 60s\nthe events go on\n/),
+    expect.stringMatching(/trying again for 60s\nreconnected\n/),
   ]);
   expect(text?.out).toMatch(/ dead +- +\S+ is dead, last heard \d+\.\d s ago\n/);
   for (const out of said) expect(new Set(linesOf(out)).size).toBe(linesOf(out).length);

@@ -46,7 +46,7 @@ test("a failed job cancels dependent updates, completed updates are reported, an
   );
   expect(errors).toContain("next: see to what it waited for, then apply both again");
   expect(errors).toContain(
-    "default/cache has its new version and keeps it; muster rollout undo cache -n default --to 1 takes it back",
+    "default/cache was updated and keeps its new version; muster rollout undo cache -n default --to 1 rolls it back",
   );
   expect([await hashOf("web"), await hashOf("worker")]).toEqual(before.slice(0, 2));
   const failed = await hashOf("migrate");
@@ -88,8 +88,8 @@ test("ending a job's run cancels dependent updates, and the job reruns at the ne
 
 test.each([
   ["apply webb -f -", 'the files declare no "webb"'],
-  ["apply web --prune -f -", "--prune needs all"],
-  ["plan --only -f -", "none is named"],
+  ["apply web --prune -f -", "--prune cannot be used with deployment names"],
+  ["plan --only -f -", "requires at least one deployment name"],
 ])("%s is refused", async (command, words) => {
   const { code, errors } = await node.muster(command, release(1));
   expect([code, errors.includes(words)]).toEqual([2, true]);

@@ -19,7 +19,7 @@ const manifest = (more: string): string => `{name: web, image: web, place: {on: 
 
 test("the crash output is shown wherever the failure is reported, and is deleted with the deployment", async () => {
   expect((await node.muster("logs web --previous")).errors).toContain("no lines are kept of a failed run");
-  const words = `version 2 of default/web wrote last:\n${[146, 147, 148, 149, 150].map((at) => `  FATAL ${at}\n`).join("")}`;
+  const words = `last output of version 2 of default/web:\n${[146, 147, 148, 149, 150].map((at) => `  FATAL ${at}\n`).join("")}`;
   const applied = await withoutReadiness(node.agent, () =>
     node.muster("apply -f - --wait", manifest("entrypoint: [fatal, '150']")),
   );
@@ -41,5 +41,5 @@ test("the crash output is shown wherever the failure is reported, and is deleted
 test("the last output of a version that never became ready is shown", async () => {
   const unready = "probes: {readiness: {exec: [exit, '1']}}, update: {readyWithin: 2s}";
   const applied = await node.muster("apply -f - --wait", manifest(unready));
-  expect(applied.errors).toContain("version 2 of default/web wrote last:\n  hello\n");
+  expect(applied.errors).toContain("last output of version 2 of default/web:\n  hello\n");
 });

@@ -40,7 +40,8 @@ test("ps in an empty namespace names the namespaces that have deployments", asyn
   await node.muster("run web --name web -n shop");
   expect(await node.muster("ps")).toMatchObject({
     code: 0,
-    errors: "note: nothing is in the namespace default, but there is in shop: -n shop shows it, and -A all\n",
+    errors:
+      "note: the namespace default is empty, but there are deployments in shop: use -n shop, or -A for all namespaces\n",
   });
   for (const quiet of ["ps -n shop", "ps -A", "ps --json"])
     expect((await node.muster(quiet)).errors).toBe("");

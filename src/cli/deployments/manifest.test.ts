@@ -40,7 +40,7 @@ test("the manifests of an applied project contain no secret, and applying them c
   await node.muster(`apply -f ${file}`);
   const { out, errors } = await node.muster(`manifest -f ${file}`);
   expect(out).not.toContain("hunter2");
-  expect(errors).toContain("note: shop/my-db: the content of /run/secrets/password is secret and left out");
+  expect(errors).toContain("note: shop/my-db: the content of /run/secrets/password is secret and is omitted");
   const applied = await node.muster("apply -f - --application shop --prune", out);
   expect(applied.out).toBe("shop/my-db: unchanged, 1 replica\nshop/web: unchanged, 1 replica\n");
 });

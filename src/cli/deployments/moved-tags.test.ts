@@ -33,7 +33,7 @@ async function buildAfter(words: string, input?: string): Promise<string> {
 test("a moved tag is reported, is pulled only on request, and the previous image is kept for undo", async () => {
   await buildAfter("apply -f -", file());
   push(2);
-  const note = /web means another image now \(\w{12}, not \w{12}\); --pull always brings it/;
+  const note = /web now points to another image \(\w{12}, not \w{12}\); use --pull always to deploy it/;
   expect(await node.muster("plan -f -", file())).toMatchObject({ code: 0, out: expect.stringMatching(note) });
   const applied = await node.muster("apply -f -", file());
   expect([applied.out, applied.errors]).toEqual([
@@ -61,7 +61,9 @@ test("restart keeps the image unless --pull is given or the tag was pulled manua
   push(3);
   await node.muster("image pull web");
   expect(await buildAfter("restart web")).toBe("BUILD=3");
-  expect((await node.muster("restart web/0 --pull always")).errors).toContain("--pull is for all of them");
+  expect((await node.muster("restart web/0 --pull always")).errors).toContain(
+    "--pull cannot be used with a single replica",
+  );
 });
 
 test("with pull: always, apply and restart pull automatically and tolerate an unreachable registry", async () => {
@@ -74,7 +76,7 @@ test("with pull: always, apply and restart pull automatically and tolerate an un
   node.world.registry.isReachable = false;
   expect(await node.muster("apply -f -", always)).toMatchObject({
     out: "default/web: unchanged, 1 replica\n",
-    errors: expect.stringContaining("what web means now is not known"),
+    errors: expect.stringContaining("cannot check which image web points to"),
   });
   expect(await buildAfter("restart web")).toBe("BUILD=3");
 });
@@ -84,7 +86,7 @@ test("with pull: never, no registry is queried", async () => {
   await buildAfter("apply -f -", file("pull: never"));
   push(2);
   const applied = await node.muster("apply -f - --pull always", file("pull: never"));
-  expect([applied.out, applied.errors.includes("means")]).toEqual([
+  expect([applied.out, applied.errors.includes("points to")]).toEqual([
     "default/web: unchanged, 1 replica\n",
     false,
   ]);

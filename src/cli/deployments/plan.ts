@@ -73,7 +73,7 @@ function formatChanges(changes: readonly Change[]): string {
 }
 
 function portLine({ port, holder }: { readonly port: string; readonly holder: string }): string {
-  return "  port ${port} is used by ${holder} on every machine\n";
+  return `  port ${port} is used by ${holder} on every machine\n`;
 }
 
 function lineOf({ path, before, after }: Difference): string {

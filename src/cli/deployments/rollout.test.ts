@@ -27,7 +27,7 @@ test("versions are numbered by declaration, and undo returns to a version that r
   // The rollout may complete at any time from here on.
   expect(plain(history)).toMatch(/^VERSION DECLARED IMAGE OUTCOME\n1 ago web ran\n3 ago web .+\n$/);
   expect(plain((await muster("rollout status web")).out)).toMatch(
-    /version: 3, web, declared ago\nstatus: (under way|out), 2 of 2 replicas run it\n/,
+    /version: 3, web, declared ago\nstatus: (in progress|complete), 2 of 2 replicas run it\n/,
   );
   expect((await muster("rollout undo web --wait")).out).toBe("default/web: running, 2 replicas\n");
   expect((await muster("inspect web --manifest")).out).toContain('VERSION: "1"');
@@ -54,10 +54,10 @@ test("while updates are paused, no replica is replaced and apply and ps report t
 
 test("the first version is in progress until one of its replicas has started", async () => {
   await muster("apply -f -", "{name: web, image: web, after: {db: ready}}");
-  expect((await muster("rollout status web")).out).toContain("under way, 0 of 1 replicas run it");
-  expect(plain((await muster("rollout history web")).out)).toContain("web under way");
+  expect((await muster("rollout status web")).out).toContain("in progress, 0 of 1 replicas run it");
+  expect(plain((await muster("rollout history web")).out)).toContain("web in progress");
   await muster("apply -f - --wait", "{name: db, image: web}");
-  expect((await muster("rollout status db")).out).toContain("out, 1 of 1 replicas run it");
+  expect((await muster("rollout status db")).out).toContain("complete, 1 of 1 replicas run it");
 });
 
 const release = (name: string, more = ""): string =>
@@ -98,7 +98,7 @@ test("undo without --to after a secret change reports the restored secret versio
   for (const name of ["A", "B"]) await muster("apply -f - --wait", release(name));
   await muster("secret set pw --wait", "two");
   const { errors } = await muster("rollout undo web --wait");
-  expect(errors).toContain("goes back to secret pw version 1, although version 2 is the newest");
+  expect(errors).toContain("rolls back to secret pw version 1, although version 2 is the newest");
   expect(releaseAndPassword()).toEqual(["PW=one", "RELEASE=B"]);
   await muster("secret set default/pw --again --wait", "two");
   expect(releaseAndPassword()).toEqual(["PW=two", "RELEASE=B"]);

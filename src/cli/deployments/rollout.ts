@@ -119,7 +119,7 @@ function returnedValueNotes(view: DeploymentView | undefined): readonly string[]
   return (view?.spec.template.configs ?? []).flatMap(({ declined, ...copy }) =>
     declined === undefined
       ? []
-      : "rolls back to ${copyWords(copy)}, although version ${declined.version} is the newest; " +
+      : `rolls back to ${copyWords(copy)}, although version ${declined.version} is the newest; ` +
         `to use the newest value, set it again with muster ${kindOf(copy)} set ${view?.namespace}/${copy.name} --again`,
   );
 }

@@ -79,7 +79,7 @@ test("run has a flag for every field of a single container", async () => {
   const plan = await muster(["plan", "-f", "-"], { input: manifest });
   expect(plan).toEqual({
     code: 0,
-    out: "default/web: unchanged\n  what app means now is not known: there is no image app\nplan: 0 to create, 0 to change, 1 unchanged; nothing was done\n",
+    out: "default/web: unchanged\n  cannot check which image app points to: there is no image app\nplan: 0 to create, 0 to change, 1 unchanged; nothing was done\n",
     errors: "",
   });
 });
@@ -153,9 +153,9 @@ test("conflicting flags and unreadable files are rejected before the agent is co
     ["-v a:/x -v b:/x", "mounts[1]: has the target of mounts[0]"],
     ["-p 80 -p 80", "ports[1]: stands here a second time"],
     [`--file ${directory}/none:/etc/x`, "cannot read"],
-    [`--env-file ${directory}/app.conf`, "app.conf:1 is neither NAME=value nor the name of a variable"],
+    [`--env-file ${directory}/app.conf`, "app.conf:1 is neither NAME=value nor a variable name"],
     [`--file ${directory}:/etc/x`, "is a directory"],
-    [`--env-file ${directory}/binary`, "no text in UTF-8"],
+    [`--env-file ${directory}/binary`, "is not UTF-8 text"],
     ["-v ./here:/x", "no absolute path"],
     ["--env-file /dev/null --runtime process", "image: the runtime process takes none: write none"],
     ["--after app=ready", "--after app: a deployment cannot wait for itself"],

@@ -38,7 +38,7 @@ test("plan and apply report services that shared volumes tie to one machine, and
   );
   await Bun.write(file, `name: my_shop\nservices:\n${lines.join("")}volumes: { up_loads:, jobs:, data: }\n`);
   const words =
-    "my-web, worker and cron share the volumes up-loads and jobs: all 3 replicas run on one machine, and are down while it is";
+    "my-web, worker and cron share the volumes up-loads and jobs: all 3 replicas run on one machine, and fail together if it goes down";
   try {
     expect((await muster(`plan -f ${file}`)).out.match(/^ .*/gm)).toEqual([`  ${words}`]);
     expect((await muster(`apply -f ${file} --wait`)).errors).toContain(`note: my-shop/my-web: ${words}\n`);

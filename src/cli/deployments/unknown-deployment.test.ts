@@ -94,7 +94,7 @@ test.each([
 
 test("lists name the unknown deployment that may be missing from them", async () => {
   isSilent = true;
-  expect((await node.muster("secret ls")).out).toContain("app (not known: no leader responds)");
+  expect((await node.muster("secret ls")).out).toContain("app (unknown: no leader responds)");
   expect((await node.muster("runs")).errors).toContain("no leader of default/app responds");
 });
 
@@ -102,7 +102,7 @@ test("a new secret is reported as not delivered, and is delivered when the leade
   isSilent = true;
   const { code, out, errors } = await node.muster("secret set word --wait --timeout 1ms", "third");
   expect(out).toContain("default/app: its leader did not respond");
-  expect(errors).toContain("default/app has not taken version 3 yet");
+  expect(errors).toContain("default/app has not received version 3 yet");
   expect(code).not.toBe(0);
   isSilent = false;
   const since = node.world.node(1).clock.now();

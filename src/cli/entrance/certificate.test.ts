@@ -114,7 +114,7 @@ test("--renew resets the backoff after failed requests, but keeps the CA's retry
 test("the command stores the pair as a secret, changes nothing on an error, and removes it with --remove", async () => {
   const listed = async () => (await node.muster("store ls muster/entrance --json")).out;
   expect((await node.muster("entrance certificate *.Example.org", alone)).out).toContain(
-    "without its issuer",
+    "issuer's certificate is missing",
   );
   const given = await node.muster("entrance certificate *.example.org", clean);
   expect(given.out).toMatch(/^\*\.example\.org: your own certificate is stored\. [^\n]+\n$/);
@@ -129,7 +129,7 @@ test("the command stores the pair as a secret, changes nothing on an error, and 
     "uploaded certificate",
   );
   expect((await node.muster("entrance certificate example.net --renew")).errors).toContain(
-    "no ordered certificate",
+    "no automatic certificate",
   );
   expect(await listed()).toBe(before);
   expect((await node.muster("entrance certificate *.example.org --remove")).code).toBe(0);

@@ -104,7 +104,7 @@ test("plan, apply and run report that a claimed host name is not routed, until a
   await running(web("h/web", ["h.test"]));
   await store.update((owners) => new Map(owners).set("h.test", { namespace: "h", places: { "/": "h/web" } }));
   expect(await said("plan -f -", web("i/web", ["h.test"]))).toContain(
-    "h.test leads nowhere: the namespace h has claimed it first",
+    "h.test is not routed: the namespace h has claimed it first",
   );
   expect(await said("run web -n h --name second -p 80 --site h.test")).toContain(
     "h/web has claimed it first",
@@ -119,7 +119,9 @@ test("plan, apply and run report that a claimed host name is not routed, until a
   expect(await said("apply -f -", web("i/web", ["h.test"]))).toContain(
     "an operator can free it now: muster entrance release h.test",
   );
-  expect(await said("entrance release h.test other.test")).toContain("no namespace has the name other.test");
+  expect(await said("entrance release h.test other.test")).toContain(
+    "no namespace owns the host name other.test",
+  );
   expect(await said("entrance release H.test")).toBe("h.test: released from h\n");
-  expect(await said("apply -f -", web("i/web", ["h.test"]))).not.toContain("nowhere");
+  expect(await said("apply -f -", web("i/web", ["h.test"]))).not.toContain("not routed");
 });

@@ -201,7 +201,7 @@ test("plan names who has a port, and ps where it leads elsewhere", async () => {
   const manifest = "name: api\nnamespace: shop\nimage: nginx\nports: [8080:80]\n";
   const { out, code } = await node.muster("plan -f -", manifest);
   expect(code).toBe(1);
-  expect(out).toContain("  port 8080/tcp is shop/web's on every machine\n");
+  expect(out).toContain("  port 8080/tcp is used by shop/web on every machine\n");
   expect((await node.muster("plan -f -", manifest.replace("8080", "8081"))).out).not.toContain(
     "on every machine",
   );

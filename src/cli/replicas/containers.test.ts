@@ -424,7 +424,7 @@ describe("cp", () => {
       [["cp", "web:/a", "web:/b"], "both ends"],
       [["cp", "/tmp", "/var"], "neither end"],
       [["cp", "web:", "/tmp"], "names no path"],
-      [["cp", "we b:/x", "/tmp"], "names no deployment"],
+      [["cp", "we b:/x", "/tmp"], "is not a valid deployment name"],
     ] as const) {
       const { code, errors } = await muster(args);
       expect(code).toBe(2);

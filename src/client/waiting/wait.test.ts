@@ -287,7 +287,7 @@ test("what a program that failed wrote last is told with the failure", async () 
     muster("run job --name web --restart never --wait -- 4"),
   );
   expect(errors).toContain(
-    "default/web/0 wrote last:\n  no password: set PGPASSWORD\nmuster: default/web/0 has ended",
+    "last output of default/web/0:\n  no password: set PGPASSWORD\nmuster: default/web/0 has ended",
   );
   expect(asked.mock.lastCall?.[1]).toMatchObject({ replica: 0, tail: 5, follow: false });
 });
