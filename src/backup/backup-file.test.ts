@@ -23,7 +23,7 @@ const backup: Backup = {
 const file = writeBackup(backup, undefined, 0);
 const encrypted = writeBackup(backup, "correct horse", 0);
 
-/** What reading it is refused with. */
+/** Returns the error message with which reading the file fails. */
 function refusal(bytes: Uint8Array, passphrase?: string): string {
   try {
     readBackup(bytes, "f", passphrase);
@@ -33,7 +33,7 @@ function refusal(bytes: Uint8Array, passphrase?: string): string {
   return "none";
 }
 
-/** A backup with this content, and with a checksum that fits. */
+/** Returns a backup file with modified content and a valid checksum. */
 function withContent(change: (content: Record<string, unknown>) => unknown, version = 1): Uint8Array {
   const text = Buffer.from(file).toString();
   const content = JSON.stringify(change(JSON.parse(text.slice(text.indexOf("\n")))));
@@ -41,8 +41,8 @@ function withContent(change: (content: Record<string, unknown>) => unknown, vers
   return Buffer.from(`${JSON.stringify(header)}\n${content}`);
 }
 
-describe("the file of a backup", () => {
-  test("holds what was written, in the clear and encrypted", () => {
+describe("a backup file", () => {
+  test("round-trips its content, both unencrypted and encrypted", () => {
     expect(readBackup(file, "f", undefined)).toEqual(backup);
     expect(readBackup(encrypted, "f", "correct horse")).toEqual(backup);
     expect(Buffer.from(file).includes("PRIVATE KEY")).toBe(true);
@@ -50,7 +50,7 @@ describe("the file of a backup", () => {
       expect(Buffer.from(encrypted).includes(secret)).toBe(false);
   });
 
-  test("is refused when a part is missing or one bit is wrong", () => {
+  test("is rejected when it is truncated or one bit is flipped", () => {
     const end = file.indexOf(0x0a);
     for (const length of [end + 1, end + 2, file.length / 2, file.length - 1])
       expect(refusal(file.subarray(0, length))).toContain("damaged or not whole");
@@ -61,7 +61,7 @@ describe("the file of a backup", () => {
     }
   });
 
-  test("is told from other files, and from those of a newer format", () => {
+  test("is distinguished from other files and from a newer format", () => {
     const others = [
       "",
       "\n",
@@ -77,12 +77,12 @@ describe("the file of a backup", () => {
     );
   });
 
-  test("opens with its passphrase alone", () => {
+  test("can be decrypted only with its passphrase", () => {
     expect(refusal(encrypted)).toBe("f is encrypted");
     expect(refusal(encrypted, "correct horse ")).toBe("the passphrase does not open f");
   });
 
-  test("is refused when it holds what this version would lose", () => {
+  test("is rejected when it contains data that this version would lose", () => {
     expect(
       readBackup(
         withContent((content) => content),
@@ -99,7 +99,7 @@ describe("the file of a backup", () => {
     for (const bytes of wrong) expect(refusal(bytes)).toContain("does not know");
   });
 
-  test("is not written larger than it can be read", () => {
+  test("is not written if it would exceed the size limit for reading", () => {
     const large = singleContainer({ image: "app:1", env: { A: "x".repeat(backupBytesMax) } });
     const deployments = [{ epoch: 1, spec: { namespace: "n", name: "n", replicas: 1, template: large } }];
     expect(() => writeBackup({ ...backup, deployments }, undefined, 0)).toThrow("a backup holds 32 MiB");

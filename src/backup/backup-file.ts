@@ -1,6 +1,6 @@
 /**
- * The file of a backup (docs/guides/backup.md): a line of JSON that says what it is, then its content as JSON,
- * in the clear or encrypted with a passphrase.
+ * The backup file format (docs/guides/backup.md): a JSON header line, followed by the content as JSON, either
+ * unencrypted or encrypted with a passphrase.
  */
 import { runFields } from "../wire/job.ts";
 import { createCipheriv, createDecipheriv, randomBytes, scryptSync } from "node:crypto";
@@ -20,21 +20,21 @@ import { formatPath, type PathKey } from "../manifest/field-path.ts";
 import type { SavedStore } from "../model/store.ts";
 import { savedStoreSchema } from "../node/identity/saved-store.ts";
 
-/** What makes machines and invites of a fleet known to each other. */
+/** The keys and certificates with which a fleet's machines and invites authenticate each other. */
 export type FleetKeys = Pick<IdentityFiles, "rootPem" | "issuingKeyPem" | "datagramKey" | "chain">;
 
 export interface Backup {
   readonly fleet: FleetKeys;
-  /** Where its machines were: whoever restores it looks there for any that live. */
+  /** The members' addresses. A restore probes them to check that no member is still running. */
   readonly members: readonly BackupMember[];
   readonly deployments: readonly SavedDeployment[];
-  /** `NAMESPACE/NAME` of those whose declaration nobody could tell. */
+  /** `NAMESPACE/NAME` of the deployments whose spec no node could provide. */
   readonly missing: readonly string[];
-  /** Absent where nobody has ever had access: 0.1.0 can restore such a backup. */
+  /** Omitted if no user was ever granted access, so that version 0.1.0 can restore the backup. */
   readonly people?: AccessView;
-  /** Absent where no namespace has one, for the same reason. */
+  /** Omitted if no namespace has a quota, for the same reason. */
   readonly quotas?: readonly NamedQuota[];
-  /** Absent where there are none, likewise. */
+  /** Omitted if there are no stores, for the same reason. */
   readonly stores?: readonly SavedStore[];
 }
 
@@ -44,9 +44,9 @@ export interface BackupMember {
 }
 
 const format = "muster-backup";
-/** Counts up with every change that an earlier program would misread. */
+/** The format version. Increment it for every change that an older release would misread. */
 const version = 1;
-/** Far over what fleets declare, and little enough to be read at once. */
+/** Far larger than the specs of a real fleet, yet small enough to read into memory in one piece. */
 export const backupBytesMax = 32 * 1024 * 1024;
 const headerBytesMax = 4096;
 
@@ -82,12 +82,12 @@ const contentSchema = closedObject({
   stores: v.exactOptional(v.array(savedStoreSchema)),
 });
 
-/** Throws ProblemError when it is larger than what can be read again. */
+/** Serializes a backup. Throws ProblemError if the result exceeds `backupBytesMax`. */
 export function writeBackup(backup: Backup, passphrase: string | undefined, savedAtMs: number): Uint8Array {
   const { fleet, members, deployments, missing, people, quotas, stores } = backup;
   const datagramKey = Buffer.from(fleet.datagramKey).toString("hex");
   const { rootPem, issuingKeyPem, chain } = fleet;
-  // Where the keys have never changed, earlier releases can restore it, too.
+  // An empty key chain is omitted so that older releases can restore the backup too.
   const changes = chain === undefined || chain.changes.length === 0 ? {} : { chain };
   const keys = { rootPem, issuingKeyPem, datagramKey, ...changes };
   const content = Buffer.from(
@@ -106,7 +106,10 @@ export function writeBackup(backup: Backup, passphrase: string | undefined, save
   });
 }
 
-/** `name` is for people. Throws ProblemError when it is no backup, not whole, or not to be opened. */
+/**
+ * Parses a backup. `name` is used in error messages. Throws ProblemError if the file is not a backup, is
+ * damaged, or cannot be decrypted.
+ */
 export function readBackup(file: Uint8Array, name: string, passphrase: string | undefined): Backup {
   const end = file.subarray(0, headerBytesMax).indexOf(0x0a);
   const firstLine = jsonOf(file.subarray(0, Math.max(0, end)));
@@ -154,7 +157,10 @@ function jsonOf(bytes: Uint8Array): unknown {
   }
 }
 
-/** 32 MiB and about a third of a second for each guess; part of the format. */
+/**
+ * Each passphrase guess costs 32 MiB and about a third of a second. These parameters are part of the file
+ * format.
+ */
 const scryptCost = { N: 2 ** 15, r: 8, p: 3, maxmem: 64 * 1024 * 1024 };
 const tagBytes = 16;
 

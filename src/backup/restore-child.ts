@@ -1,7 +1,7 @@
 /**
- * `muster internal-restore`: makes a machine the first member of the fleet of a backup.
- * A child's work, as founding a fleet is: the file, its passphrase and the X.509 library would weigh on an agent for
- * good.
+ * `muster internal-restore`: makes this machine the first member of the fleet in a backup. Like bootstrapping
+ * a fleet, this runs in a child process, because the file, its passphrase and the X.509 library would
+ * otherwise stay in the agent's memory permanently.
  */
 import { closeSync, constants, fstatSync, openSync, readFileSync } from "node:fs";
 import * as v from "valibot";
@@ -15,7 +15,9 @@ import { restoredFiles } from "../node/identity/restored.ts";
 import { backupBytesMax, readBackup, type BackupMember, type FleetKeys } from "./backup-file.ts";
 
 const orderSchema = v.object({
-  /** Without one it is only looked at: whether it can be read, and whether its fleet is lost. */
+  /**
+   * If omitted, the child only checks that the backup is readable and that no member of its fleet is running.
+   */
   dataDirectory: v.exactOptional(v.string()),
   file: v.string(),
   passphrase: v.exactOptional(v.string()),
@@ -23,8 +25,8 @@ const orderSchema = v.object({
 export type RestoreOrder = Readonly<v.InferOutput<typeof orderSchema>>;
 
 /**
- * The order comes on standard input; nothing does when the agent has ended meanwhile.
- * A problem goes to standard output.
+ * Reads the request from standard input, which is empty if the agent has exited in the meantime. Writes any
+ * problem to standard output.
  */
 export async function restoreMain(dial: JoinDial): Promise<number> {
   const text = await Bun.stdin.text();
@@ -47,7 +49,7 @@ export async function restoreMain(dial: JoinDial): Promise<number> {
 function readAll(path: string): Uint8Array {
   let file: number;
   try {
-    // A named pipe would wait here for its writer.
+    // Without O_NONBLOCK, opening a named pipe would block until it has a writer.
     file = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
   } catch (error) {
     throw new ProblemError({
@@ -71,10 +73,13 @@ function readAll(path: string): Uint8Array {
   }
 }
 
-/** For a machine to answer; those that are lost take all of it. */
+/** Timeout for probing one machine. A lost machine uses up all of it. */
 const reachMs = 2_000;
 
-/** Two fleets with the same keys would meet, and the older declarations win. */
+/**
+ * Throws if a member of the fleet is still running. Two fleets with the same keys would merge, and the older
+ * specs would win.
+ */
 async function refuseLiving(
   file: string,
   fingerprint: string,
@@ -84,7 +89,8 @@ async function refuseLiving(
   const isMember = (address: string): Promise<boolean> =>
     dial(address, { fingerprint, request: new Uint8Array(), timeoutMs: reachMs }).then(
       () => true,
-      // Only who has proved to be of that fleet is asked, and says no to nothing.
+      // The empty request is sent only to a peer that has proved it belongs to this fleet, so a refusal means
+      // a live member.
       (error: unknown) => error instanceof Error && "code" in error && error.code === "refused",
     );
   const asked = members.flatMap(({ name, addresses }) => addresses.map((address) => ({ name, address })));
@@ -98,7 +104,10 @@ async function refuseLiving(
   });
 }
 
-/** A node of its own, certified as one that joins is: of two machines restored from one file, neither is the other. */
+/**
+ * Creates a new node identity, certified like that of a joining node, so two machines restored from one file
+ * are distinct nodes.
+ */
 async function newMember(fleet: FleetKeys): Promise<IdentityFiles> {
   const keyPem = createKeyPem();
   const certificatePem = await issueNodeCertificate({

@@ -1,9 +1,12 @@
-/** The fleet of a backup, in the place of a new one: a short-lived child brings its keys to the disk (restore-child.ts). */
+/**
+ * Restores a fleet from a backup instead of creating a new one. A short-lived child process writes its keys
+ * to disk (restore-child.ts).
+ */
 import { runProgram } from "../linux/run-program.ts";
 import { ProblemError, type Problem } from "../model/problem.ts";
 import type { RestoreOrder } from "./restore-child.ts";
 
-/** A passphrase and a large file take a slow machine a few seconds. */
+/** Timeout for the child. Decrypting a large file takes a few seconds on a slow machine. */
 const patienceMs = 60_000;
 
 export class RestoredFleet {
@@ -15,14 +18,17 @@ export class RestoredFleet {
     this.#source = source;
   }
 
-  /** Changes nothing. Rejects with ProblemError when the backup cannot be read, or when machines of its fleet live. */
+  /**
+   * Validates the backup without changing anything. Rejects with ProblemError if it cannot be read or if
+   * machines of its fleet are still running.
+   */
   check(): Promise<void> {
     return this.#carryOut(this.#source);
   }
 
   /**
-   * Resolves once the identity is in the directory and durable, and with it what is to be founded.
-   * Rejects with ProblemError.
+   * Resolves once the identity and the deployments to recreate are durably stored in the directory. Rejects
+   * with ProblemError.
    */
   save(dataDirectory: string): Promise<void> {
     return this.#carryOut({ ...this.#source, dataDirectory });
@@ -32,7 +38,8 @@ export class RestoredFleet {
     const { exitCode, stdout, stderr } = await runProgram([...this.#selfCommand, "internal-restore"], {
       input: JSON.stringify(order),
       timeoutMs: patienceMs,
-      // After a Ctrl-C the agent finishes its start and then ends in order, and needs the identity whole.
+      // After Ctrl-C the agent finishes starting and then shuts down cleanly, so the child must survive to
+      // write the complete identity.
       detached: true,
       env: {},
     });

@@ -1,16 +1,19 @@
-/** The stores of a fleet, for a backup. */
+/** Collects a fleet's stores for a backup. */
 import { ProblemError } from "../model/problem.ts";
 import { storeName, storeWords, type SavedStore } from "../model/store.ts";
 import type { StoreClient } from "../client/store-client.ts";
 
 export interface SavedStores {
   readonly stores: readonly SavedStore[];
-  /** As a member knew them last. */
+  /** Stores saved from a member's last known copy, which may be out of date. */
   readonly stale: readonly string[];
   readonly missing: readonly string[];
 }
 
-/** Throws ProblemError when a steward does not answer, unless that is expected. */
+/**
+ * Returns the contents of all stores. Throws ProblemError if a store's leader does not respond, unless
+ * `isPartial` is set.
+ */
 export async function savedStores(client: StoreClient, isPartial: boolean): Promise<SavedStores> {
   const told = { stores: new Array<SavedStore>(), stale: new Array<string>(), missing: new Array<string>() };
   for (const key of await client.list()) {

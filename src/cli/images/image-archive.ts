@@ -1,4 +1,4 @@
-/** `muster image load|save|push`: images in and out of the node other than by a pull. */
+/** `muster image load|save|push`: imports and exports a node's images. */
 import { closeSync, openSync, realpathSync, renameSync, rmSync, statSync, writeSync } from "node:fs";
 import { resolve } from "node:path";
 import type { ImageEvent } from "../../api/images.ts";
@@ -82,8 +82,8 @@ function registerPush(image: ImageCommand, context: CliContext): void {
 }
 
 /**
- * A whole file or none; the answer is its length. What was there stays until the new one is complete; a pipe or a
- * device is written to as it is.
+ * Writes the file atomically and returns its length. An existing file stays until the new one is complete. A
+ * pipe or device is written directly.
  */
 async function written(
   path: string,
@@ -92,7 +92,7 @@ async function written(
 ): Promise<number> {
   const known = statSync(path, { throwIfNoEntry: false });
   const isFile = known?.isFile() ?? true;
-  // A link stays one.
+  // Resolve a symlink so that the rename does not replace it.
   const real = known === undefined ? path : realpathSync(path);
   const target = isFile ? `${real}.${Bun.randomUUIDv7()}.part` : path;
   try {

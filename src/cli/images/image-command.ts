@@ -1,4 +1,4 @@
-/** The command that all image commands are below. */
+/** The parent command of all `muster image` subcommands. */
 import type { Program } from "../root.ts";
 
 export type ImageCommand = ReturnType<typeof createImageCommand>;

@@ -1,4 +1,4 @@
-/** `muster image pull`, and how far long work with images is. */
+/** `muster image pull`, and progress output for long image operations. */
 import type { ImageEvent } from "../../api/images.ts";
 import { defined } from "../../model/assert.ts";
 import type { Image, PullProgress } from "../../model/images/image.ts";
@@ -27,7 +27,7 @@ export function formatImage(image: Image): string {
   return `${image.reference}  ${shortDigest(image.digest)}  ${formatSize(image.sizeBytes)}\n`;
 }
 
-/** Reads to the end; on a terminal one line says how far it is. */
+/** Consumes all events and returns the resulting images. Shows a progress line on a terminal. */
 export async function imagesOf(
   events: AsyncIterable<ImageEvent>,
   what: string,

@@ -1,6 +1,6 @@
-/** How images are put into words. */
+/** Formatting of image sizes and digests. */
 
-/** Decimal units, as registries and disks count. */
+/** Formats a size in decimal units, as registries and disk vendors do. */
 export function formatSize(bytes: number): string {
   const units = ["B", "kB", "MB", "GB", "TB"];
   let value = bytes;

@@ -47,7 +47,7 @@ async function image(args: readonly string[], isTerminal = false): Promise<Ran> 
 }
 
 describe("muster image", () => {
-  test("pull asks for the newest, and says what came", async () => {
+  test("pull fetches the latest image and prints it", async () => {
     const pulling = spyOn(node.agent.images, "pull");
     const { code, out, errors } = await image(["pull", "web:1"]);
     expect({ code, errors }).toEqual({ code: 0, errors: "" });
@@ -56,7 +56,7 @@ describe("muster image", () => {
     expect(JSON.parse((await image(["pull", "web:1", "--json"])).out)).toMatchObject({ reference: "web:1" });
   });
 
-  test("on a terminal a line says how far it is, no wider than the terminal, and goes away", async () => {
+  test("on a terminal, the progress line fits the width and is cleared at the end", async () => {
     const { out, errors } = await image(["pull", "registry.example/team/web:1"], true);
     const lines = errors.split("\r").filter((line) => line !== "");
     expect(lines.length).toBeGreaterThan(1);
@@ -66,7 +66,7 @@ describe("muster image", () => {
     expect(out).toStartWith("registry.example/team/web:1");
   });
 
-  test("a failed pull is told once, as text and as JSON", async () => {
+  test("a failed pull is reported once, as text or as JSON", async () => {
     const { code, out, errors } = await image(["pull", "missing:1"]);
     expect({ code, out }).toEqual({ code: 1, out: "" });
     expect(errors).toBe(
@@ -75,7 +75,7 @@ describe("muster image", () => {
     expect(JSON.parse((await image(["pull", "missing:1", "--json"])).errors).problem.code).toBe("not-found");
   });
 
-  test("ls, inspect, rm and prune", async () => {
+  test("ls, inspect, rm and prune list, show and remove images", async () => {
     for (const reference of ["db:2", "old:3"]) await image(["pull", reference]);
     await runAgainst(node.socketPath, ["run", "web:1", "--wait"]);
     const table = (await image(["ls"])).out.split("\n");
@@ -95,7 +95,7 @@ describe("muster image", () => {
     expect((await image(["inspect", "gone:1"])).code).toBe(1);
   });
 
-  test("what cannot be understood is refused by the API, too", async () => {
+  test("the API also rejects malformed requests", async () => {
     const ask = (path: string, init: RequestInit) =>
       fetch(`http://muster${path}`, { unix: node.socketPath, ...init });
     const bad = { method: "POST", body: JSON.stringify({ reference: "a", pull: "sometimes" }) };
@@ -106,7 +106,7 @@ describe("muster image", () => {
   });
 });
 
-test("sizes", () => {
+test("formatSize uses decimal units", () => {
   expect([0, 999, 1000, 1234, 99_400, 99_960, 999_600, 3_210_000_000].map(formatSize)).toEqual([
     "0 B",
     "999 B",
@@ -120,7 +120,7 @@ test("sizes", () => {
 });
 
 describe("archives", () => {
-  test("load takes files by their whole path, and standard input as a file that goes away", async () => {
+  test("load passes an absolute path, and spools standard input to a temporary file", async () => {
     await image(["pull", "a:1"]);
     const path = join(node.directory, "some.tar");
     await image(["save", "a:1", "-o", path]);
@@ -133,7 +133,7 @@ describe("archives", () => {
     expect(existsSync(loading.mock.lastCall?.[0] ?? "/")).toBe(false);
   });
 
-  test("save writes the whole or nothing", async () => {
+  test("save writes the complete file or nothing", async () => {
     await image(["pull", "a:1"]);
     const { out } = await image(["save", "a:1"]);
     expect(out).toContain("a:1");
@@ -142,7 +142,7 @@ describe("archives", () => {
     expect((await image(["save", "a:1", "-o", path])).out).toBe(`${path}: ${out.length} B\n`);
     expect(readFileSync(path, "utf8")).toBe(out);
     const saving = spyOn(node.agent.images, "save").mockImplementation(async function* () {
-      // So much that the answer is on its way when it breaks off.
+      // Large enough that the response has started when the error occurs.
       yield Buffer.alloc(4_000_000);
       throw new Error("the disk is broken");
     });
@@ -157,7 +157,7 @@ describe("archives", () => {
     expect((await image(["save", "gone:1"])).errors).toContain("not on this node");
   });
 
-  test("save writes into what is no file as it is, and leaves it there", async () => {
+  test("save writes directly into a named pipe and leaves the pipe in place", async () => {
     await image(["pull", "a:1"]);
     const pipe = join(node.directory, "pipe");
     expect(Bun.spawnSync(["mkfifo", pipe]).exitCode).toBe(0);
@@ -167,14 +167,14 @@ describe("archives", () => {
     expect(existsSync(pipe)).toBe(true);
   });
 
-  test("push sends under the name it has, or another", async () => {
+  test("push uses the image's own name or the given destination", async () => {
     await image(["pull", "a:1"]);
     expect((await image(["push", "a:1"])).out).toStartWith("a:1  ");
     expect((await image(["push", "a:1", "b.example/a:2"])).out).toStartWith("b.example/a:2  ");
     expect((await image(["push", "gone:1"])).code).toBe(1);
   });
 
-  test("a path that is not absolute is refused by the API", async () => {
+  test("the API rejects a relative path", async () => {
     const init = { method: "POST", body: JSON.stringify({ path: "some.tar" }) };
     const { status } = await fetch("http://muster/v1/images/load", { unix: node.socketPath, ...init });
     expect(status).toBe(400);

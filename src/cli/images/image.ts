@@ -1,4 +1,4 @@
-/** `muster image ...`: the images of the node that answers. */
+/** `muster image ...`: manages the images of the node that serves the request. */
 import type { ImageDetails, PruneReport, StoredImage } from "../../model/images/image.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { registerImageArchives } from "./image-archive.ts";
@@ -54,7 +54,7 @@ function registerRemovals(image: ImageCommand, context: CliContext): void {
         images: reports.flatMap(({ images }) => images),
         bytes: reports.reduce((sum, { bytes }) => sum + bytes, 0),
       };
-      // What could be removed is told before the first that could not.
+      // Print the successful removals before reporting the first failure.
       if (reports.length > 0) await show(context, flags, together, formatReport);
       if (failures.length > 0) throw failures[0];
     });

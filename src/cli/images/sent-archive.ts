@@ -1,4 +1,4 @@
-/** The archives that `image load` reads itself: one from a pipe, and one for the agent of another machine. */
+/** Archives that `image load` reads in the CLI: from a pipe, or for upload to a remote agent. */
 import { accessSync, constants, statSync } from "node:fs";
 import { untilInterrupted } from "../../client/bounded-input.ts";
 import { packLocal } from "../replicas/local-archive.ts";
@@ -11,7 +11,7 @@ export function pipedArchive(console: Console): AsyncIterable<Uint8Array> {
   return untilInterrupted(console.input(), console.interrupted);
 }
 
-/** An OCI layout in a directory goes as a tar archive. */
+/** Returns the archive as a stream. An OCI layout directory is packed into a tar archive. */
 export function archiveAt(path: string): ReadableStream<Uint8Array> {
   try {
     accessSync(path, constants.R_OK);

@@ -1,4 +1,4 @@
-/** Commands that would destroy the files in an image's `VOLUME` without a mount. */
+/** Tests for commands that would destroy files in an image `VOLUME` that has no mount. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNode, MemoryRuntime } from "../../../test/memory-node.ts";
 import { pause } from "../../ports/clock.ts";
@@ -25,7 +25,7 @@ test.each([
   ["node drain n2 --move-data", "mounts: [config:/config]"],
   ["node drain n2", "replicas: 1"],
   ["secret set word --wait", "env: { WORD: { from: word } }"],
-])("`%s` is refused and names the path, unless it discards the files", async (command, fields) => {
+])("`%s` is refused and names the path, unless --discard-unnamed is given", async (command, fields) => {
   await start(fields);
   const promises = (): readonly string[] => node.world.running().map(({ promise }) => promise);
   const before = promises();
@@ -39,7 +39,7 @@ test.each([
 });
 
 test.each(["node drain n2", "secret set word"])(
-  "`%s` waits for a machine that needs over a second to look for the files",
+  "`%s` waits for a machine that takes over a second to scan for the files",
   async (command) => {
     await start("env: { WORD: { from: word } }");
     using _slow = spyOn(MemoryRuntime.prototype, "writtenVolumes").mockImplementation(async () => {
@@ -52,7 +52,7 @@ test.each(["node drain n2", "secret set word"])(
   },
 );
 
-/** Makes each search for files outlast the call that waits for it, while the machine stays alive. */
+/** Makes each file scan exceed the caller's timeout while the machine stays alive. */
 function silenceSearch(): Disposable {
   return spyOn(MemoryRuntime.prototype, "writtenVolumes").mockImplementation(async () => {
     await pause(node.world.clock, 8_000);
@@ -61,7 +61,7 @@ function silenceSearch(): Disposable {
 }
 
 test.each(["node drain n2", "secret set word"])(
-  "`%s` is refused and names a live machine that does not respond, unless it discards the files",
+  "`%s` is refused and names an unresponsive live machine, unless --discard-unnamed is given",
   async (command) => {
     await start("env: { WORD: { from: word } }");
     using _silence = silenceSearch();
@@ -84,7 +84,7 @@ test("a restart names a live machine that does not respond", async () => {
   expect(code).toBe(0);
 });
 
-test("a secret is set although the machine of its user has just died", async () => {
+test("a secret can be set when the machine of a replica that uses it has just died", async () => {
   await node.close();
   node = await createMemoryNode({ nodes: 3 });
   await node.muster("secret set word", "first");

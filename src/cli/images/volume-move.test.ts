@@ -5,7 +5,7 @@ import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { defined } from "../../model/assert.ts";
 
-test("ps names the move that a changed place asks for, and a drain names its flag, and both commands move the data", async () => {
+test("ps suggests a move after a placement change, drain suggests --move-data, and both commands move the data", async () => {
   const node = await createMemoryNode({ nodes: 3 });
   const { muster, directory, world } = node;
   const apply = async (place: string): Promise<void> => {
@@ -55,7 +55,7 @@ test("ps names the move that a changed place asks for, and a drain names its fla
   }
 });
 
-test("a person moves, sees and gives up only the data of their namespaces, and an editor none of what reaches the machine", async () => {
+test("users can move, list and remove data only in their namespaces, and editors cannot move data of deployments with host access", async () => {
   const node = await createMemoryNode({ nodes: 2 });
   const editor = personAt(node, { name: "ann", role: "editor", namespaces: ["shop"] });
   try {
@@ -98,7 +98,7 @@ test("a person moves, sees and gives up only the data of their namespaces, and a
   }
 });
 
-test("a drain moves all that can move, names the rest, and leaves a shared volume alone whose home is elsewhere", async () => {
+test("a drain moves all movable data, names the rest, and skips a shared volume whose data is on another node", async () => {
   const node = await createMemoryNode({ nodes: 3 });
   const { muster, directory, world } = node;
   const apply = async (name: string, mount: string, place: string): Promise<void> => {

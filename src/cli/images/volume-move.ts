@@ -1,4 +1,4 @@
-/** `muster volume move`, and the moves of a drain. */
+/** `muster volume move`, and the data moves of a node drain. */
 import { joined } from "../../format/counting.ts";
 import { formatElapsed, passWords } from "../../format/duration.ts";
 import type { MoveRequest, MoveView } from "../../model/move.ts";
@@ -108,7 +108,10 @@ async function deploymentUnlessShared(
 
 type Home = NonNullable<DeploymentView["homes"]>[number];
 
-/** Without any home the agent is asked all the same, and says why nothing can move. */
+/**
+ * Selects the replicas whose data should move. If no node has data, the request is still sent so that the
+ * agent can explain why.
+ */
 function chosen(
   view: DeploymentView,
   replica: number | undefined,
@@ -130,7 +133,7 @@ function chosen(
   return homes.filter((home) => to === undefined || !isAt(home, to));
 }
 
-/** One move after the other, each told on standard error as it goes. */
+/** Runs moves one at a time and reports their progress on standard error. */
 export class Mover {
   readonly moved: Moved[] = [];
   readonly #client: MusterClient;
@@ -144,8 +147,8 @@ export class Mover {
   }
 
   /**
-   * All data that counts on a machine. The own volumes of deleted deployments stay.
-   * Data that cannot move holds up no other: the command fails at the end, and names all of it.
+   * Moves all current data off a machine, except the private volumes of deleted deployments. A move that
+   * fails does not block the others: the command fails at the end and lists all data that stayed.
    */
   async moveAllOf({ node, name: nodeName }: { readonly node: string; readonly name: string }): Promise<void> {
     const stayed: { readonly message: string }[] = [];
@@ -154,7 +157,7 @@ export class Mover {
       work.catch((error: unknown) => {
         if (error instanceof Stayed || (error instanceof ProblemError && isOfOneMove(error.problem)))
           stayed.push(error.problem);
-        // It has been deleted meanwhile, or this machine's copy was given up.
+        // Ignore not-found: the deployment was deleted in the meantime, or this machine's copy was abandoned.
         else if (!(error instanceof ProblemError) || error.problem.code !== "not-found") throw error;
       });
     const listed = await readAll(() => this.#client.deployments(undefined));
@@ -185,7 +188,10 @@ export class Mover {
     });
   }
 
-  /** Where a later move fails, the earlier ones stay done, and are told before the failure. */
+  /**
+   * Awaits `work`. If it fails, prints the moves that completed earlier before rethrowing; they are not
+   * rolled back.
+   */
   async telling(work: Promise<void>): Promise<void> {
     try {
       await work;
@@ -250,7 +256,7 @@ export class Mover {
   }
 }
 
-/** It says nothing about the next move. */
+/** Returns whether the problem affects only one move, so that the next may still succeed. */
 function isOfOneMove({ code }: Problem): boolean {
   return code === "unplaceable" || code === "conflict" || code === "no-steward";
 }
@@ -264,7 +270,7 @@ function beginningWords(view: MoveView): string {
   return `copying ${cargoWords(view)}${size} from ${view.fromName} to ${view.toName}`;
 }
 
-/** Each is said once. */
+/** Returns the status messages for the move's current state. The caller prints each only once. */
 function newsOf(view: MoveView): readonly string[] {
   const { deployments, stage, passMs, reason } = view;
   const who = joined(deployments.map(({ name }) => name));

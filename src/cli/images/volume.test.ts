@@ -4,7 +4,7 @@ import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { runAgainst } from "../testing/cli-harness.ts";
 
-test("volumes are listed with whose they are, and removed one by one", async () => {
+test("volumes are listed with their owner and removed individually", async () => {
   const node = await createMemoryNode();
   const { muster } = node;
   try {
@@ -35,7 +35,7 @@ test("volumes are listed with whose they are, and removed one by one", async () 
   }
 });
 
-test("the last use of a volume is the end of its last replica", async () => {
+test("a volume's last use is when its last replica stopped", async () => {
   const node = await createMemoryNode();
   const { muster, world } = node;
   try {
@@ -51,7 +51,7 @@ test("the last use of a volume is the end of its last replica", async () => {
   }
 });
 
-test("volume forget announces the empty volume, and asks only on a terminal without --yes", async () => {
+test("volume forget warns about the empty volume, and prompts only on a terminal without --yes", async () => {
   const node = await createMemoryNode({ nodes: 3 });
   const { muster, world } = node;
   const terminal = { size: () => ({ columns: 80, rows: 24 }), raw: () => () => {}, onResize: () => () => {} };
@@ -80,7 +80,7 @@ test("volume forget announces the empty volume, and asks only on a terminal with
   }
 });
 
-test("the commands that a refused volume forget advises remove the own and the shared volume", async () => {
+test("the commands suggested by a refused volume forget remove both the private and the shared volume", async () => {
   const node = await createMemoryNode();
   const { muster } = node;
   try {
@@ -100,7 +100,7 @@ test("the commands that a refused volume forget advises remove the own and the s
   }
 });
 
-test("a volume that a deployment has had alone is found again once it is shared, also by others", async () => {
+test("a private volume keeps its data when it becomes shared, and other deployments can mount it", async () => {
   const node = await createMemoryNode();
   const { muster, directory } = node;
   const manifest = async (name: string, more: string): Promise<string> => {
@@ -127,7 +127,7 @@ test("a volume that a deployment has had alone is found again once it is shared,
   }
 });
 
-test("a service finds the data that it had alone, also when another one that mounts it is named first", async () => {
+test("a service keeps its private data when the volume becomes shared, even if another service that mounts it is listed first", async () => {
   const node = await createMemoryNode({ nodes: 3 });
   const { muster, directory } = node;
   try {

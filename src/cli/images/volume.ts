@@ -1,4 +1,4 @@
-/** `muster volume ...`: what deployments keep on nodes. */
+/** `muster volume ...`: manages the data that deployments store on nodes. */
 import type { VolumeKey } from "../../api/volumes.ts";
 import type { OldCopyView } from "../../model/move.ts";
 import { deploymentName } from "../../model/spec.ts";
@@ -40,7 +40,7 @@ export function registerVolume(program: Program, context: CliContext): void {
       const old = nodes.flatMap(({ oldCopies = [], nodeName }) =>
         oldCopies.filter(isListed).map((each) => ({ ...each, node: nodeName })),
       );
-      // A script that looks for a volume's machine must not find an old copy.
+      // JSON output omits old copies, so that a script looking for a volume's machine does not find one.
       if (options.old === true) await show(context, flags, old, formatVolumes);
       else await show(context, flags, volumes, () => formatVolumes([...volumes, ...old]));
       if (unreachable.length > 0)
@@ -94,7 +94,7 @@ export function registerVolume(program: Program, context: CliContext): void {
           () => removed.push([key.namespace, ...(key.name === undefined ? [] : [key.name]), name].join("/")),
           (error: unknown) => failures.push(error),
         );
-      // What could be removed is told before the first that could not.
+      // Print the successful removals before reporting the first failure.
       if (removed.length > 0)
         await show(context, flags, { removed }, () =>
           removed.map((name) => `${name}: ${isOld ? "old copy " : ""}removed\n`).join(""),

@@ -1,4 +1,4 @@
-/** The side of `muster lock` towards the guard of its command. */
+/** Starts the guard process for `muster lock`, and passes it signals and lease renewals. */
 import { constants } from "node:os";
 import { Descendants, isInForeground } from "../../linux/descendants.ts";
 import { dieBy } from "../../linux/inheritance.ts";
@@ -12,13 +12,13 @@ export class GuardedCommand {
   #sawControlC = false;
   #guard: Bun.Subprocess | undefined;
 
-  /** `until` is by `sinceBootMs`. */
+  /** Extends the lease. `until` is on the `sinceBootMs` clock. */
   leased(until: number): void {
     this.#until = until;
     this.#order({ until });
   }
 
-  /** Resolves with the command's exit code when none of its processes is left. */
+  /** Runs the command, and resolves with its exit code once all of its processes have exited. */
   async run(words: readonly string[], held: HeldLock, context: CliContext): Promise<number> {
     const { env, console, inherited = { ignored: [], fds: [] } } = context;
     const isIgnored = (signal: NodeJS.Signals): boolean =>
@@ -26,7 +26,7 @@ export class GuardedCommand {
     const descendants = new Descendants();
     const pass = (signal: NodeJS.Signals): void => {
       if (isIgnored(signal)) return;
-      // The terminal has sent these to the command already.
+      // In the foreground, the terminal has already sent SIGINT and SIGQUIT to the command.
       if (!((signal === "SIGINT" || signal === "SIGQUIT") && isInForeground())) this.#order({ signal });
       else if (signal === "SIGINT") this.#sawControlC = true;
     };
@@ -46,19 +46,23 @@ export class GuardedCommand {
     for (const signal of others) process.on(signal, pass);
     held.signal.addEventListener("abort", () => this.#order("end"));
     let code = await guard.exited;
-    // The guard ignores such a signal before it starts the command, so the command has not run yet.
+    // The guard ignores these signals before it starts the command. If one killed the guard, the command has
+    // not run yet, so a retry is safe.
     while (typeof guard.signalCode === "string" && isIgnored(guard.signalCode) && !held.signal.aborted) {
       guard = startGuard();
       code = await guard.exited;
     }
-    // A guard that was killed leaves the command to this process.
+    // If the guard was killed, this process must kill the command.
     if (guard.signalCode !== null) while (descendants.signal("SIGKILL", guard.pid) > 0) await Bun.sleep(20);
     for (const signal of others) process.off(signal, pass);
     undivert?.();
     return code;
   }
 
-  /** If Ctrl-C has ended the command, ends this process by SIGINT too: only then does a shell stop its script. */
+  /**
+   * If Ctrl-C stopped the command, kills this process with SIGINT too. A shell aborts its script only in that
+   * case.
+   */
   endIfInterrupted(code: number): void {
     if (this.#sawControlC && code === 128 + constants.signals.SIGINT) dieBy("SIGINT");
   }
@@ -67,7 +71,7 @@ export class GuardedCommand {
     try {
       this.#guard?.send(order);
     } catch {
-      // The guard has ended, and `run` is about to see that.
+      // The guard has exited, and `run` will notice that next.
     }
   }
 }

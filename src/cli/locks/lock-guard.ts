@@ -1,6 +1,7 @@
 /**
- * The parent of a command under a lock. It is a process of its own, so that the command ends in time also when
- * `muster lock` is killed, stopped or hangs. It ends when nothing is left of the command.
+ * The guard: the parent process of a command that runs under a lock. It is a separate process so that the
+ * command is stopped in time even if `muster lock` is killed, suspended or hangs. It exits once all of the
+ * command's processes have exited.
  */
 import { writeFileSync } from "node:fs";
 import { constants } from "node:os";
@@ -10,24 +11,30 @@ import { SystemCallError } from "../../linux/libc.ts";
 import { sinceBootMs } from "../../linux/since-boot.ts";
 import { lockGraceMs } from "../../client/locks/with-lock.ts";
 
-/** `until`: the end of the lease by `sinceBootMs`. `end`: the lock is lost. */
+/**
+ * A message to the guard. `until` is the lease expiry on the `sinceBootMs` clock, and `end` means that the
+ * lock is lost.
+ */
 export type GuardOrder = { readonly until: number } | { readonly signal: NodeJS.Signals } | "end";
 
 export const passedSignals = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2"] as const;
-/** EX_TEMPFAIL of sysexits.h. */
+/** EX_TEMPFAIL from sysexits.h. */
 export const lostExitCode = 75;
 const lookMs = 100;
-/** SIGKILL goes out so long before the lease ends. */
+/** Time between SIGKILL and the lease expiry. */
 const marginMs = 300;
 /** Once the exit code is known, the command is reaped like any other descendant. */
 const noProcess = 0;
 
-/** `words`: the end of the first lease, the caller's `Inheritance` as JSON, and the command. */
+/**
+ * Runs the guard. The arguments are the first lease expiry, the caller's `Inheritance` as JSON, and the
+ * command.
+ */
 export async function lockGuardMain([first = "", json = "", ...command]: readonly string[]): Promise<number> {
-  // Who ends `muster` by its name does not mean this one.
+  // Rename the process so that killing `muster` by name does not kill the guard.
   writeFileSync("/proc/self/comm", "lock-guard");
   const { ignored, fds } = JSON.parse(json) as Inheritance;
-  // The command gets those of a terminal by itself, and the others by an order.
+  // The command receives terminal signals directly, and all others through a `GuardOrder`.
   for (const signal of [...passedSignals, "SIGTSTP", "SIGTTIN", "SIGTTOU"] as const)
     if (!ignored.includes(constants.signals[signal])) process.on(signal, () => {});
   ignoreSignals(ignored);
@@ -49,7 +56,7 @@ export async function lockGuardMain([first = "", json = "", ...command]: readonl
   for (let looks = 1; child.poll() === undefined && !isDue(); looks++) {
     wake = Promise.withResolvers();
     await Promise.race([wake.promise, Bun.sleep(lookMs)]);
-    // Orphans that have ended are reaped.
+    // Reap orphans that have exited.
     if (looks % 50 === 0) descendants.signal(0, child.pid);
   }
   const code = child.poll() ?? lostExitCode;
@@ -59,7 +66,7 @@ export async function lockGuardMain([first = "", json = "", ...command]: readonl
   return code;
 }
 
-/** Or the code that a shell ends with when it cannot. */
+/** Starts the command. If that fails, returns the exit code that a shell would use. */
 function start(command: readonly string[], fds: readonly number[]): InheritingChild | number {
   try {
     return new InheritingChild(command, process.env, fds);

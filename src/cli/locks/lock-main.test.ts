@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { createRoot } from "../root.ts";
 import { isLockCommand } from "./lock-main.ts";
 
-test("lock is recognized behind each global option, and not as a value or an argument", () => {
+test("lock is recognized after any global option, but not as an option value or argument", () => {
   for (const { long = "", required } of createRoot({}).options.filter(
     ({ long: flag }) => flag !== "--version",
   ))

@@ -1,9 +1,15 @@
-/** The start of a `muster lock` process, which passes its PATH, open files and ignored signals on to its command, as flock(1) does. */
+/**
+ * Entry point of `muster lock`. Like flock(1), it passes its PATH, open files and ignored signals on to the
+ * command.
+ */
 import { ignoreSignals, readInheritance } from "../../linux/inheritance.ts";
 import { runCli } from "../run-cli.ts";
 import { processConsole } from "../terminal/process-console.ts";
 
-/** Returns whether `lock` is the first word after the global options. All of these take a value, except `--json`. */
+/**
+ * Returns whether `lock` is the first argument after the global options. Every global option except `--json`
+ * takes a value.
+ */
 export function isLockCommand([word = "", ...rest]: readonly string[]): boolean {
   if (!word.startsWith("-")) return word === "lock";
   const takesNext = word !== "--json" && /^(--[^=]+|-.)$/.test(word);

@@ -13,7 +13,7 @@ import { flag } from "../terminal/flags.ts";
 import { GuardedCommand } from "./guarded-command.ts";
 import { lostExitCode } from "./lock-guard.ts";
 
-/** Has the locks that people name without a store. */
+/** The default store for locks that users name without a store. */
 const commonStore = "locks";
 
 export function registerLock(program: Program, context: CliContext): void {
@@ -80,7 +80,10 @@ export function registerLock(program: Program, context: CliContext): void {
     });
 }
 
-/** A bare name is a lock of the caller's own store; a person has none. */
+/**
+ * Parses a lock name. A bare name refers to the calling deployment's own store, or to `commonStore` if the
+ * caller is a user.
+ */
 async function lockTarget(text: string, given: string, client: MusterClient) {
   const [lock = "", store, namespace = given, ...more] = text.split("/").toReversed();
   const areNames = [store ?? commonStore, namespace].every((name) => namePattern.test(name));

@@ -11,7 +11,7 @@ afterEach(() => node.close());
 
 const said = async (words: string): Promise<string> => (await node.muster(`access ${words}`)).out;
 
-test("each answer says what holds now, and what held before", async () => {
+test("each response shows the new access and the previous access", async () => {
   expect(await said("ls")).toBe("only root has access\n");
   expect(await said("add ann --role viewer")).toBe("ann is viewer of all namespaces\n");
   expect(await said("add ann --role editor -n shop --namespace=blog -nshop")).toBe(
@@ -26,7 +26,7 @@ test("each answer says what holds now, and what held before", async () => {
   expect(JSON.parse(await said("ls --json"))).toMatchObject([{ name: "bob", namespaces: ["default"] }]);
 });
 
-test("the environment's namespace neither makes a grant nor is passed over", async () => {
+test("MUSTER_NAMESPACE is neither used for a grant nor silently ignored", async () => {
   const env = { MUSTER_NAMESPACE: "blog" };
   const add = (words: string) =>
     runAgainst(node.socketPath, `access add ann --role ${words}`.split(" "), "", { env });
@@ -41,7 +41,7 @@ test("the environment's namespace neither makes a grant nor is passed over", asy
 
 const tooMany = Array.from({ length: grantNamespacesMax + 1 }, (_, at) => `-n team-${at}`).join(" ");
 
-test("what is refused says why, and changes nothing", async () => {
+test("a rejected request gives the reason and changes nothing", async () => {
   await said("add ann --role viewer -n shop");
   const before = node.agent.access.current();
   const refusals = {
@@ -68,7 +68,7 @@ test("what is refused says why, and changes nothing", async () => {
   expect(none.ok).toBe(false);
 });
 
-test("a full record takes no further person, and still changes and takes back", async () => {
+test("a full access list accepts no new user, but grants can still be changed and revoked", async () => {
   const names = Array.from({ length: accessNamesMax }, (_, at) => `p${at}`);
   await node.agent.access.restore({
     access: names.slice(0, peopleMax).map((name) => ({ name, role: "viewer", sinceMs: 0, by: "root" })),

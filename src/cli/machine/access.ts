@@ -1,4 +1,6 @@
-/** `muster access ...`: what people with an account on the machines may do, and the holders of tokens. */
+/**
+ * `muster access ...`: manages the permissions of users with an account on the machines, and of API tokens.
+ */
 import { isSameRight, rightWords, type AccessChange, type Grant } from "../../model/rights/access.ts";
 import { hasNamespace, roles, type Role } from "../../model/rights/caller.ts";
 import { isExpired, tokenTtlMsMax, tokenTtlMsMin, type KeptToken } from "../../model/rights/token.ts";
@@ -12,7 +14,8 @@ import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 
 export function registerAccess(program: Program, context: CliContext): void {
-  // The flag is the program's, which keeps only its last value and falls back on a default: here every typed one counts, and no other.
+  // The global -n option keeps only its last value and has a default. These commands need every value that
+  // was typed, and no default.
   const typed: string[] = [];
   program.on("option:namespace", () => void typed.push(program.opts().namespace));
   const access = program.command("access").helpCommand(false);
@@ -37,7 +40,7 @@ export function registerAccess(program: Program, context: CliContext): void {
         ...(token && { token }),
         ...(expires === undefined ? {} : { ttlMs: expires }),
       });
-      // Standard output has the token alone, for a pipe.
+      // Standard output contains only the token, so that it can be piped.
       await show(context, flags, change, () => (token ? `${change.token}\n` : changeWords(change)));
       if (token && flags.json !== true) await context.console.complain(changeWords(change));
       await noteUnreached(context, change);
@@ -75,7 +78,9 @@ function parseRole(text: string): Outcome<Role, string> {
   return role === undefined ? refused(`is not one of ${roles.join(", ")}`) : ok(role);
 }
 
-/** Whoever has set the variable expects commands to stay within that namespace. */
+/**
+ * Throws if MUSTER_NAMESPACE is set, because the user then expects commands to stay within that namespace.
+ */
 function refuseInherited({ env }: CliContext): void {
   const inherited = env["MUSTER_NAMESPACE"] ?? "";
   if (inherited === "") return;

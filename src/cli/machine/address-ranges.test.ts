@@ -8,11 +8,11 @@ test.each([
   ["172.20.0.0/24", "a /23 is the least"],
   ["172.32.0.0/16", "none of the private ranges"],
   ["10.223.0.0/20", "lies in 10.223.0.0/16"],
-])("%s is no range for replicas: %s", (text, reason) => {
+])("%s is rejected as a replica range: %s", (text, reason) => {
   expect(parseReplicaRange(text)).toEqual({ ok: false, error: expect.stringContaining(reason) });
 });
 
-test("services may have a part of the replicas' range, and not all of it", () => {
+test("the service range may cover part of the replica range, but not all of it", () => {
   expect(parseReplicaRange("100.64.0.0/10").ok).toBe(true);
   expect(clashOfRanges("172.20.0.0/14", "172.20.0.0/16")).toBeUndefined();
   expect(clashOfRanges("172.20.0.0/16", "172.20.0.0/16")).toContain("leaves nothing");

@@ -1,9 +1,12 @@
-/** The ranges of IPv4 addresses that an agent is told to take for replicas and services. */
+/** Validation of the IPv4 address ranges configured for replicas and services. */
 import { contains, formatIpv4Range, overlaps, parseIpv4Range } from "../../model/network/ipv4-range.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { blockSize, reservedRanges } from "../../node/network/blocks.ts";
 
-/** Those of RFC 1918, and the ones for carriers (RFC 6598) and for benchmarks (RFC 2544): nobody has them on the internet. */
+/**
+ * The ranges of RFC 1918, carrier-grade NAT (RFC 6598) and benchmarking (RFC 2544). None of them is routed on
+ * the internet.
+ */
 const privateRanges = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "198.18.0.0/15"];
 
 export function parseReplicaRange(text: string): Outcome<string, string> {
@@ -26,11 +29,11 @@ export function parseServiceRange(text: string): Outcome<string, string> {
   return isPrivate ? ok(text) : refused(`lies in none of the private ranges ${privateRanges.join(", ")}`);
 }
 
-/** Why the two cannot stand beside each other; undefined when they can. */
+/** Returns why the two ranges conflict, or undefined if they do not. */
 export function clashOfRanges(replicaRange: string, serviceRange: string): string | undefined {
   const [replicas, services] = [parseIpv4Range(replicaRange), parseIpv4Range(serviceRange)];
   if (replicas === undefined || services === undefined) return undefined;
-  // Blocks keep out of a smaller one.
+  // A smaller service range is fine, because replica address blocks are allocated around it.
   if (!overlaps(replicas, services) || services.size < replicas.size) return undefined;
   return `serviceRange (${serviceRange}) leaves nothing of replicaRange (${replicaRange})`;
 }

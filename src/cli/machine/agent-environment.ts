@@ -1,7 +1,9 @@
 /**
- * What an agent that is started to stay finds in its environment, the only place where its allocator looks, once.
+ * Environment of a long-running agent. The allocator reads its settings only from the environment, once at
+ * startup.
  *
- * Milliseconds between two searches for freed pages inside pages in use: as it comes, a thread searches each time
- * that an idle agent wakes. In a fleet of three that took 0.08 of the 0.32 % of a core which an agent used at rest.
+ * The value is the interval in milliseconds between scans for freed pages inside pages in use. By default, a
+ * thread scans whenever an idle agent wakes up. In a fleet of three, that cost 0.08 of the 0.32 % of a core
+ * that an idle agent used.
  */
 export const agentEnvironment = { MIMALLOC_PURGE_HOLES_MIN_INTERVAL: "30000" };
