@@ -20,7 +20,7 @@ beforeAll(async () => {
 });
 beforeEach(async () => {
   node = await createMemoryNode();
-  // An agent in memory has no keys on a disk: it passes for the one whose they are.
+  // An in-memory agent has no keys on disk, so it reports the id of the identity in the test directory.
   spyOn(node.agent.fleet, "status").mockReturnValue({ ...node.agent.fleet.status(), id: identity.id });
 });
 afterEach(async () => {
@@ -32,7 +32,7 @@ afterAll(() => rmSync(directory, { recursive: true }));
 const backup = (words: string) =>
   node.muster(`--socket ${node.socketPath} --data-dir ${data} backup ${words}`);
 
-test("the file has the keys of the disk and what is declared in all namespaces", async () => {
+test("the backup contains the keys from disk and the specs of all namespaces", async () => {
   await node.muster("run web --replicas 2");
   await node.muster("run web -n shop --name api");
   const ran = await backup(`${file} --json`);
@@ -48,7 +48,7 @@ test("the file has the keys of the disk and what is declared in all namespaces",
   ]);
 });
 
-test("stores come back from the file, and secret values are sealed in it", async () => {
+test("stores can be restored from the backup, and secret values are encrypted in it", async () => {
   await node.muster("store set shop/web colour blue");
   await node.muster("store set shop/web pass --secret --file -", "hunter2");
   expect((await backup(file)).out).toContain("with 1 store");
@@ -65,7 +65,7 @@ test("stores come back from the file, and secret values are sealed in it", async
   );
 });
 
-test("binary secrets and a quota's wildcards come back from the file", async () => {
+test("binary secrets and a quota's wildcards survive a backup and restore", async () => {
   const bytes = Buffer.from([0xfe, 0xed, 0, 1]);
   const keystore = (): string => {
     writeFileSync(join(node.directory, "keystore"), bytes);
@@ -88,7 +88,7 @@ test("binary secrets and a quota's wildcards come back from the file", async () 
   expect((await node.muster(`secret set store ${keystore()}`)).out).toContain("unchanged");
 });
 
-test("the file has who has access and who had, and no such field where nobody ever had", async () => {
+test("the backup lists current and revoked users, and omits the field if there never were any", async () => {
   await backup(file);
   expect(readFileSync(file, "utf8")).not.toContain('"people"');
   for (const words of ["add ann --role editor -n shop", "add bob --role viewer", "rm bob"])
@@ -100,7 +100,7 @@ test("the file has who has access and who had, and no such field where nobody ev
   });
 });
 
-test("the file has the quotas, and no such field where there is none", async () => {
+test("the backup contains the quotas, and omits the field if there are none", async () => {
   await backup(file);
   expect(readFileSync(file, "utf8")).not.toContain('"quotas"');
   await node.muster("namespace quota shop --cpu 4");
@@ -110,7 +110,7 @@ test("the file has the quotas, and no such field where there is none", async () 
   ]);
 });
 
-test("another file gives way only when that is asked for", async () => {
+test("an existing file is replaced only with --force", async () => {
   writeFileSync(file, "precious");
   expect(await backup(file)).toMatchObject({ code: 1, errors: expect.stringContaining("exists already") });
   expect(readFileSync(file, "utf8")).toBe("precious");
@@ -123,7 +123,7 @@ test("another file gives way only when that is asked for", async () => {
   });
 });
 
-test("the keys of another agent's disk are not taken for those of the fleet", async () => {
+test("backup refuses a data directory that holds another agent's keys", async () => {
   spyOn(node.agent.fleet, "status").mockReturnValue({ ...node.agent.fleet.status(), id: "0".repeat(32) });
   const { code, errors } = await backup(file);
   expect([code, errors]).toEqual([1, expect.stringContaining("does not hold the keys of the agent")]);

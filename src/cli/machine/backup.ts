@@ -29,7 +29,10 @@ import type { SavedStore } from "../../model/store.ts";
 import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
 import { savedStores } from "../../backup/saved-stores.ts";
 
-/** An election takes a second or two; who does not answer after this needs somebody to look. */
+/**
+ * How long to wait for a deployment's leader. An election takes a second or two, so a longer delay needs an
+ * operator's attention.
+ */
 const patienceMs = 5_000;
 const pauseMs = 200;
 
@@ -37,12 +40,12 @@ export interface BackupAnswer {
   readonly path: string;
   readonly bytes: number;
   readonly deployments: number;
-  /** Absent where there are none. */
+  /** Omitted if there are no stores. */
   readonly stores?: number;
-  /** How many have access; absent where nobody has ever had any. */
+  /** The number of users with access. Omitted if no user was ever granted access. */
   readonly people?: number;
   readonly encrypted: boolean;
-  /** Declared as a member knew them last. */
+  /** Deployments and stores saved from a member's last known copy. */
   readonly stale: readonly string[];
   readonly missing: readonly string[];
 }
@@ -123,7 +126,7 @@ function answerWords({
   return `${lines.join("\n")}\n`;
 }
 
-/** From the disk of the agent that answers: keys travel by no API. */
+/** Reads the keys from the local agent's data directory. The API never transmits keys. */
 async function keysOf(client: MusterClient, dataDirectory: string): Promise<FleetKeys> {
   const { id } = await client.status();
   const identity = await loadIdentity(dataDirectory).catch((cause: unknown) => {
@@ -142,9 +145,12 @@ async function keysOf(client: MusterClient, dataDirectory: string): Promise<Flee
   });
 }
 
-/** Out of a backup that the machine's own `muster` takes. The passphrase and the file stay on this computer. */
+/**
+ * Extracts the keys from a backup that `muster` takes on the remote machine. The passphrase and the output
+ * file stay on this computer.
+ */
 async function farKeysOf(remote: Remote): Promise<FleetKeys> {
-  // The keys are to be those of the agent that tells the rest.
+  // Connect first, so that the keys come from the same agent as the rest of the backup.
   const { host } = await remote.client.way();
   return remote.ask({
     words: ["backup", "-", "--partial"],
@@ -172,7 +178,10 @@ async function withStores(client: MusterClient, isPartial: boolean): Promise<Tol
   };
 }
 
-/** Throws ProblemError when a steward does not answer, unless that is expected. */
+/**
+ * Collects the specs and quotas. Throws ProblemError if a deployment's leader does not respond, unless
+ * `isPartial` is set.
+ */
 async function declarations(client: MusterClient, isPartial: boolean): Promise<Told> {
   const views = (await client.deployments(undefined)).filter(isWanted);
   const giveUpAt = performance.now() + patienceMs;
@@ -199,7 +208,7 @@ async function declarations(client: MusterClient, isPartial: boolean): Promise<T
   };
 }
 
-/** So that a restored job does not do its work again. */
+/** Saves a job's last run, so that the restored job does not repeat it. */
 function lastRunOf(job: JobView | undefined): Pick<SavedDeployment, "lastRun"> {
   const newest = job?.working ?? job?.last;
   if (newest === undefined) return {};
@@ -207,18 +216,24 @@ function lastRunOf(job: JobView | undefined): Pick<SavedDeployment, "lastRun"> {
   return { lastRun };
 }
 
-/** Also those from whom it was taken back: a machine with an older disk may join the restored fleet. */
+/**
+ * Returns the access list, including revoked users, because a machine with an older disk may join the
+ * restored fleet.
+ */
 async function peopleOf(client: MusterClient): Promise<AccessView | undefined> {
   const people = await client.access();
   return people.access.length + people.takenBack.length === 0 ? undefined : people;
 }
 
-/** What is on its way out is not backed up. */
+/** Deployments that are being deleted are not backed up. */
 function isWanted({ status }: ListedDeployment): boolean {
   return status === "active";
 }
 
-/** As its steward tells it, or as it is known when time is up; undefined when it was deleted meanwhile. */
+/**
+ * Polls until the deployment's leader responds, and returns the last known view on timeout. Returns undefined
+ * if the deployment was deleted in the meantime.
+ */
 async function untilTold(
   client: MusterClient,
   first: ListedDeployment,
@@ -265,9 +280,11 @@ function refusePlace(path: string, isToReplace: boolean): void {
   });
 }
 
-/** For its owner's eyes, and whole or not at all: also when the machine loses power now. */
+/**
+ * Writes the file with mode 0600, atomically and durably, so that a power loss cannot leave a partial file.
+ */
 function writeWhole(name: string, bytes: Uint8Array): void {
-  // A link stays one.
+  // Resolve a symlink so that the rename does not replace it.
   const path = existsSync(name) ? realpathSync(name) : resolve(name);
   const staged = `${path}.${Bun.randomUUIDv7()}.part`;
   try {

@@ -1,4 +1,4 @@
-/** `up --detach`: the same command line once more, in a session of its own. */
+/** `up --detach`: runs the same command line again in a new session. */
 import { open, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { shortId } from "../../model/ids.ts";
@@ -11,10 +11,10 @@ import { selfCommand } from "./self-command.ts";
 import { joinedLine } from "./status.ts";
 
 const readyTimeoutMs = 30_000;
-/** A fleet of thousands of deployments is founded before its agent answers. */
+/** When restoring, the agent recreates all deployments, possibly thousands, before it responds. */
 const restoredTimeoutMs = 600_000;
 const pauseMs = 5;
-/** How much of the log is shown when the agent ends early. */
+/** How much of the log is shown if the agent exits during startup. */
 const logTailChars = 2000;
 
 export async function startDetached(
@@ -27,7 +27,7 @@ export async function startDetached(
   const { size: earlierBytes } = await log.stat();
   const child = Bun.spawn([...selfCommand(), ...detachedWords(process.argv.slice(2))], {
     detached: true,
-    // The log is one JSON object a line; what the agent says to whoever waits for it would be none.
+    // The log holds one JSON object per line, so the agent's plain-text standard output is discarded.
     stdio: ["ignore", "ignore", log.fd],
     env: {
       ...agentEnvironment,
@@ -55,7 +55,7 @@ export async function startDetached(
     }
     if (child.exitCode !== null || child.signalCode !== null) {
       const whole = await readFile(logPath);
-      // Shorter than it was: it has begun anew.
+      // If the log is shorter than before, it has been rotated or truncated.
       const said = whole.subarray(whole.length < earlierBytes ? 0 : earlierBytes).toString();
       throw new CommandFailure({
         code: "internal",
@@ -80,7 +80,10 @@ export async function startDetached(
   }
 }
 
-/** Without the invite: everybody on the machine can read the command line of an agent for as long as it runs. */
+/**
+ * Returns the arguments for the detached agent. The invite is removed, because every user on the machine can
+ * read a running process's command line.
+ */
 function detachedWords(words: readonly string[]): readonly string[] {
   return words.filter(
     (word, at) =>

@@ -12,9 +12,9 @@ import { dataDirectoryOf, show, socketOf, type AgentFlags, type Program } from "
 import { formatTable } from "../terminal/table.ts";
 import { settingsOf } from "./up.ts";
 
-/** What `--json` prints. */
+/** The output of `--json`. */
 interface Examination {
-  /** Whether an agent can work here; warnings do not count. */
+  /** Whether an agent can run here. Warnings are ignored. */
   readonly ok: boolean;
   readonly findings: readonly Finding[];
 }
@@ -24,7 +24,10 @@ interface DoctorFlags extends AgentFlags {
   readonly listen?: string;
 }
 
-/** How long the machine's agent may take for an answer. It asks others for two seconds to say how it reaches them. */
+/**
+ * Timeout for a request to the local agent. The agent itself spends up to two seconds querying other nodes
+ * about its connections to them.
+ */
 const agentTimeoutMs = 3_000;
 
 export function registerDoctor(program: Program, context: CliContext): void {
@@ -70,7 +73,10 @@ const examinationSchema = v.pipe(
   }),
 );
 
-/** The file of `--config` is one of that machine, as it is for its agent. */
+/**
+ * Builds the remote `doctor` command. The `--config` path refers to the remote machine, as it does for that
+ * machine's agent.
+ */
 function farDoctor({ config, listen }: DoctorFlags): FarCommand<Examination> {
   return {
     words: [
@@ -86,7 +92,7 @@ function farDoctor({ config, listen }: DoctorFlags): FarCommand<Examination> {
   };
 }
 
-/** As `up` would have it. */
+/** Returns the port that `up` would listen on. */
 async function portOf(flags: DoctorFlags, context: CliContext): Promise<number> {
   const { listen } = flags;
   const { config } = await settingsOf(flags, listen === undefined ? {} : { listen }, context);

@@ -12,7 +12,9 @@ const web = { namespace: "default", name: "web" };
 const keysStay =
   "note: the fleet's keys stay on this machine, and muster up makes it a member again; muster down --forget removes them\n";
 
-/** Of a node that runs a replica: what the command said, and how many replicas are left. */
+/**
+ * Runs the command on a node with one replica, and returns its output and the number of remaining replicas.
+ */
 async function down(words: string): Promise<readonly [Ran, number]> {
   const node = await createMemoryNode();
   try {
@@ -26,13 +28,13 @@ async function down(words: string): Promise<readonly [Ran, number]> {
   }
 }
 
-test("down says what becomes of the containers", async () => {
+test("down reports what happens to the containers", async () => {
   const ended = "the agent of n1 has ended; its containers go on\n";
   expect(await down("down --keep")).toEqual([{ code: 0, out: ended, errors: "" }, 1]);
   expect(await down("down")).toEqual([{ code: 0, out: "n1 has left the fleet\n", errors: keysStay }, 0]);
 });
 
-test("down says when nobody heard of it", async () => {
+test("down warns when no other machine could be notified", async () => {
   const note = "note: no other machine was there to hear it; to them n1 will be dead and not have left\n";
   for (const [status, errors] of [
     ["alive", ""],
@@ -51,7 +53,7 @@ test("down says when nobody heard of it", async () => {
   }
 });
 
-test("down --forget takes the keys of an agent that has ended, unless it left containers", async () => {
+test("down --forget removes the keys of a stopped agent, unless containers remain", async () => {
   const directory = mkdtempSync(join(tmpdir(), "muster-forget-"));
   const node = await createMemoryNode();
   try {
@@ -77,7 +79,7 @@ test("down --forget takes the keys of an agent that has ended, unless it left co
   }
 });
 
-test("down --forget changes nothing where the keys are another agent's", async () => {
+test("down --forget changes nothing if the keys belong to another agent", async () => {
   const directory = mkdtempSync(join(tmpdir(), "muster-forget-"));
   const node = await createMemoryNode();
   try {

@@ -47,14 +47,14 @@ export function registerDown(program: Program, context: CliContext): void {
       }
       const [{ name, id }, nodes] = answers;
       if (isToForget) await checkKeys(directory, { name, id });
-      // With another machine up the agent hands the votes over, or refuses.
+      // If another machine is up, the agent itself transfers its votes or refuses to leave.
       const isAlone = !kept && nodes.every(({ self, status }) => self || status !== "alive");
       const stores = isAlone ? await storesNeeding(client, name) : [];
       if (stores.length > 0 && isToForget && options.force !== true) throw lastCopy(name, stores);
       try {
         await client.down(kept, options.force === true);
       } catch (error) {
-        // It answered a moment ago: the connection went because the agent did.
+        // The agent responded a moment ago, so the connection closed because it exited.
         if (!(error instanceof AgentUnreachable)) throw error;
       }
       if (isToForget) await forget(directory);
@@ -97,7 +97,7 @@ function lastCopy(machine: string, stores: readonly string[]): ProblemError {
   });
 }
 
-/** There are others, and none that could be told. */
+/** Returns whether other members exist but none of them is alive to be notified. */
 function isUnheard(nodes: readonly NodeView[]): boolean {
   const others = nodes.filter(({ self, status }) => !self && status !== "left");
   return others.length > 0 && others.every(({ status }) => status !== "alive");
@@ -107,7 +107,7 @@ function forgottenText(directory: string): string {
   return `the fleet's keys are gone from ${directory}; volumes, images and logs are still there\n`;
 }
 
-/** The socket may be that of another agent than the one whose directory this is. */
+/** Throws unless the data directory belongs to the agent on the socket. */
 async function checkKeys(
   directory: string,
   { name, id }: { readonly name: string; readonly id: string },
@@ -125,7 +125,10 @@ async function forget(directory: string): Promise<void> {
   await forgetMembership(directory);
 }
 
-/** Of an agent that has ended: nobody would know any more what it left running. */
+/**
+ * Removes the keys of a stopped agent. Throws if containers remain, because nothing would track them
+ * afterwards.
+ */
 async function forgetLeft(directory: string): Promise<void> {
   const left = ["containers", "processes"].flatMap((runtime) => {
     const place = join(directory, runtime, "containers");

@@ -1,4 +1,4 @@
-/** The check of `muster node drain` for files that the drain would destroy. */
+/** The `muster node drain` check for files that the drain would destroy. */
 import { isSameName } from "../../model/member.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName } from "../../model/spec.ts";
@@ -8,8 +8,8 @@ import { silentNodes } from "../../client/silent-nodes.ts";
 import { dataReason, heldOn } from "../../client/waiting/drained.ts";
 
 /**
- * Rejects if a replica that would leave the machine has unnamed data, or if the machine is alive and does not respond.
- * `wanted` is the machine's name, or the start of its id.
+ * Rejects if a replica that would leave the machine has files in an unmounted image `VOLUME`, or if the
+ * machine is alive but does not respond. `wanted` is the machine's name or an id prefix.
  */
 export async function refuseUnnamedData(
   client: MusterClient,

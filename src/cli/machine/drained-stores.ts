@@ -1,4 +1,4 @@
-/** The end of a drain: votes move in a moment where there is a machine to take them. */
+/** How long a drain waits for store votes to move. They move quickly if another machine can take them. */
 import type { MusterClient } from "../../client/muster-client.ts";
 import { storesNeeding, storesWords } from "../../client/stores-needing.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -6,7 +6,7 @@ import type { CliContext } from "../terminal/console.ts";
 const handoverMs = 5_000;
 const lookMs = 200;
 
-/** Waits until no store needs the machine, or says which do. */
+/** Waits until no store needs the machine for its quorum. On timeout, prints the stores that still do. */
 export async function awaitStores(
   client: MusterClient,
   { console }: CliContext,

@@ -14,7 +14,7 @@ async function isDead(name: string): Promise<void> {
   await waitFor(`${name} is dead`, isSo);
 }
 
-test("a dead machine is forgotten once that is confirmed, and who is away is named", async () => {
+test("a dead machine is forgotten after confirmation, and unreachable machines are listed", async () => {
   const [, , third, fourth] = node.world.nodes;
   if (third !== undefined) node.world.powerOff(third);
   await isDead("n3");

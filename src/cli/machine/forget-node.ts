@@ -1,4 +1,4 @@
-/** `muster node forget`: a machine that never comes back. */
+/** `muster node forget`: permanently removes a machine from the fleet. */
 import type { ForgottenView } from "../../api/fleet.ts";
 import { calledSo } from "../../model/member.ts";
 import type { NodeView } from "../../model/views.ts";
@@ -31,7 +31,7 @@ export function registerForget(node: NodeCommand, context: CliContext): void {
 interface Situation {
   readonly found: NodeView | undefined;
   readonly nodes: readonly NodeView[];
-  /** They have no majority without that machine. */
+  /** The stores that have no quorum without that machine. */
   readonly stores: readonly string[];
 }
 

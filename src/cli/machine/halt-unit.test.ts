@@ -1,14 +1,14 @@
 import { expect, test } from "bun:test";
 import { haltUnitWords, serviceIn } from "./halt-unit.ts";
 
-test("the agent's service is found in either version of control groups, and is none of a user's", () => {
+test("the agent's service is found with cgroup v1 and v2, and user services are ignored", () => {
   expect(serviceIn("0::/system.slice/muster.service\n")).toBe("muster.service");
   expect(serviceIn("4:pids:/x\n1:name=systemd:/a.slice/a-b.slice/m@1.service\n0::/\n")).toBe("m@1.service");
   expect(serviceIn("0::/user.slice/user-0.slice/session-1.scope\n")).toBeUndefined();
   expect(serviceIn("0::/user.slice/user-0.slice/user@0.service/app.slice/m.service\n")).toBeUndefined();
 });
 
-test("the unit ends before the agent, halts only at a shutdown, and expands nothing in its paths", () => {
+test("the unit stops before the agent, halts only at shutdown, and expands nothing in its paths", () => {
   const words = haltUnitWords("muster.service", { command: ["/opt/a b/muster"], socketPath: "/run/$x%n" });
   expect(words).toContain("--unit=muster-halt.service");
   expect(words).toContain("--property=After=muster.service");

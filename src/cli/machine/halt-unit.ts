@@ -1,34 +1,41 @@
 /**
- * Has systemd run `muster down --halt` when the machine goes off. Left alone, it would send SIGTERM to all containers at once, and
- * SIGKILL 90 s later.
+ * Makes systemd run `muster down --halt` at shutdown. Otherwise systemd would send SIGTERM to all containers
+ * simultaneously, and SIGKILL 90 s later.
  *
- * It is a unit of its own that the agent asks for, and no `ExecStop` of the service: the service has 20 s to end, which a restart of an
- * agent that hangs needs and a database may exceed. And units that are written already stay as they are in an upgrade.
+ * The agent creates a separate transient unit instead of using its service's `ExecStop`, for two reasons. The
+ * service's stop timeout is 20 s, which is needed to restart a hung agent but may be too short for a
+ * database. Also, an upgrade does not rewrite installed unit files.
  */
 import { existsSync, readFileSync } from "node:fs";
 import { runProgram } from "../../linux/run-program.ts";
 import { quoted } from "./systemd-unit.ts";
 
 export interface HaltUnitOptions {
-  /** The words that start the program, without its arguments. */
+  /** The command that starts the program, without arguments. */
   readonly command: readonly string[];
   readonly socketPath: string;
 }
 
 const timeoutMs = 30_000;
 
-/** Does nothing unless this process is the main one of a service of systemd. Rejects with what systemd said. */
+/**
+ * Registers the halt unit. Does nothing unless this is the main process of a systemd service. Rejects with
+ * systemd's error message.
+ */
 export async function askForHalt(options: HaltUnitOptions): Promise<void> {
   if (!existsSync("/run/systemd/system")) return;
   const service = serviceIn(readFileSync("/proc/self/cgroup", "utf8"));
   if (service === undefined) return;
   if ((await run("systemctl", "show", "--property=MainPID", "--value", service)) !== `${process.pid}`) return;
-  // That of the agent before may name another program or socket; mostly there is none.
+  // A unit left by the previous agent may name another program or socket. Usually none exists.
   await run("systemctl", "stop", haltUnitOf(service)).catch(() => undefined);
   await run(...haltUnitWords(service, options));
 }
 
-/** `groups` is a /proc/PID/cgroup. Services of a user's own systemd are unknown to the machine's. */
+/**
+ * Returns the system service named in `groups`, the content of /proc/PID/cgroup. User services are ignored,
+ * because the system's systemd does not know them.
+ */
 export function serviceIn(groups: string): string | undefined {
   return /^(?:\d+:name=systemd|0:):(?:\/[^/\n]+\.slice)+\/([^/\n]+\.service)$/m.exec(groups)?.[1];
 }
@@ -38,14 +45,15 @@ function haltUnitOf(service: string): string {
 }
 
 export function haltUnitWords(service: string, { command, socketPath }: HaltUnitOptions): readonly string[] {
-  // The unit also ends with the service. No shell tells that apart: systemd 252 spoils a `$` of a transient unit when it reloads.
+  // The unit also stops whenever the service does, so `--at-shutdown` checks for a shutdown. A shell test
+  // cannot do that, because systemd 252 corrupts a `$` in a transient unit on reload.
   const stop = [...command, "down", "--halt", "--at-shutdown", "--socket", socketPath];
   const properties = [
-    // Units end in reverse: this one while the agent and the network are still there.
+    // Units stop in reverse order, so this unit stops while the agent and the network are still up.
     ...[`After=${service}`, `BindsTo=${service}`, "RemainAfterExit=yes"],
-    // Properties have no specifiers.
+    // systemd does not expand % specifiers in properties.
     `ExecStop=${stop.map(quoted).join(" ").replaceAll("%%", "%")}`,
-    // The agent bounds it, by the stop timeouts of what runs.
+    // The agent limits the duration by the containers' stop timeouts.
     "TimeoutStopSec=infinity",
   ];
   return [
@@ -56,7 +64,7 @@ export function haltUnitWords(service: string, { command, socketPath }: HaltUnit
   ];
 }
 
-/** Whether systemd is taking the machine down. */
+/** Returns whether systemd is shutting the machine down. */
 export async function isShuttingDown(): Promise<boolean> {
   if (!existsSync("/run/systemd/system")) return false;
   return (await run("systemctl", "show", "--property=SystemState", "--value")) === "stopping";

@@ -36,14 +36,14 @@ test("a dry run prints the unit, with the flags of the service, and writes nothi
     expect(out.split("\n")).toContain(line);
 });
 
-test("a service has the socket that was asked for, and runs an agent", async () => {
+test("the service uses the given socket, and rejects flags that would not keep an agent running", async () => {
   const { out } = await muster("--socket", "/run/my.sock", "install", "--dry-run");
   expect(out).toMatch(/^ExecStart=.* up --data-dir \/var\/lib\/muster --socket \/run\/my.sock$/m);
   for (const flag of ["--detach", "--show-config"])
     expect((await muster("install", "--dry-run", "--", flag)).code).toBe(2);
 });
 
-test("install writes once, uninstall takes away what it wrote", async () => {
+test("install is idempotent, and uninstall removes the unit", async () => {
   const unit = join(directory, "muster.service");
   const words = ["--no-start", "--unit", unit, "--json"];
   expect(JSON.parse((await muster("install", ...words)).out)).toMatchObject({
@@ -52,7 +52,7 @@ test("install writes once, uninstall takes away what it wrote", async () => {
   });
   expect(statSync(unit).mode & 0o777).toBe(0o644);
   expect(JSON.parse((await muster("install", ...words)).out)).toMatchObject({ changed: false });
-  // Whether a systemd runs here that would be told is another matter: this unit's name is unknown to it.
+  // Skip this part on a host with systemd, which does not know this unit's name.
   if (!existsSync("/run/systemd/system")) {
     expect((await muster("uninstall", "--unit", unit)).out).toContain("removed; containers run on");
     expect(existsSync(unit)).toBe(false);
@@ -60,7 +60,7 @@ test("install writes once, uninstall takes away what it wrote", async () => {
   }
 });
 
-test("somebody else's unit is left alone", async () => {
+test("a unit that muster install did not write is left untouched", async () => {
   const unit = join(directory, "own.service");
   writeFileSync(unit, "[Unit]\n");
   for (const command of ["install", "uninstall"]) {
@@ -70,7 +70,7 @@ test("somebody else's unit is left alone", async () => {
   expect(readFileSync(unit, "utf8")).toBe("[Unit]\n");
 });
 
-test("flags that up would refuse are refused before a service restarts for ever", async () => {
+test("flags that up would reject are rejected at install time, not by a restart loop", async () => {
   const unit = join(directory, "bad.service");
   for (const flags of [
     ["--zome", "x"],
@@ -99,7 +99,7 @@ test("flags that up would refuse are refused before a service restarts for ever"
 const analyze = Bun.which("systemd-analyze");
 if (analyze === null) console.log("systemd's own check of the unit is left out: there is no systemd-analyze");
 test.skipIf(analyze === null)(
-  "systemd finds nothing to complain about, and reads the words back",
+  "systemd-analyze accepts the unit, and arguments are quoted correctly",
   async () => {
     const unit = join(directory, "checked.service");
     const strange = 'a b"c\\d$HOME%n';

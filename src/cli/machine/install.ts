@@ -1,4 +1,4 @@
-/** `install` and `uninstall`: the agent as a service of systemd. */
+/** `install` and `uninstall`: manage the agent's systemd service. */
 import { chmod, mkdir, readFile, rename, unlink, writeFile } from "node:fs/promises";
 import { existsSync } from "node:fs";
 import { dirname, isAbsolute, join, resolve } from "node:path";
@@ -21,7 +21,7 @@ const pathFlags: ReadonlySet<string> = new Set(["config", "inviteFile", "cniNetw
 export interface ServiceAnswer {
   readonly unit: string;
   readonly changed: boolean;
-  /** Whether systemd runs the service now; false also where no systemd runs. */
+  /** Whether systemd is running the service. Always false on a machine without systemd. */
   readonly started: boolean;
   readonly note?: string;
 }
@@ -74,7 +74,9 @@ export function registerUninstall(program: Program, context: CliContext): void {
     });
 }
 
-/** A flag that `up` does not know would be found out by a service that restarts for ever. */
+/**
+ * Validates the flags for `up`. An invalid flag would otherwise put the service into an endless restart loop.
+ */
 async function checkFlags(flags: readonly string[], context: CliContext): Promise<void> {
   if (flags.length === 0) return;
   if (flags.includes("--detach"))
@@ -150,7 +152,8 @@ async function install(unit: string, path: string, isToStart: boolean): Promise<
       note: "no systemd runs on this machine, so nothing was started; muster up --detach starts an agent",
     };
   await systemctl("daemon-reload");
-  // An agent that runs keeps its containers over a restart; one that was started by hand has to make room first.
+  // A running agent keeps its containers across a restart. An agent that was started manually must be stopped
+  // first.
   await systemctl("enable", "--now", nameOf(path));
   return { unit: path, changed, started: true };
 }
@@ -164,7 +167,7 @@ async function uninstall(path: string): Promise<ServiceAnswer> {
   return { unit: path, changed: true, started: false };
 }
 
-/** The unit that is there; throws when somebody else wrote it. */
+/** Returns the existing unit file, if any. Throws if `muster install` did not write it. */
 async function unitAt(path: string): Promise<string | undefined> {
   if (!existsSync(path)) return undefined;
   const text = await readFile(path, "utf8");
@@ -176,7 +179,7 @@ async function unitAt(path: string): Promise<string | undefined> {
   });
 }
 
-/** Whole or not at all, whatever happens on the way. */
+/** Replaces the file atomically. */
 async function replaceFile(path: string, text: string): Promise<void> {
   await mkdir(dirname(path), { recursive: true });
   const aside = `${path}.${process.pid}.new`;
@@ -185,7 +188,7 @@ async function replaceFile(path: string, text: string): Promise<void> {
   await rename(aside, path);
 }
 
-/** As sd_booted(3) finds it out. */
+/** Detects systemd in the same way as sd_booted(3). */
 function hasSystemd(): boolean {
   return existsSync("/run/systemd/system");
 }

@@ -3,7 +3,7 @@ import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { defined } from "../../model/assert.ts";
 
-test("invites are listed until they end, and one that is taken back is good nowhere", async () => {
+test("invites are listed until they expire, and a revoked invite is invalid on every node", async () => {
   const node = await createMemoryNode({ nodes: 3 });
   const { muster, world } = node;
   try {
@@ -31,7 +31,7 @@ test("invites are listed until they end, and one that is taken back is good nowh
   }
 });
 
-test("a member that was off when an invite was taken back hears of it before it admits by it", async () => {
+test("a member that was offline during a revocation learns of it before it accepts the invite", async () => {
   const node = await createMemoryNode({ nodes: 3 });
   const { muster, world } = node;
   const third = world.node(3);

@@ -83,7 +83,7 @@ function parseTtl(text: string): Outcome<number, string> {
   return { ok: false, error: `is not from ${formatSpan(inviteTtlMsMin)} to ${formatSpan(inviteTtlMsMax)}` };
 }
 
-/** Zsh takes the brackets of an IPv6 address for a pattern. */
+/** Quotes IPv6 addresses, because zsh treats their brackets as a glob pattern. */
 function shellWord(addresses: string): string {
   return addresses.includes("[") ? `'${addresses}'` : addresses;
 }

@@ -12,7 +12,7 @@ afterAll(() => node.close());
 const rowOf = async (name: string): Promise<string | undefined> =>
   (await node.muster("nodes")).out.split("\n").find((line) => line.startsWith(name));
 
-test("labels and taints of any machine are changed, and shown for all", async () => {
+test("labels and taints can be changed on any machine, and muster nodes shows them", async () => {
   expect((await node.muster("node label n2 disk=ssd rack=7")).out).toBe("n2 has disk=ssd,rack=7\n");
   expect((await node.muster("node taint n2 gpu")).out).toBe(
     "n2 has disk=ssd,rack=7, and keeps away what does not tolerate gpu\n",
@@ -26,7 +26,7 @@ test("labels and taints of any machine are changed, and shown for all", async ()
   expect(await rowOf("n2")).toMatch(/ disk=hdd +gpu /);
   expect(await rowOf("n1")).toMatch(/ a=b /);
   expect((await node.muster("node taint n2 gpu-")).out).toBe("n2 has disk=hdd\n");
-  // The column goes with the last taint, and the tests after this one compare rows.
+  // The TAINTS column disappears with the last taint. Wait for that, because later tests compare rows.
   await heard("gpu", false);
 });
 

@@ -1,4 +1,4 @@
-/** `muster node ...`: machines are taken out of work and back into it, get labels, or are shut out for good. */
+/** `muster node ...`: drains, cordons, labels, taints and permanently removes machines. */
 import type { NodeAvailability } from "../../api/fleet.ts";
 import { noChange, type MarksChange } from "../../model/node-marks.ts";
 import { isKnown } from "../../model/listed-deployment.ts";
@@ -116,7 +116,7 @@ async function changeMarks(
   });
 }
 
-/** Resolves with what stays. */
+/** Waits until the replicas have moved, and resolves with those that stay on the node. */
 async function waitUntilDrained(
   client: MusterClient,
   { node, name }: NodeAvailability,

@@ -4,9 +4,9 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { commit, version } from "../version.ts";
 
 /**
- * What a command asks is well formed, so an agent that finds it malformed is of another release:
- * the program was replaced and the agent has not been started anew.
- * Then that is what to do next.
+ * Adds a version-mismatch hint to a problem. The CLI sends only well-formed requests, so an agent that
+ * rejects one as malformed is from another release, typically because the binary was replaced and the agent
+ * was not restarted.
  */
 export async function withOtherBuild(
   problem: ReportedProblem,
@@ -20,7 +20,8 @@ export async function withOtherBuild(
     const restart = "restart the agent, by systemctl restart muster or by muster down --keep and muster up";
     return withNext(problem, `the agent is ${builds}: ${restart}`);
   }
-  // Another computer often has another build, and the problem may have nothing to do with that.
+  // A remote agent often runs another build, which may be unrelated to the problem, so the original hint is
+  // kept.
   const own = problem.code !== "invalid-request" || problem.next === undefined ? "" : `${problem.next}; or `;
   return withNext(problem, `${own}use the same release on both: the agent on ${host} is ${builds}`);
 }

@@ -1,7 +1,7 @@
 import { usageFailure } from "../terminal/failure.ts";
 import { readSetting } from "../terminal/input.ts";
 
-/** The first line of a file, as `--passphrase-file` names it. */
+/** Returns the first line of the file given with `--passphrase-file`. */
 export async function readPassphrase(path: string, interrupted: AbortSignal): Promise<string> {
   const next = "write it into a file that only you can read, and name that with --passphrase-file";
   const bytes = await readSetting(path, { what: "the passphrase", next }, interrupted);

@@ -5,7 +5,10 @@ import { RestoredFleet } from "../../backup/restored-fleet.ts";
 import { readPassphrase } from "./passphrase.ts";
 import { selfCommand } from "./self-command.ts";
 
-/** The fleet of a backup. Rejects with ProblemError when it cannot be restored, or not here; nothing is touched by that. */
+/**
+ * Validates a backup and returns its fleet, without changing anything. Rejects with ProblemError if it cannot
+ * be restored on this machine.
+ */
 export async function restorable(
   file: string,
   passphraseFile: string | undefined,

@@ -1,6 +1,7 @@
 /**
- * How this very program is started: a compiled one holds its sources, a run from sources names them. The engine's own flags come
- * along: they keep it from taking settings and code from the directory it is in (packaging/npm/muster).
+ * Returns the command that starts this program. A compiled binary embeds its sources, while a run from source
+ * needs the entry file. Bun's own flags are included, because they stop it from loading settings and code
+ * from the working directory (packaging/npm/muster).
  */
 export function selfCommand(): readonly string[] {
   return Bun.main.startsWith("/$bunfs/")
@@ -9,8 +10,8 @@ export function selfCommand(): readonly string[] {
 }
 
 /**
- * The same for what this process starts while it lives: the very file that it runs, also when another build has taken its place
- * meanwhile. The two ends of a pipe are then of one build.
+ * Like `selfCommand`, for child processes. Uses the exact file that this process is running, even if it has
+ * since been replaced, so both ends of a pipe run the same build.
  */
 export function childCommand(): readonly string[] {
   const [, ...words] = selfCommand();

@@ -27,7 +27,10 @@ export function registerStatus(program: Program, context: CliContext): void {
   });
 }
 
-/** A line for a node that has just joined, else nothing: an invite does not show where it leads. */
+/**
+ * Returns a line naming the fleet that the node just joined, because an invite does not show that. Returns an
+ * empty string for any other node.
+ */
 export function joinedLine({ fleet, admittedBy }: StatusView): string {
   if (admittedBy === undefined) return "";
   const { name = "the member", address } = admittedBy;

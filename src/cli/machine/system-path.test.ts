@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { completedPath } from "./system-path.ts";
 
-test("what a search path lacks comes behind what it has", () => {
+test("missing system directories are appended to PATH", () => {
   const system = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
   expect(completedPath(undefined)).toBe(system);
   expect(completedPath("")).toBe(system);
@@ -10,6 +10,6 @@ test("what a search path lacks comes behind what it has", () => {
   );
 });
 
-test("one that leads to the system's programs stays as it is", () => {
+test("a PATH that contains the system directories is left unchanged", () => {
   expect(completedPath("/usr/local/bin:/usr/sbin:/usr/bin")).toBeUndefined();
 });

@@ -1,16 +1,22 @@
-/** Where nft, runc and others are. A plain `su`, cron and some services leave half of these out of PATH. */
+/**
+ * The directories of nft, runc and other system programs. A plain `su`, cron and some services omit half of
+ * them from PATH.
+ */
 const directories = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"] as const;
-/** Without these something is missed for certain; the others are often links to them, or empty. */
+/** The required directories. The others are often symlinks to these, or empty. */
 const needed = ["/usr/sbin", "/usr/bin"] as const;
 
-/** PATH with what it lacks at its end; undefined when it will do. */
+/** Returns PATH with the missing directories appended, or undefined if it is already sufficient. */
 export function completedPath(path: string | undefined): string | undefined {
   const given = (path ?? "").split(":").filter((directory) => directory !== "");
   if (needed.every((directory) => given.includes(directory))) return undefined;
   return [...given, ...directories.filter((directory) => !given.includes(directory))].join(":");
 }
 
-/** Programs are looked for where PATH said when the process began. So where that will not do, it begins once more. */
+/**
+ * Re-executes the process with a completed PATH if necessary, because program lookup uses the PATH that the
+ * process started with.
+ */
 export function reachSystemPrograms(command: readonly string[], env: NodeJS.ProcessEnv): void {
   const path = completedPath(env["PATH"]);
   const program = command[0];
@@ -18,6 +24,6 @@ export function reachSystemPrograms(command: readonly string[], env: NodeJS.Proc
   try {
     process.execve?.(program, command, { ...env, PATH: path });
   } catch {
-    // Whatever is missed then is named when it is needed.
+    // A missing program is reported later, when it is needed.
   }
 }

@@ -1,30 +1,30 @@
-/** The unit with which systemd keeps an agent, as text. */
+/** Generates the systemd unit file that runs an agent. */
 import { agentEnvironment } from "./agent-environment.ts";
 
 export interface UnitOptions {
-  /** The words that start the program, without its arguments. */
+  /** The command that starts the program, without arguments. */
   readonly command: readonly string[];
   readonly dataDirectory: string;
-  /** Further words for `muster up`. */
+  /** Extra arguments for `muster up`. */
   readonly flags: readonly string[];
 }
 
-/** The first line of what `muster install` writes: a unit without it belongs to somebody else and is left alone. */
+/** The first line of every unit that `muster install` writes. A unit without this line is never modified. */
 export const unitMark = "# Written by muster install; muster uninstall removes it.";
 
 /**
- * Why it is as it is:
+ * Returns the unit file. Reasons for its settings:
  *
- * - `KillMode=process` and `Delegate`: the monitors of containers are in the unit's group, and outlive the agent.
- *   Containers are in a scope of their own: group-place.ts says why.
- * - `ConditionFileIsExecutable`: a unit that outlives the program waits for it to come back,
- *   and does not fail every second.
- * - `Restart=on-failure`: an agent that was told to leave its fleet ends well, and has to stay away.
- * - Nothing that gives the agent a mount namespace of its own (ProtectSystem, PrivateTmp, ProtectKernel...):
- *   mounts made in it would end with the agent, and the next one could not adopt what runs on them.
- * - Nothing that containers would inherit as a filter or a flag (NoNewPrivileges, SystemCallFilter,
- *   RestrictSUIDSGID...): what a container may do is said by its spec.
- * - The engine takes code and settings from variables of these names: a root service must not.
+ * - `KillMode=process` and `Delegate`: container monitors run in the unit's cgroup and must outlive the
+ *   agent. Containers run in a separate scope; see group-place.ts.
+ * - `ConditionFileIsExecutable`: if the binary is removed, the unit is skipped instead of failing every
+ *   second.
+ * - `Restart=on-failure`: an agent that leaves its fleet exits with 0 and must not be restarted.
+ * - No option that gives the agent its own mount namespace (ProtectSystem, PrivateTmp, ProtectKernel...): its
+ *   mounts would vanish with the agent, and the next agent could not adopt the containers that use them.
+ * - No filter or flag that containers would inherit (NoNewPrivileges, SystemCallFilter, RestrictSUIDSGID...):
+ *   only a container's spec determines its privileges.
+ * - `UnsetEnvironment`: Bun loads code and settings from these variables, which a root service must not do.
  */
 export function systemdUnit(options: UnitOptions): string {
   const start = [...options.command, "up", "--data-dir", options.dataDirectory, ...options.flags];
@@ -61,7 +61,10 @@ WantedBy=multi-user.target
 `;
 }
 
-/** One word of a command line, as systemd.service(5) and systemd.syntax(7) read it: nothing is expanded. */
+/**
+ * Quotes one argument according to systemd.service(5) and systemd.syntax(7), so that nothing in it is
+ * expanded.
+ */
 export function quoted(word: string): string {
   const text = word
     .replaceAll("\\", "\\\\")

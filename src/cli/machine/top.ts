@@ -37,7 +37,7 @@ export function registerTop(program: Program, context: CliContext): void {
     });
 }
 
-/** At most so many lines: the busiest replicas are those that count. */
+/** Formats the tables within `linesMax` lines, keeping the busiest replicas. */
 function formatTop({ nodes, containers, unreachable }: Rates, linesMax: number): string {
   const nodeTable = formatTable(
     ["NODE", "CPU", "CORES", "MEMORY", "OF", "CONTAINERS"],

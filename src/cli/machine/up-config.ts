@@ -1,4 +1,7 @@
-/** Settings of `muster up` as a file and the environment give them: the same as its flags, which come before both. */
+/**
+ * The settings of `muster up`. The settings file and the environment accept the same settings as the flags,
+ * and flags take precedence.
+ */
 import { isAbsolute, resolve } from "node:path";
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -34,19 +37,19 @@ import {
 } from "../terminal/flags.ts";
 import { parseReplicaRange, parseServiceRange } from "./address-ranges.ts";
 
-/** The flag of `muster up` that sets it. */
+/** The `muster up` flag for a setting. */
 interface FlagWords {
-  /** As commander takes it: `--cpu <amount>`. */
+  /** The flag in commander's syntax, such as `--cpu <amount>`. */
   readonly flag: string;
   readonly help: string;
   readonly choices?: readonly string[];
-  /** The option that it cannot stand beside, as commander names it. */
+  /** The commander name of an option that conflicts with this one. */
   readonly conflicts?: string;
 }
 
 interface SettingWords extends Partial<FlagWords> {
   readonly isList: boolean;
-  /** Undefined when the text can be an item, or the value; else what is wrong with it. */
+  /** Returns a validation error for the value or list item, or undefined if it is valid. */
   readonly faultOf: (text: string) => string | undefined;
 }
 
@@ -75,7 +78,7 @@ function several<T>(what: string, parse: (text: string) => Outcome<T, string>, f
   );
 }
 
-/** Text in which `parse` finds no fault, as it is. */
+/** Returns a parser that validates the text with `parse` and returns it unchanged. */
 function checkedBy(parse: (text: string) => Outcome<unknown, string>) {
   return (text: string): Outcome<string, string> => {
     const parsed = parse(text);
@@ -89,8 +92,8 @@ function parsePeopleDirectory(text: string): Outcome<string, string> {
 }
 
 /**
- * Each setting once: the file, the environment, the flags and what --show-config prints follow from here.
- * Every one may be left out.
+ * The single definition of each setting. The file schema, environment variables, flags and --show-config
+ * output are derived from it. Every setting is optional.
  */
 const entries = {
   name: one("a name", parseNodeName, {
@@ -228,10 +231,13 @@ function isSettingName(name: string): name is SettingName {
   return Object.hasOwn(entries, name);
 }
 
-/** Settings as the words of a command line: a list has its items, with commas or one by one. */
+/** Settings as raw command-line values. List items are comma-separated or given by repeated flags. */
 export type FlagTexts = Readonly<Record<string, string | readonly string[]>>;
 
-/** Each word was looked at when it was read; what is left is told by the setting's name. */
+/**
+ * Validates the flags as a whole. Each value was already checked during parsing, so remaining errors are
+ * reported by setting name.
+ */
 export function flagsConfig(given: FlagTexts): Outcome<UpConfig, Problem> {
   const config = checkDocument(configSchema, {
     value: given,
@@ -246,7 +252,7 @@ export function flagsConfig(given: FlagTexts): Outcome<UpConfig, Problem> {
       });
 }
 
-/** Variables of the environment that are Muster's and no settings of an agent. */
+/** `MUSTER_` environment variables that are not agent settings. */
 const otherVariables: ReadonlySet<string> = new Set([
   "MUSTER_CONFIG",
   "MUSTER_DATA_DIR",
@@ -257,16 +263,14 @@ const otherVariables: ReadonlySet<string> = new Set([
   "MUSTER_LAB",
 ]);
 
-/** `plainHttpRegistries` is `MUSTER_PLAIN_HTTP_REGISTRIES`. */
+/** Returns a setting's environment variable: `plainHttpRegistries` becomes `MUSTER_PLAIN_HTTP_REGISTRIES`. */
 export function variableOf(name: SettingName): string {
   return `MUSTER_${name.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`;
 }
 
 /**
- * What the environment sets.
- * Lists have commas between their items; an empty variable sets nothing.
- * A variable that begins with `MUSTER_` and is none of ours is refused:
- * it is a setting that its author believes to be in force.
+ * Returns the settings from the environment. Lists are comma-separated, and an empty variable is ignored. An
+ * unknown `MUSTER_` variable is an error, because the user believes that it has an effect.
  */
 export function environmentConfig(
   env: Readonly<Record<string, string | undefined>>,
@@ -301,7 +305,10 @@ export function environmentConfig(
   });
 }
 
-/** Measured without the prefix, which would make all of them neighbours. */
+/**
+ * Suggests the nearest known variable. The common prefix is ignored, because it would make all names look
+ * similar.
+ */
 function unknownVariable(variable: string, known: readonly string[]): string {
   const bare = (name: string): string => name.slice("MUSTER_".length);
   const meant = nearest(bare(variable), [...known, ...otherVariables].map(bare));

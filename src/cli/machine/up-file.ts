@@ -1,4 +1,7 @@
-/** The settings file of `muster up`. Loaded only where there is one: its parser weighs more than all settings. */
+/**
+ * Parses the settings file of `muster up`. This module is loaded only if a file exists, because its parser is
+ * larger than all other settings code.
+ */
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
 import { checkDocument } from "../../manifest/faults.ts";
