@@ -1,4 +1,7 @@
-/** The settings of an agent, out of their layers: each value from the last layer that gives one, and known by where it is from. */
+/**
+ * Merges an agent's settings from layers. Each value comes from the last layer that sets it, and its origin
+ * is recorded.
+ */
 import { hostname } from "node:os";
 import { formatBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
@@ -16,7 +19,7 @@ import { settingNames, type SettingName, type UpConfig } from "./up-config.ts";
 import { commit, version } from "../version.ts";
 
 export interface Layer {
-  /** For people: `flag`, `environment`, the file's path, `default`. */
+  /** The name shown to users: `flag`, `environment`, the file's path, or `default`. */
   readonly name: string;
   readonly config: UpConfig;
 }
@@ -26,7 +29,7 @@ export interface Settings {
   readonly origins: ReadonlyMap<SettingName, string>;
 }
 
-/** What a node cannot do without. */
+/** Defaults for the settings that a node requires. */
 const defaults = () =>
   ({
     name: hostname(),
@@ -50,7 +53,10 @@ const defaults = () =>
 
 export const defaultLayer = (): Layer => ({ name: "default", config: defaults() });
 
-/** Later layers win. Labels add up, key by key; of an invite and its file, the later layer's counts and not both. */
+/**
+ * Merges the layers; later layers win. Labels are merged by key. `invite` and `inviteFile` count as one
+ * setting, so only the later one applies.
+ */
 export function mergeLayers(layers: readonly Layer[]): Settings {
   let config: UpConfig = {};
   const origins = new Map<SettingName, string>();
@@ -76,7 +82,10 @@ export function mergeLayers(layers: readonly Layer[]): Settings {
   return { config: withOrderedMarks(config, origins), origins };
 }
 
-/** Each layer alone may be right. What nobody set gives way. */
+/**
+ * Checks that imageDiskLow does not exceed imageDiskHigh after merging, since each layer may be valid on its
+ * own. A default imageDiskLow is lowered to fit.
+ */
 function withOrderedMarks(config: UpConfig, origins: ReadonlyMap<SettingName, string>): UpConfig {
   const { imageDiskHigh = 100, imageDiskLow = 0 } = config;
   const from = origins.get("imageDiskLow");
@@ -89,7 +98,7 @@ function withOrderedMarks(config: UpConfig, origins: ReadonlyMap<SettingName, st
   });
 }
 
-/** What a node is started with. The file of an invite is for `withInvite` to read. */
+/** Converts the settings to node options. `inviteFile` is ignored here; `withInvite` reads it. */
 export function nodeOptions(config: UpConfig, dataDirectory: string): NodeOptions {
   const {
     invite,
@@ -138,7 +147,7 @@ function labelsOf(config: UpConfig): Readonly<Record<string, string>> {
   );
 }
 
-/** Mirrors of one registry in the order in which they are listed. */
+/** Groups the mirrors by registry, keeping their order. */
 function mirrorsOf({ registryMirrors = [] }: UpConfig): Readonly<Record<string, readonly string[]>> {
   const pairs = registryMirrors.map((text) => {
     const at = text.indexOf("=");
@@ -150,7 +159,10 @@ function mirrorsOf({ registryMirrors = [] }: UpConfig): Readonly<Record<string, 
   );
 }
 
-/** With the invite that `inviteFile` holds: its first line that is neither empty nor a comment. */
+/**
+ * Returns the config with `invite` read from `inviteFile`: the first line that is neither empty nor a
+ * comment.
+ */
 export async function withInvite(config: UpConfig, interrupted: AbortSignal): Promise<UpConfig> {
   const { invite, inviteFile: path } = config;
   if (invite !== undefined || path === undefined) return config;
@@ -170,7 +182,7 @@ export interface ShownSetting {
   readonly from: string;
 }
 
-/** Every setting with where it is from; what is secret is not shown. */
+/** Returns every setting with its origin. Secrets are hidden. */
 export function shownSettings({ config, origins }: Settings): readonly ShownSetting[] {
   return settingNames.map((setting) => ({
     setting,

@@ -26,7 +26,7 @@ function environmentOf(env: Record<string, string>) {
   return config.value;
 }
 
-/** The options of a node out of a file, the environment and flags. */
+/** Returns the node options merged from a file, the environment and flags. */
 function optionsOf(file: UpConfig, environment: UpConfig = {}, flags: UpConfig = {}) {
   return nodeOptions(settingsOf(file, environment, flags).config, "/d");
 }
@@ -40,8 +40,8 @@ function settingsOf(file: UpConfig, environment: UpConfig = {}, flags: UpConfig 
   ]);
 }
 
-describe("settings of a node", () => {
-  test("defaults need nothing", () => {
+describe("node settings", () => {
+  test("the defaults are sufficient", () => {
     expect(optionsOf({})).toMatchObject({
       dataDirectory: "/d",
       listen: "[::]:7440",
@@ -56,7 +56,7 @@ describe("settings of a node", () => {
     });
   });
 
-  test("a file of three lines changes those three; the environment comes before it, flags before both", () => {
+  test("the file overrides defaults, the environment overrides the file, and flags override both", () => {
     const file = configOf("zone: a\ncpu: 1500m\nlabels: [disk=ssd, rack=1]\n");
     expect(optionsOf(file)).toMatchObject({
       listen: "[::]:7440",
@@ -78,7 +78,7 @@ describe("settings of a node", () => {
     });
   });
 
-  test("each setting says where it is from, and an invite is not shown", () => {
+  test("each setting shows its origin, and the invite is hidden", () => {
     const shown = shownSettings(
       settingsOf(
         configOf("zone: a\ninvite: hunter2\nlabels: [disk=ssd]\n"),
@@ -125,7 +125,7 @@ describe("settings of a node", () => {
     });
   });
 
-  test("a flag says the same as the variable and the line of a file", () => {
+  test("a flag, a variable and a file entry yield the same setting", () => {
     const texts = {
       listen: "10.0.0.1",
       cpu: "500m",
@@ -143,7 +143,7 @@ describe("settings of a node", () => {
     expect(flags).toEqual({ ok: true, value: environmentOf(Object.fromEntries(variables)) });
   });
 
-  test("mirrors are by registry, in their order; what is none is refused", () => {
+  test("mirrors are grouped by registry in order, and invalid values are rejected", () => {
     const file = "registryMirrors: [docker.io=m:5000, ghcr.io=m:5000, docker.io=n]\nimageDiskLow: 70\n";
     expect(optionsOf(configOf(file))).toMatchObject({
       registryMirrors: { "docker.io": ["m:5000", "n"], "ghcr.io": ["m:5000"] },
@@ -153,7 +153,7 @@ describe("settings of a node", () => {
       expect(parseUpConfig(`${text}\n`, "f").ok).toBe(false);
   });
 
-  test("the lower mark of the disk is not above the upper one, and the refusal names it", () => {
+  test("imageDiskLow above imageDiskHigh is rejected, and the error names the setting", () => {
     const file = parseUpConfig("imageDiskHigh: 70%\nimageDiskLow: 80%\n", "up.yaml");
     const environment = environmentConfig({ MUSTER_IMAGE_DISK_HIGH: "70", MUSTER_IMAGE_DISK_LOW: "80" });
     const message = expect.stringContaining("80 % is above imageDiskHigh (70 %)");
@@ -165,7 +165,7 @@ describe("settings of a node", () => {
     });
   });
 
-  test("marks that cross between two layers are refused with where each is from; one that nobody set gives way", () => {
+  test("disk thresholds that conflict across layers are rejected with their origins, and a default one is lowered", () => {
     const crossed = () =>
       settingsOf(configOf("imageDiskHigh: 50\n"), environmentOf({ MUSTER_IMAGE_DISK_LOW: "80" }));
     expect(crossed).toThrow("imageDiskLow (80 %, environment) is above imageDiskHigh (50 %, up.yaml)");
@@ -176,7 +176,7 @@ describe("settings of a node", () => {
     });
   });
 
-  test("what the environment sets wrongly, or sets and nobody reads, is named all at once", () => {
+  test("all invalid and unknown environment variables are reported together", () => {
     const config = environmentConfig({ MUSTER_LISTN: "x", MUSTER_CPU: "much", MUSTER_QQ: "1", PATH: "/bin" });
     expect(config.ok).toBe(false);
     if (config.ok) return;
@@ -187,7 +187,7 @@ describe("settings of a node", () => {
     ]);
   });
 
-  test("of an invite and its file the later layer's counts; both in one layer are a mistake", () => {
+  test("a later layer's invite overrides an invite file, and both in one layer are an error", () => {
     const file = configOf("inviteFile: /gone\n");
     expect(optionsOf(file, environmentOf({ MUSTER_INVITE: "env" })).invite).toBe("env");
     expect(optionsOf(file, environmentOf({ MUSTER_INVITE: "env" }), { invite: "flag" }).invite).toBe("flag");
@@ -195,7 +195,7 @@ describe("settings of a node", () => {
     expect(environmentConfig({ MUSTER_INVITE: "a", MUSTER_INVITE_FILE: "b" }).ok).toBe(false);
   });
 
-  test("an invite's file may have comments; one that is not there, or has no end, is named", async () => {
+  test("an invite file may contain comments, and a missing or endless file is named in the error", async () => {
     const read = (inviteFile: string) => withInvite({ inviteFile }, new AbortController().signal);
     const directory = mkdtempSync(join(tmpdir(), "muster-up-"));
     try {
@@ -224,14 +224,14 @@ describe("settings of a node", () => {
     });
   });
 
-  test("an empty file is no settings, two documents are a mistake", () => {
+  test("an empty file sets nothing, and two documents are an error", () => {
     expect(configOf("# nothing\n")).toEqual({});
     expect(parseUpConfig("zone: a\n---\nzone: b\n", "up.yaml").ok).toBe(false);
   });
 });
 
 describe("flags", () => {
-  test("addresses", () => {
+  test("addresses are parsed and get the default port", () => {
     const values = [
       "10.0.0.1",
       "10.0.0.1:1",
@@ -266,7 +266,7 @@ describe("flags", () => {
     expect(parseAddresses("a,,b").ok).toBe(false);
   });
 
-  test("labels and registries", () => {
+  test("labels and registries are validated", () => {
     expect(parseLabel("disk=ssd")).toEqual({ ok: true, value: ["disk", "ssd"] });
     expect(parseLabel("gone=")).toEqual({ ok: true, value: ["gone", ""] });
     for (const text of ["x", "=x", "a b=c", "a=b=c"]) expect(parseLabel(text).ok).toBe(false);

@@ -42,11 +42,14 @@ import {
   type Settings,
 } from "./up-settings.ts";
 
-/** Milliseconds that requests under way get when the agent ends. */
+/** Grace period for in-flight requests when the agent stops. */
 const apiGraceMs = 1000;
-/** Of all that the agent and its children make, whoever starts it: users of containers go through directories that OCI runtimes make. */
+/**
+ * The umask of the agent and its children, regardless of the caller's. Container users must be able to
+ * traverse directories that OCI runtimes create.
+ */
 const fileMask = 0o022;
-/** Read when it exists and no other one is named. */
+/** The settings file that is read if it exists and no other file is specified. */
 export const defaultConfigPath = "/etc/muster/muster.yaml";
 
 interface UpFlags extends AgentFlags {
@@ -83,7 +86,10 @@ export function registerUp(program: Program, context: CliContext): void {
   });
 }
 
-/** What it is given goes to `texts`, as a file or the environment would have it. */
+/**
+ * Creates the option for a setting. The option stores its raw value in `texts`, in the same form as a file or
+ * environment value.
+ */
 function optionOf(name: SettingName, texts: Map<string, string | readonly string[]>): Option | undefined {
   const { flag, help, choices, conflicts, isList, faultOf } = wordsOfSetting(name);
   if (flag === undefined) return undefined;
@@ -135,7 +141,7 @@ async function start(
   } else await serve(context, given, socketPath, { config, isMember, restored });
 }
 
-/** The backup that is to be restored: found good before anything of this machine is touched. */
+/** Returns the backup to restore, if any. The backup is validated before anything on this machine changes. */
 async function restoredFleet(
   { restore, passphraseFile }: UpFlags,
   { origins }: Settings,
@@ -154,7 +160,7 @@ async function restoredFleet(
   return restorable(restore, passphraseFile, dataDirectory, context.console.interrupted);
 }
 
-/** Who has the socket, as far as it says so itself. */
+/** Returns the error for a socket that is in use, identifying the agent on it if possible. */
 async function alreadyAnswering(socketPath: string): Promise<ProblemError> {
   const holder = await new MusterClient(socketPath).status().then(
     ({ name, pid, uptimeMs }) =>
@@ -162,7 +168,7 @@ async function alreadyAnswering(socketPath: string): Promise<ProblemError> {
     () => undefined,
   );
   if (holder === undefined) {
-    // A socket that is not where an agent puts it has no such file beside it.
+    // A socket in a custom location has no pid file next to it.
     const pid = await readFile(join(dirname(socketPath), "muster.pid"), "utf8").then(
       (text) => ` (pid ${text.trim()})`,
       () => "",
@@ -180,7 +186,7 @@ async function alreadyAnswering(socketPath: string): Promise<ProblemError> {
   });
 }
 
-/** Defaults, then the file, then the environment, then the flags. */
+/** Merges the settings in ascending precedence: defaults, file, environment, flags. */
 export async function settingsOf(
   given: { readonly config?: string },
   flags: FlagTexts,
@@ -213,11 +219,11 @@ async function readConfig(path: string, { console }: CliContext): Promise<UpConf
 interface Start {
   readonly config: UpConfig;
   readonly isMember: boolean;
-  /** The fleet of a backup, which this machine is to found again. */
+  /** The fleet that this machine restores from a backup. */
   readonly restored: RestoredFleet | undefined;
 }
 
-/** Runs the agent until it is told to end; its containers go on after it. */
+/** Runs the agent until it is stopped. Its containers keep running afterwards. */
 async function serve(
   context: CliContext,
   given: UpFlags,
@@ -225,8 +231,8 @@ async function serve(
   { config, isMember, restored }: Start,
 ): Promise<void> {
   process.umask(fileMask);
-  // What an agent is made of: no other command needs it, and a program that runs from its sources, as npm installs it,
-  // takes 0.2 s of a processor to read it.
+  // The agent's modules are loaded lazily. No other command needs them, and loading them from source, as in
+  // an npm installation, takes 0.2 s of CPU time.
   const { startNode } = await import("../../node/compose.ts");
   const { createApi } = await import("../../server/server.ts");
   const { apiPort, metricsListen, peopleDir = noPeopleDirectory } = config;
@@ -266,12 +272,12 @@ async function serve(
   }
 }
 
-/** The settings without what this start does not need. */
+/** Returns the config without the settings that this start does not need. */
 function startConfig(config: UpConfig, isMember: boolean, restored: RestoredFleet | undefined): UpConfig {
-  // A member needs its invite no more, and who cleaned up has removed the file.
+  // A member does not need its invite, and the file may have been deleted.
   const { inviteFile: _used, ...membersConfig } = config;
   if (restored === undefined) return isMember ? membersConfig : config;
-  // The first member of a restored fleet has nobody to join, whatever its machine was set up for.
+  // The first member of a restored fleet has no node to join, regardless of the machine's settings.
   const { invite: _invite, join: _join, ...restoredConfig } = membersConfig;
   return restoredConfig;
 }

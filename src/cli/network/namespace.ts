@@ -1,4 +1,4 @@
-/** `muster namespace ...`: whose replicas reach each other, and how much each may declare. */
+/** `muster namespace ...`: manages network isolation between namespaces, and their quotas. */
 import { formatSpan } from "../../format/duration.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { resourceWords } from "../../format/quota-words.ts";

@@ -81,14 +81,17 @@ function firewallWords({ nodeName, firewall = [] }: NodeNetworkView): readonly s
   return [`${what}; muster doctor there names the commands that allow it\n`];
 }
 
-/** One alone is open to nobody. */
+/** A single open namespace is not reported, because it has no other namespace to be open to. */
 function openWords(namespaces: readonly string[]): string {
   return namespaces.length < 2
     ? ""
     : `open to each other: the namespaces ${namespaces.join(", ")}; muster namespace close NAME closes one\n`;
 }
 
-/** Why packets are not encrypted: of a machine that cannot, once and not by each of the others. */
+/**
+ * Returns the reasons why traffic is unencrypted. A machine that cannot encrypt is reported once, not once
+ * per peer.
+ */
 function plainWords(nodes: readonly NodeNetworkView[]): readonly string[] {
   const reasons = nodes.flatMap(({ nodeName, block, plain = [] }) =>
     block === undefined ? [] : plain.map((one) => ({ nodeName, ...one })),

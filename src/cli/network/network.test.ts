@@ -9,7 +9,7 @@ beforeAll(async () => {
 });
 afterAll(() => node.close());
 
-test("net shows where each machine's replicas are, and who does not answer", async () => {
+test("net shows each machine's replica address block and the unresponsive nodes", async () => {
   const { out, code } = await node.muster("net");
   expect(code).toBe(0);
   const rows = out.split("\n").map((line) => line.split(/ {2,}/));
@@ -29,7 +29,7 @@ test("net shows where each machine's replicas are, and who does not answer", asy
   expect(own).toMatchObject({ nodes: [{ nodeName: "n1", block: rows[1]?.[2] }], unreachable: [] });
 });
 
-test("net says what is wrong, in a line each", async () => {
+test("net prints one line per problem", async () => {
   const view = await node.agent.network.view("node");
   const port = { port: 8_080, protocol: "tcp", namespace: "shop", name: "web" } as const;
   const looking = spyOn(node.agent.network, "view").mockResolvedValue({
@@ -54,7 +54,7 @@ test("net says what is wrong, in a line each", async () => {
   ]);
 });
 
-test("a machine without a part in the network is not said to send packets that are not encrypted", async () => {
+test("a machine whose network is not set up yet is not reported as unencrypted", async () => {
   const view = await node.agent.network.view("node");
   const starting = view.nodes.map((one) => {
     const { block: _, ...rest } = one;
@@ -66,7 +66,7 @@ test("a machine without a part in the network is not said to send packets that a
   expect(out.split("\n").slice(2)).toEqual(["n1: it is being set up", ""]);
 });
 
-test("resolve says what a replica hears, of whom, and who says so", async () => {
+test("resolve shows the DNS answer, the deployment and the source of the data", async () => {
   const { out } = await node.muster("resolve web -n shop");
   expect(out).toMatch(/^answer: +10\.223\.\d+\.\d+, fd00:1:[0-9a-f:]+:ffff:ffff\n/);
   expect(out).toMatch(
@@ -82,7 +82,7 @@ test("resolve says what a replica hears, of whom, and who says so", async () => 
   });
 });
 
-test("a packet is followed to one replica, to all of a deployment, and to a machine", async () => {
+test("trace reaches one replica, all replicas of a deployment, or a machine", async () => {
   const one = await node.muster("net trace n1 shop/web/1 --port 80");
   expect(one).toMatchObject({ code: 0, errors: "" });
   expect(one.out).toMatch(/^n1 to shop\/web\/1 on n\d: gets through\nNODE +AT +FOUND\n/);
@@ -93,7 +93,7 @@ test("a packet is followed to one replica, to all of a deployment, and to a mach
   expect(view).toMatchObject({ from: "n1", to: "n2", others: 0, paths: [{ to: "n2", passes: true }] });
 });
 
-test("where a packet stops is said with what to do, and by the exit code", async () => {
+test("trace reports where a packet is dropped, with a hint and a non-zero exit code", async () => {
   const at = { nodeName: "n2", at: "program", passes: false } as const;
   const steps = [{ ...at, detail: "nothing listens on port 81/tcp", advice: "its programs listen on 80" }];
   const tracing = spyOn(node.agent.network, "trace").mockResolvedValue({
@@ -118,7 +118,7 @@ test("where a packet stops is said with what to do, and by the exit code", async
   ]);
 });
 
-test("what names nobody is refused", async () => {
+test("trace rejects unknown targets", async () => {
   for (const [words, refusal] of [
     ["net trace n1 nobody", "there is no deployment default/nobody, and no node nobody"],
     ["net trace n1 shop/web/7", "shop/web has no running replica 7"],
@@ -131,7 +131,7 @@ test("what names nobody is refused", async () => {
   expect(await node.muster("net trace n1 n2 --port 0")).toMatchObject({ code: 2 });
 });
 
-test("resolve shows where a port is, and whose an address is", async () => {
+test("resolve handles SRV queries and reverse lookups", async () => {
   const { out } = await node.muster("resolve _80._tcp.web -n shop");
   expect(out).toMatch(/^answer: +0 0 80 web\.shop\.muster\.internal, 10\.223\.\d+\.\d+, fd00:1:[0-9a-f:]+\n/);
   const { records } = JSON.parse((await node.muster("resolve web.shop --json")).out);
@@ -146,7 +146,7 @@ test("resolve shows where a port is, and whose an address is", async () => {
   expect((await node.muster("resolve 10.1.2.3")).errors).toContain("has the address 10.1.2.3\n");
 });
 
-test("resolve names all that have another name in common", async () => {
+test("resolve lists all deployments that share an alias", async () => {
   await node.muster("run nginx --name one -n shop --alias My_App --wait");
   await node.muster("run nginx --name two -n shop --alias my_app --wait");
   expect((await node.muster("resolve my_app -n shop")).out).toMatch(
@@ -156,7 +156,7 @@ test("resolve names all that have another name in common", async () => {
   for (const name of ["one", "two"]) await node.muster(`delete shop/${name} --wait`);
 });
 
-test("who is let in depends on the namespace that asks", async () => {
+test("the allowed callers depend on the querying namespace", async () => {
   const letIn = async (): Promise<string | undefined> =>
     /^lets in: +(.*)$/m.exec((await node.muster("resolve web.shop")).out)?.[1];
   expect(await letIn()).toBe("nobody of that namespace; `allow: [default/*]` at shop/web would");
@@ -174,13 +174,13 @@ test("who is let in depends on the namespace that asks", async () => {
   expect([code, errors]).toEqual([1, expect.stringContaining("there are: default, shop")]);
 });
 
-test("a name that the fleet does not have is refused", async () => {
+test("resolve fails for a name that does not exist", async () => {
   const { code, errors } = await node.muster("resolve web");
   expect(code).toBe(1);
   expect(errors).toContain("the fleet has no name web for replicas of the namespace default\n");
 });
 
-test("a published port alone makes no change wait for all machines; a firewall that one tells of does", async () => {
+test("applying a published port queries all machines only if a node gossips that it has a firewall", async () => {
   const manifest = "name: blog\nnamespace: other\nimage: nginx\nports: [8090:80]\n";
   const { nodes } = await node.agent.network.view("node");
   const firewall = [{ chain: "ip filter FORWARD", stopsIn: true, stopsOut: true }];
@@ -197,7 +197,7 @@ test("a published port alone makes no change wait for all machines; a firewall t
   await node.muster("delete blog -n other --wait");
 });
 
-test("plan names who has a port, and ps where it leads elsewhere", async () => {
+test("plan names the owner of a port, and ps shows where another process holds it", async () => {
   const manifest = "name: api\nnamespace: shop\nimage: nginx\nports: [8080:80]\n";
   const { out, code } = await node.muster("plan -f -", manifest);
   expect(code).toBe(1);

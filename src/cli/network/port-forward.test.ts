@@ -4,7 +4,7 @@ import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { runCli } from "../run-cli.ts";
 
-/** What comes back for a word, until the other end is done. */
+/** Sends `word` and returns everything received until the peer closes the connection. */
 function ask(port: number, word: string): Promise<string> {
   return new Promise((resolve, reject) => {
     let heard = "";
@@ -16,7 +16,7 @@ function ask(port: number, word: string): Promise<string> {
   });
 }
 
-test("local ports lead to replicas of any node until the command is interrupted", async () => {
+test("local ports are forwarded to replicas on any node until the command is interrupted", async () => {
   const node = await createMemoryNode({ nodes: 3, images: ["nginx"] });
   try {
     await node.muster("run nginx --name web --replicas 3 --wait");
@@ -54,7 +54,7 @@ test("local ports lead to replicas of any node until the command is interrupted"
   }
 });
 
-test("what is no pair of ports, and who is no deployment or replica, is refused at once", async () => {
+test("malformed ports and unknown deployments or replicas are rejected immediately", async () => {
   const node = await createMemoryNode({ images: ["nginx"] });
   try {
     for (const words of [

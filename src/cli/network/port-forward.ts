@@ -1,4 +1,4 @@
-/** Ports of the caller's machine that lead to a replica, through the agents, for as long as the command runs. */
+/** `muster port-forward`: forwards local ports to a replica, through the agents, while the command runs. */
 import { createServer, type Server, type Socket } from "node:net";
 import { InvalidArgumentError } from "commander";
 import type { ExecSession } from "../../model/container/exec.ts";
@@ -12,7 +12,7 @@ import { reportsOf } from "../terminal/failure.ts";
 import { replicaTarget, type Target } from "../terminal/target.ts";
 
 interface Pair {
-  /** 0: any that is free. */
+  /** The local port, or 0 for any free port. */
   readonly local: number;
   readonly remote: number;
 }
@@ -26,7 +26,7 @@ export function registerPortForward(program: Program, context: CliContext): void
       const flags = command.optsWithGlobals();
       const target = replicaTarget(name, flags.namespace);
       const client = connect(flags, context);
-      // What is not there is better refused now than with the first connection.
+      // Check that the target exists now, instead of failing on the first connection.
       const { desired, replicas, spec } = await client.inspect(target.key);
       const { replica } = target;
       if (replica !== undefined && replica >= desired && !replicas.some((one) => one.replica === replica))
@@ -35,7 +35,7 @@ export function registerPortForward(program: Program, context: CliContext): void
           message: `${deploymentName(target.key)} has no replica ${replica}`,
           next: `muster inspect ${target.key.name} -n ${target.key.namespace} lists them`,
         });
-      // So is a caller who may not: the agent says why, and connects to nothing.
+      // Check permissions early too. The agent rejects this request with the reason, and opens no connection.
       const { role } = await client.self();
       if (role === "viewer" || (role === "editor" && specProblem(spec) !== undefined))
         (await client.forward(target.key, { port: pairs[0]?.remote ?? 1 })).kill();

@@ -16,7 +16,10 @@ const out = async (words: string, input?: string): Promise<string> => {
   return ran.out;
 };
 
-/** Replicas of 100m each, by name. */
+/**
+ * Returns a manifest with the given replica count per deployment name. Each replica requests 100m CPU by
+ * default.
+ */
 const file = (replicas: Readonly<Record<string, number>>, cpu = "100m"): string =>
   Object.entries(replicas)
     .map(([name, count]) => `{ name: ${name}, image: web, replicas: ${count}, resources: { cpu: ${cpu} } }`)
@@ -31,7 +34,7 @@ const declared = async (): Promise<string> => {
     .join(", ");
 };
 
-test("a quota is set before the first deployment, changed limit by limit, and taken away", async () => {
+test("a quota can be set before the first deployment, changed one limit at a time, and removed", async () => {
   expect(await out("namespace quota shop --cpu 4 --memory 8G --replicas 20")).toBe(
     "shop: cpu 0 of 4, memory 0 of 8G, replicas 0 of 20\n",
   );
@@ -49,7 +52,7 @@ test("a quota is set before the first deployment, changed limit by limit, and ta
     expect(await node.muster(`namespace quota shop ${words}`)).toMatchObject({ code: 2 });
 });
 
-test("run, scale and undo are held to it, and what does not grow passes above it", async () => {
+test("run, scale and undo respect the quota, and changes that add nothing pass even above it", async () => {
   await out("apply -n shop -f - --wait", file({ web: 2 }, "300m"));
   await out("apply -n shop -f - --wait", file({ web: 2 }));
   await out("run web -n shop --name free");
@@ -73,7 +76,7 @@ test("run, scale and undo are held to it, and what does not grow passes above it
   expect(await declared()).toBe("free 1, web 3");
 });
 
-test("plan tells of a refusal, and apply changes all or nothing in whatever order the file has", async () => {
+test("plan reports an exceeded quota, and apply is all-or-nothing regardless of the order in the file", async () => {
   await out("namespace quota shop --replicas 4");
   const command = (verb: string): string => `${verb} -n shop -f - --application shop`;
   for (const verb of ["plan", "apply"])
@@ -94,7 +97,7 @@ test("plan tells of a refusal, and apply changes all or nothing in whatever orde
   expect(await declared()).toBe("b 2, c 2");
 });
 
-test("a body has either isOpen or a quota", async () => {
+test("a request body must have exactly one of isOpen and quota", async () => {
   const put = async (body: object): Promise<number> => {
     const request = { unix: node.socketPath, method: "PUT", body: JSON.stringify({ name: "shop", ...body }) };
     return (

@@ -1,4 +1,4 @@
-/** `muster namespace quota`: how much a namespace may declare, and how much of that it uses. */
+/** `muster namespace quota`: shows and sets a namespace's resource quota and shows its usage. */
 import type { Command } from "@commander-js/extra-typings";
 import { formatSpan } from "../../format/duration.ts";
 import { parseHost } from "../../model/entrance/site-values.ts";
@@ -106,7 +106,10 @@ function merged(
   return wildcards.length === 0 ? quota : { ...quota, wildcards };
 }
 
-/** Such as `1500m of 4`; with a `+` where the use is greater than is known. Undefined where the quota does not bound it. */
+/**
+ * Formats usage against the quota, such as `1500m of 4`. A `+` means that real usage may be higher. Returns
+ * undefined if the resource has no limit.
+ */
 export function shareWords({ quota, use }: Bounded, resource: QuotaResource): string | undefined {
   const limit = quota?.[resource];
   if (limit === undefined || use === undefined) return undefined;

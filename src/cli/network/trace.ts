@@ -1,4 +1,4 @@
-/** `muster net trace`: where a packet stops on its way from one replica to another. */
+/** `muster net trace`: shows where a packet is dropped on its path between two replicas. */
 import { InvalidArgumentError } from "commander";
 import type { TraceRequest } from "../../api/network.ts";
 import type { TraceView, PacketPort } from "../../model/network/network-views.ts";
@@ -26,7 +26,7 @@ export function parsePacketPort(text: string): PacketPort {
   return { number, protocol: protocol === "udp" ? "udp" : "tcp" };
 }
 
-/** All steps of the first way and of those that end early; of the others it is enough that they lead there. */
+/** Shows all steps of the first path and of every failing path. The other paths get one line each. */
 function formatTrace({ from, paths, others }: TraceView): string {
   const [first] = paths;
   const isShort = (path: Path): boolean => path.passes && path !== first;

@@ -1,4 +1,4 @@
-/** What `--host` and a context name: machines by ssh, or one name by HTTPS. */
+/** The target of `--host` or a context: machines reached over ssh, or one hostname reached over HTTPS. */
 import type { Outcome } from "../../model/outcome.ts";
 import { httpsHostForm, isOfWeb, parseHttpsHost, type HttpsHost } from "../../client/https/https-host.ts";
 import { hostForm, parseHost, type Host } from "../../client/ssh/host.ts";
@@ -15,7 +15,7 @@ export function isHttps(host: AnyHost): host is HttpsHost {
   return "scheme" in host;
 }
 
-/** Why these cannot be one context. */
+/** Returns why these hosts cannot form one context, or undefined if they can. */
 export function mixtureFault(hosts: readonly AnyHost[]): string | undefined {
   return hosts.length > 1 && hosts.some(isHttps)
     ? "a host with https:// is alone in its context: all addresses of its name are tried"

@@ -1,4 +1,7 @@
-/** The command line against a node in memory, through TLS servers on loopback that pass a bearer's token on as the entrance does. */
+/**
+ * Runs the CLI against an in-memory node, through loopback TLS servers that forward the bearer token as the
+ * ingress does.
+ */
 import { afterAll, afterEach, expect, spyOn, test } from "bun:test";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -32,7 +35,7 @@ const tokenFor = async (words: string) => (await node.muster(`access add ${words
 const token = await tokenFor("ci --role editor -n shop");
 mkdirSync(at("run"));
 
-/** Each is its own authority. */
+/** Creates a self-signed certificate. */
 function certificate(name: string, names: string): { key: string; cert: string } {
   const key = [
     "-newkey",
@@ -79,7 +82,7 @@ async function listening(server: Server, address: string, wanted: number) {
   return { port: typeof bound === "object" ? (bound?.port ?? 0) : 0, kill, sockets };
 }
 
-/** True: it has answered in the agent's place. */
+/** Returns true if it has responded instead of the agent. */
 type Page = (asked: IncomingMessage, answer: ServerResponse) => boolean;
 
 function inward({ headers: { authorization = "", ...rest } }: IncomingMessage) {
@@ -124,7 +127,7 @@ const muster = (url: string, words: string, { input, ...options }: Options = {})
     env: { ...env, ...options.env },
   });
 
-test("commands work as the token's holder, with its host and the token in each request", async () => {
+test("commands run as the token's user, and every request carries the host and the token", async () => {
   const { url, seen, port } = await entrance();
   const must = async (words: string, input = ""): Promise<string> => {
     const { code, out, errors } = await muster(url, words, { input });
@@ -155,10 +158,10 @@ test("cp sends and fetches archives", async () => {
   expect(readFileSync(at("back")).equals(bytes)).toBe(true);
 });
 
-test("port-forward leads a connection there and back", async () => {
+test("port-forward carries data in both directions", async () => {
   const { url } = await entrance();
   const { containers } = node.agent;
-  // Containers in memory have no ports.
+  // In-memory containers have no ports.
   const spy = spyOn(containers, "forward").mockImplementation((key) =>
     containers.exec(key, {}, { args: ["cat"], env: [] }),
   );
@@ -174,13 +177,14 @@ test("port-forward leads a connection there and back", async () => {
   await running;
 });
 
-test.each(["logs -f web", "attach web"])("%s ends when its token is taken back", async (words) => {
+test.each(["logs -f web", "attach web"])("%s exits when its token is revoked", async (words) => {
   const { url } = await entrance();
   const { promise: hasBegun, resolve } = Promise.withResolvers<unknown>();
   const attach = node.agent.containers.attach.bind(node.agent.containers);
   const spy = spyOn(node.agent.containers, "attach").mockImplementation(async (...asked) => {
     const begun = await attach(...asked);
-    // The client's last frame. Written to a closed socket, it would cost this entrance the agent's last words.
+    // Wait for the client's last frame. Writing it to a closed socket would make this fake ingress lose the
+    // agent's final message.
     if (begun.ok) spyOn(begun.value, "closeInput").mockImplementation(async () => resolve(0));
     return begun;
   });
@@ -195,7 +199,7 @@ test.each(["logs -f web", "attach web"])("%s ends when its token is taken back",
   expect([code === 0, errors]).toEqual([false, expect.stringContaining("the token is not accepted")]);
 });
 
-test("a context and $MUSTER_HOST name it too, and the file of contexts has no token", async () => {
+test("a context or $MUSTER_HOST can name the host, and the contexts file stores no token", async () => {
   const { url } = await entrance();
   const run = (words: string, more = {}) =>
     runAgainst("", words.split(" "), "", { env: { ...env, ...more } });
@@ -208,7 +212,7 @@ test("a context and $MUSTER_HOST name it too, and the file of contexts has no to
   expect((await run("whoami", { MUSTER_HOST: url.toUpperCase() })).out).toStartWith("ci is");
 });
 
-test("what is wrong on this side is said before anything is sent", async () => {
+test("client-side errors are reported before anything is sent", async () => {
   const { url, sockets } = await entrance();
   const cases: readonly (readonly [string, string, Options["env"], string])[] = [
     [url.replace("https", "http"), "ps", {}, `nothing was sent: say ${url}`],
@@ -233,7 +237,7 @@ test("what is wrong on this side is said before anything is sent", async () => {
   expect(sockets).toEqual([]);
 });
 
-test("a token with a line break works with a note, and a wrong one says what helps", async () => {
+test("a token with a line break works with a note, and an invalid token gets a hint", async () => {
   const { url } = await entrance();
   expect(await muster(url, "ps", { env: { MUSTER_TOKEN: `\ufeff${token}\r\n` } })).toMatchObject({
     code: 0,
@@ -245,7 +249,7 @@ test("a token with a line break works with a note, and a wrong one says what hel
     );
 });
 
-test("a server without a trusted certificate for the name is sent no request", async () => {
+test("no request is sent to a server without a trusted certificate for the hostname", async () => {
   const [right, wrong] = [await entrance(), await entrance({ tls: other })];
   const plain = await listening(
     createPlainServer((socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n")),
@@ -276,17 +280,21 @@ test.each([
   [404, "muster add ui host=127.0.0.1"],
   [401, "a proxy at"],
   [307, "a redirect"],
-])("a proxy's page with %d is named, at the first request and at a later one", async (status, said) => {
-  const elsewhere = await entrance();
-  for (const spared of ["", "/v1/self"]) {
-    const page: Page = ({ url }, answer) =>
-      url !== spared && Boolean(answer.writeHead(status, { location: elsewhere.url }).end("<html>No</html>"));
-    const { url } = await entrance({ page });
-    for (const words of ["ps", "logs -f web", "restart web/0"])
-      expect((await muster(url, words)).errors).toContain(said);
-  }
-  expect(elsewhere.sockets).toEqual([]);
-});
+])(
+  "a proxy error page with status %d is reported, on the first request and on later ones",
+  async (status, said) => {
+    const elsewhere = await entrance();
+    for (const spared of ["", "/v1/self"]) {
+      const page: Page = ({ url }, answer) =>
+        url !== spared &&
+        Boolean(answer.writeHead(status, { location: elsewhere.url }).end("<html>No</html>"));
+      const { url } = await entrance({ page });
+      for (const words of ["ps", "logs -f web", "restart web/0"])
+        expect((await muster(url, words)).errors).toContain(said);
+    }
+    expect(elsewhere.sockets).toEqual([]);
+  },
+);
 
 function clientOf(port: number, addresses: readonly string[], more = {}): MusterClient {
   const over = new AbortController();
@@ -303,7 +311,7 @@ function clientOf(port: number, addresses: readonly string[], more = {}): Muster
 
 const web = { namespace: "shop", name: "web" };
 
-test("addresses that are dead, silent, or have a wrong certificate or no API are passed over", async () => {
+test("addresses that are down, unresponsive, have a wrong certificate or serve no API are skipped", async () => {
   let openToSilent: number | undefined;
   const { port } = await entrance({
     page: () => {
@@ -324,7 +332,7 @@ test("addresses that are dead, silent, or have a wrong certificate or no API are
   });
   const hosts = (...last: number[]) => last.map((one) => `127.0.0.${one}`);
   expect(await clientOf(port, hosts(2, 3, 4, 5, 1)).self()).toMatchObject({ caller: "ci" });
-  // The client went on to the last address while its attempt at the silent one had not timed out.
+  // The client moved on to the last address before its attempt on the unresponsive one timed out.
   expect(openToSilent).toBe(1);
   await expect(clientOf(port, hosts(2, 4, 5)).self()).rejects.toMatchObject({
     problem: {
@@ -335,7 +343,7 @@ test("addresses that are dead, silent, or have a wrong certificate or no API are
   });
 });
 
-test("a write goes to the next address only with its request id, and a watch goes on there", async () => {
+test("a write is retried on the next address only with its request id, and a watch resumes there", async () => {
   const page: Page = ({ method, url, socket }) =>
     method !== "GET" && url !== "/v1/watch" && Boolean(socket.destroy());
   const first = await entrance({ page });

@@ -1,4 +1,7 @@
-/** One command's way to the API at a fleet's entrance. No machine can be named there, and none has a shell. */
+/**
+ * Connects one command to the API through a fleet's ingress. HTTPS cannot select a specific machine or run a
+ * shell command.
+ */
 import { defined } from "../../model/assert.ts";
 import type { HttpsHost } from "../../client/https/https-host.ts";
 import type { HttpsWays } from "../../client/https/https-ways.ts";
@@ -32,7 +35,7 @@ export function remoteByHttps(
       return made?.count ?? 1;
     },
     async open() {
-      // Other commands start faster without TLS.
+      // Imported lazily, because other commands start faster without the TLS code.
       const loaded = await import("../../client/https/https-ways.ts");
       if (made === undefined && isOfOne)
         note(`note: this is about whichever machine ${host.url} leads to; --host ssh://MACHINE names one`);

@@ -1,4 +1,7 @@
-/** The fleet that a context is for: that of the first machine that ever answered. A command must not move on to another one. */
+/**
+ * Pins a context to the fleet of the first machine that responded, so that a command never fails over to
+ * another fleet.
+ */
 import { readFileSync, rmSync } from "node:fs";
 import type { Problem } from "../../model/problem.ts";
 import type { Forwarding } from "../../client/ssh/forwarding.ts";
@@ -7,7 +10,10 @@ import { replaceFile, userFile } from "./contexts-file.ts";
 
 export class ContextFleet {
   readonly #name: string;
-  /** Not in the file of contexts: that one is the user's, and a command such as `ps` leaves it alone. */
+  /**
+   * The state file that stores the fleet. The contexts file belongs to the user, and a command such as `ps`
+   * must not modify it.
+   */
   readonly #path: string | undefined;
   #fleet: string | undefined;
 
@@ -16,7 +22,7 @@ export class ContextFleet {
     this.#path = userFile(env, "state", `fleets/${name}`);
   }
 
-  /** Undefined for a machine of the context's fleet. */
+  /** Returns why the machine cannot be used, or undefined if it belongs to the context's fleet. */
   refusalOf({ host, fleet }: Pick<Forwarding, "host" | "fleet">): Problem | undefined {
     if (fleet === undefined)
       return {
@@ -49,7 +55,7 @@ export class ContextFleet {
     try {
       if (this.#path !== undefined) replaceFile(this.#path, `${fleet}\n`);
     } catch {
-      // With a home that takes no writes, each command still keeps to one fleet.
+      // If the home directory is read-only, each command still stays with one fleet.
     }
     return fleet;
   }

@@ -1,4 +1,4 @@
-/** `muster context ...`: names for the machines by which a fleet is reached. */
+/** `muster context ...`: manages named lists of machines through which a fleet is reached. */
 import { CommandFailure } from "../../client/failures.ts";
 import { show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";

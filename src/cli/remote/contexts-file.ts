@@ -1,4 +1,7 @@
-/** The file of contexts. People edit it and keep it among their dotfiles, so a change keeps its comments, and a link stays one. */
+/**
+ * The contexts file. Users edit it and keep it with their dotfiles, so changes preserve its comments and
+ * follow a symlink.
+ */
 import { randomUUID } from "node:crypto";
 import {
   existsSync,
@@ -21,7 +24,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { mixtureFault, parseAnyHost, type AnyHost } from "./any-host.ts";
 
-/** The context that is always there: the agent of this machine. */
+/** The built-in context: the agent on this machine. */
 export const localContext = "local";
 export const contextNamePattern = /^\w[\w.-]{0,62}$/;
 export const contextHostsMax = 16;
@@ -29,7 +32,10 @@ const fileBytesMax = 1024 * 1024;
 
 const homeFolders = { config: ".config", cache: ".cache", state: ".local/state" } as const;
 
-/** A file of the user's, by the XDG base directories; undefined for a process without a home. */
+/**
+ * Returns the path of a user file under the XDG base directories, or undefined if the process has no home
+ * directory.
+ */
 export function userFile(
   env: CliContext["env"],
   base: keyof typeof homeFolders,
@@ -41,7 +47,7 @@ export function userFile(
   return isAbsolute(home) ? join(home, homeFolders[base], "muster", name) : undefined;
 }
 
-/** Whole or not at all, and for its owner alone. */
+/** Replaces the file atomically, with mode 0600. */
 export function replaceFile(name: string, text: string): void {
   const path = targetOf(name);
   const staged = `${path}.${randomUUID()}.part`;
@@ -54,7 +60,7 @@ export function replaceFile(name: string, text: string): void {
   }
 }
 
-/** A link may lead to a file that is not there yet. */
+/** Resolves a symlink, even if its target does not exist yet. */
 function targetOf(name: string): string {
   if (existsSync(name)) return realpathSync(name);
   const isLink = lstatSync(name, { throwIfNoEntry: false })?.isSymbolicLink() === true;
@@ -63,19 +69,19 @@ function targetOf(name: string): string {
 
 export class ContextsFile {
   readonly path: string | undefined;
-  /** As the file says it: it may name no context. */
+  /** The value in the file, which may not match any context. */
   readonly current: string | undefined;
   readonly contexts = new Map<string, readonly AnyHost[]>();
   readonly #document: Document;
   readonly #lines = new LineCounter();
   readonly #hasReturns: boolean;
 
-  /** A file that is not there has no contexts. Throws CommandFailure with the place of a fault. */
+  /** A missing file has no contexts. Throws CommandFailure with the position of any validation error. */
   constructor(env: CliContext["env"]) {
     this.path = userFile(env, "config", "contexts.yaml");
     const text = this.path === undefined ? "" : textIn(this.path);
     this.#hasReturns = text.includes("\r\n");
-    // Every value is a text: a context may be called 2024, or no.
+    // The failsafe schema reads every value as a string, because a context may be named 2024 or no.
     const options = { schema: "failsafe", lineCounter: this.#lines, prettyErrors: false };
     this.#document = parseDocument(text.replaceAll("\r\n", "\n"), options);
     const [fault] = this.#document.errors;
@@ -100,7 +106,8 @@ export class ContextsFile {
 
   use(name: string): void {
     if (name === (this.current ?? localContext)) return;
-    // The key stays for `local` too, and with it the comments around it: often those at the head of the file.
+    // Keep the key even for `local`, because deleting it would drop its comments, which are often the file's
+    // header.
     this.#document.set("current", name);
     this.#save();
   }
@@ -141,7 +148,7 @@ export class ContextsFile {
     throw this.#fault(node, `expected ${what}`);
   }
 
-  /** `at` is a node, or an offset in the text. */
+  /** `at` is a YAML node or an offset in the text. */
   #fault(at: unknown, message: string): CommandFailure {
     const { line, col } = this.#lines.linePos(
       typeof at === "number" ? at : isNode(at) ? (at.range?.[0] ?? 0) : 0,
@@ -177,7 +184,7 @@ function isNothing(node: unknown): boolean {
 }
 
 function textIn(path: string): string {
-  // Also in the home of another user, as after su.
+  // This also covers an inaccessible file in another user's home, such as after su.
   if (!existsSync(path)) return "";
   const unusable = (why: string): Error =>
     usageFailure(`the file of contexts ${path} ${why}`, "correct it, or remove it");
