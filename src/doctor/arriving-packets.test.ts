@@ -9,7 +9,7 @@ const match = (left: object, right: unknown, op = "==") => ({ match: { op, left,
 const port = (protocol: string, right: unknown) => match({ payload: { protocol, field: "dport" } }, right);
 const accept = { accept: null };
 
-/** Which of the two a chain stops that has these rules. */
+/** Returns which of the two packets a chain with these rules drops. */
 function stopped(policy: string, ...rules: readonly (readonly object[])[]): readonly string[] {
   const ruleset = {
     nftables: [
@@ -29,7 +29,7 @@ function stopped(policy: string, ...rules: readonly (readonly object[])[]): read
 const answers = [match({ ct: { key: "state" } }, ["established", "related"], "in"), accept];
 const loopback = [match({ meta: { key: "iifname" } }, "lo"), accept];
 
-test("what a firewall does not name is let in or not by its policy, or a last rule", () => {
+test("a packet that matches no rule is handled by the chain's policy or its last rule", () => {
   expect(stopped("accept", answers, loopback)).toEqual([]);
   expect(stopped("drop", answers, loopback)).toEqual(["udp", "tcp"]);
   expect(stopped("accept", answers, [{ counter: {} }, { reject: { type: "icmpx" } }])).toEqual([
@@ -39,7 +39,7 @@ test("what a firewall does not name is let in or not by its policy, or a last ru
   expect(stopped("accept", [{ jump: { target: "more" } }])).toEqual(["udp", "tcp"]);
 });
 
-test("a port is let in by its number, in a range, a set or a map", () => {
+test("a port is accepted by number, or through a range, a set or a map", () => {
   expect(stopped("drop", [port("udp", 7_441), accept])).toEqual(["tcp"]);
   expect(stopped("drop", [port("tcp", { set: [22, { range: [7_000, 8_000] }] }), accept])).toEqual(["udp"]);
   expect(stopped("drop", [port("th", "@open"), accept])).toEqual([]);
@@ -48,23 +48,23 @@ test("a port is let in by its number, in a range, a set or a map", () => {
   expect(stopped("accept", [port("udp", 7_441), { drop: null }])).toEqual(["udp"]);
 });
 
-test("what hangs on other conditions lets in, and does not keep out", () => {
+test("a rule with an unknown condition counts if it accepts, but not if it drops", () => {
   const sender = match({ payload: { protocol: "ip", field: "saddr" } }, "10.0.0.1");
   expect(stopped("drop", [sender, accept])).toEqual([]);
   expect(stopped("accept", [sender, { drop: null }])).toEqual([]);
   expect(stopped("drop", [match({ meta: { key: "l4proto" } }, "tcp"), sender, accept])).toEqual(["udp"]);
 });
 
-test("iptables' word for answers is not taken for one that lets others in", () => {
+test("an iptables conntrack match without a port does not accept new connections", () => {
   const state = { xt: { type: "match", name: "conntrack" } };
   expect(stopped("drop", [state, accept])).toEqual(["udp", "tcp"]);
   expect(stopped("drop", [port("tcp", 7_440), state, accept])).toEqual(["udp"]);
-  // As ufw has it: some packets leave the chain before its last rule, nobody knows which.
+  // As with ufw, some packets return before the last rule, and it is unknown which ones.
   const local = { xt: { type: "match", name: "addrtype" } };
   expect(stopped("accept", [local, { return: null }], [{ drop: null }])).toEqual([]);
 });
 
-test("tables of ours are no firewall", () => {
+test("Muster's own tables are not treated as a firewall", () => {
   const chain = { ...place, table: "muster-1", name: "in", type: "filter", hook: "input", policy: "drop" };
   expect(chainsThatStop({ nftables: [{ chain }] }, tunnel, "muster")).toEqual([]);
   expect(chainsThatStop({ nftables: [{ chain }] }, tunnel, "other")).toEqual(["inet muster-1 in"]);

@@ -1,10 +1,13 @@
-/** Whether a command goes to other machines, and to which: flags come first, then the environment, then the current context. */
+/**
+ * Determines which machines a command is sent to. Flags take precedence over the environment, and the
+ * environment over the current context.
+ */
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { parseAnyHost, type AnyHost } from "./any-host.ts";
 import { ContextsFile, localContext } from "./contexts-file.ts";
 
-/** Which agent a command talks to, as far as the command line says it. */
+/** The flags that select the agent for a command. */
 export interface AgentFlags {
   readonly socket?: string;
   readonly dataDir?: string;
@@ -13,18 +16,21 @@ export interface AgentFlags {
 }
 
 export interface Destination {
-  /** None: the agent of this machine. */
+  /** Empty for the local agent. */
   readonly hosts: readonly AnyHost[];
-  /** What chose them, such as `--host` or `the current context prod`. */
+  /** The setting that selected the hosts, such as `--host` or `the current context prod`. */
   readonly source: string;
-  /** The flag that was typed, with its value. */
+  /** The flag as typed, including its value. */
   readonly typed?: string;
   readonly context?: string;
-  /** Neither a flag nor a variable has chosen them. */
+  /** Set if the hosts come from the current context, not from a flag or variable. */
   readonly isCurrent?: true;
 }
 
-/** Throws CommandFailure. Two settings of one rank that name different agents are refused: a wrong guess could delete something. */
+/**
+ * Returns the destination. Throws CommandFailure if two settings of equal precedence name different agents,
+ * because a wrong guess could delete something.
+ */
 export function destinationOf(flags: AgentFlags, env: CliContext["env"]): Destination {
   const typed = chosen(env, {
     near: [

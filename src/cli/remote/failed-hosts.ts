@@ -1,10 +1,13 @@
-/** Which machines failed lately, so that the next command does not wait for them again. A cache: without it commands are only slower. */
+/**
+ * A cache of recently failed machines, so that the next command does not wait for them again. Without it,
+ * commands are only slower.
+ */
 import { readFileSync } from "node:fs";
 import * as v from "valibot";
 import type { CliContext } from "../terminal/console.ts";
 import { replaceFile, userFile } from "./contexts-file.ts";
 
-/** After this a machine has its place in the context again. */
+/** After this time, a failed machine returns to its normal position in the context. */
 export const failureKeptMs = 3_600_000;
 
 const fileSchema = v.record(v.string(), v.number());
@@ -16,7 +19,10 @@ export class FailedHosts {
     this.#path = userFile(env, "cache", "failed-hosts.json");
   }
 
-  /** As they are given, but those that failed come last, the latest of them at the end. */
+  /**
+   * Returns the hosts in their given order, but with failed hosts last and the most recent failure at the
+   * end.
+   */
   inOrder<H extends { readonly url: string }>(hosts: readonly H[]): readonly H[] {
     const failed = this.#read();
     return hosts.toSorted((a, b) => (failed.get(a.url) ?? 0) - (failed.get(b.url) ?? 0));
@@ -31,7 +37,7 @@ export class FailedHosts {
     if (failed.delete(url)) this.#write(failed);
   }
 
-  /** When each failed, by the wall clock. */
+  /** Returns the wall-clock time of each host's last failure. */
   #read(): Map<string, number> {
     try {
       const all = Object.entries(v.parse(fileSchema, JSON.parse(readFileSync(this.#path ?? "", "utf8"))));
@@ -45,7 +51,7 @@ export class FailedHosts {
     try {
       if (this.#path !== undefined) replaceFile(this.#path, JSON.stringify(Object.fromEntries(failed)));
     } catch {
-      // A home that takes no writes is no reason to fail.
+      // A read-only home directory must not fail the command.
     }
   }
 }

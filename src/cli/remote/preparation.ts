@@ -1,4 +1,4 @@
-/** Joins `--host` and contexts to the command line: no command has to know of them. */
+/** Applies `--host` and contexts to the CLI in a hook, so that individual commands need not handle them. */
 import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import { useGrantedNamespace } from "../granted-namespace.ts";
 import type { Program } from "../root.ts";
@@ -7,7 +7,10 @@ import { aimed, inAdviceLines } from "../../client/aimed-advice.ts";
 import { reachOf } from "../../client/reach.ts";
 import { remoteFor } from "./remote.ts";
 
-/** These print what users wrote, such as the command of a container. */
+/**
+ * These commands print user-written text, such as a container's command, so only their hint lines are
+ * rewritten.
+ */
 const quoting: ReadonlySet<string> = new Set(["inspect", "plan", "manifest", "--manifest"]);
 
 export function prepareRemote(program: Program, context: CliContext): void {
@@ -25,7 +28,7 @@ export function prepareRemote(program: Program, context: CliContext): void {
   program.hook("preAction", (_program, command) => useGrantedNamespace(program, wordsOf(command), context));
 }
 
-/** The names of the command from the first one on, then its own flags that are switched on. */
+/** Returns the command's path of names, followed by its own boolean flags that are set. */
 function wordsOf(command: CommandUnknownOpts): readonly string[] {
   const names: string[] = [];
   for (let one = command; one.parent !== null; one = one.parent) names.unshift(one.name());
@@ -33,7 +36,10 @@ function wordsOf(command: CommandUnknownOpts): readonly string[] {
   return [...names, ...flags.flatMap(({ long }) => long ?? [])];
 }
 
-/** A context of the command's own, whose notes on standard error get the aim once there is one. */
+/**
+ * Returns a copy of the context whose notes on standard error add the typed `--host` or `--context` to
+ * suggested commands.
+ */
 export function withAimedNotes(given: CliContext): CliContext {
   const { console } = given;
   const context: CliContext = {

@@ -1,4 +1,7 @@
-/** What needs no ssh: the file of contexts, the order of settings, and the commands that refuse. No PATH has an ssh here. */
+/**
+ * Tests that need no ssh: the contexts file, the precedence of settings, and commands that refuse to run
+ * remotely. PATH contains no ssh here.
+ */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { lstatSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -42,7 +45,7 @@ async function muster(line: string): Promise<[number, string]> {
   return [await runCli(line.split(" "), { console, env: { HOME: home }, exitCode: 0 }), said];
 }
 
-test("contexts are added, chosen and removed", async () => {
+test("contexts can be added, selected and removed", async () => {
   expect(await muster("context add prod ssh://n1 ssh://n2")).toEqual([
     0,
     expect.stringContaining("2 machines"),
@@ -65,7 +68,7 @@ test.each([
 });
 
 test.each(["", "# mine\n", "# mine\ncontexts:\n", "---\n", `# mine\n${two}`])(
-  "a change keeps the link to %j, and its comments",
+  "a change preserves the symlink to a file containing %j, and its comments",
   async (text) => {
     writeFileSync(join(home, "dotfile"), text);
     symlinkSync(join(home, "dotfile"), file);
@@ -78,13 +81,13 @@ test.each(["", "# mine\n", "# mine\ncontexts:\n", "---\n", `# mine\n${two}`])(
   },
 );
 
-test("the current context alone takes no other machine down", async () => {
+test("down refuses to stop a remote machine that only the current context selects", async () => {
   writeFileSync(file, "current: test\ncontexts:\n  test: ssh://t1\n");
   expect(await muster("down")).toEqual([2, expect.stringMatching(/--host ssh:\/\/t1.*--context local/)]);
   expect(await muster("--context test down")).toEqual([3, expect.stringContaining("there is no ssh")]);
 });
 
-test("a link stays one before its file is there", async () => {
+test("a symlink is preserved when its target does not exist yet", async () => {
   symlinkSync("../../dotfile", file);
   await muster("context add prod ssh://n1");
   expect(lstatSync(file).isSymbolicLink()).toBe(true);
@@ -98,7 +101,7 @@ test.each(["context use local", "context rm a"])("%s keeps the comment above `cu
   expect(destinationOf({}, { HOME: home }).hosts).toEqual([]);
 });
 
-test("a fault in the file is told with its place, and flags work without the file", async () => {
+test("an error in the file is reported with its position, and flags work without the file", async () => {
   writeFileSync(file, "contexts:\n  prod:\n    - ann@n1\n");
   expect(await muster("context ls")).toEqual([2, expect.stringContaining("contexts.yaml:3:7: ")]);
   expect(await muster("--host ssh://n1 ps")).toEqual([3, expect.stringContaining("there is no ssh")]);
@@ -114,7 +117,7 @@ test.each([
   [{ context: "local" }, { MUSTER_HOST: "ssh://e" }, ""],
   [{ host: "ssh://f" }, { MUSTER_SOCKET: "/s" }, "f"],
   [{ dataDir: "/d" }, { MUSTER_HOST: "ssh://e" }, ""],
-])("%j with %j goes to %j", (flags, env, names) => {
+])("flags %j with environment %j select %j", (flags, env, names) => {
   writeFileSync(file, two);
   const { hosts } = destinationOf(flags, { HOME: home, ...env });
   expect(hosts.map(({ name }) => name).join(" ")).toBe(names);
@@ -124,12 +127,12 @@ test.each([
   [{ host: "ssh://f", socket: "/s" }, {}],
   [{ host: "ssh://f", context: "local" }, {}],
   [{}, { MUSTER_HOST: "ssh://e", MUSTER_SOCKET: "/s" }],
-])("%j with %j is refused", (flags, env) => {
+])("flags %j with environment %j are rejected", (flags, env) => {
   expect(() => destinationOf(flags, env)).toThrow("name different agents");
 });
 
 test.each(["down", "down --keep", "image rm a", "image prune", "volume rm a/b"])(
-  "%s asks for one machine",
+  "%s requires a single machine",
   async (line) => {
     writeFileSync(file, two);
     expect(await muster(line)).toEqual([2, expect.stringContaining("--host ssh://n1, or --host ssh://n2")]);
@@ -137,7 +140,7 @@ test.each(["down", "down --keep", "image rm a", "image prune", "volume rm a/b"])
 );
 
 test.each(["up --show-config", "install --dry-run", "down --forget", "lab status"])(
-  "%s is for this computer",
+  "%s runs only locally",
   async (line) => {
     expect(await muster(`--host ssh://n1 ${line}`)).toEqual([
       2,
@@ -146,7 +149,7 @@ test.each(["up --show-config", "install --dry-run", "down --forget", "lab status
   },
 );
 
-test("no command has a flag of its own that the shared ones would take away", () => {
+test("no command defines a flag that a global flag would shadow", () => {
   const flagsBelow = (command: CommandUnknownOpts): readonly (string | undefined)[] =>
     command.commands.flatMap((one) => [...one.options.map(({ long }) => long), ...flagsBelow(one)]);
   const context = { console: consoleOf(() => {}), env: {}, exitCode: 0 };
@@ -165,12 +168,12 @@ test.each([
     "muster finds it",
     "root or another operator may say: muster access add ann",
   ].map((text) => [text, text]),
-])("advice: %s", (text, wanted) => {
+])("suggested commands get the typed --host where it applies: %s", (text, wanted) => {
   const names = new Set(commands.map(({ name }) => name));
   expect(aimed(text, { typed: "--host ssh://n1", reach: "fleet", commands: names })).toBe(wanted);
 });
 
-test("a machine that failed is tried last until it answers", () => {
+test("a failed machine is tried last until it responds", () => {
   writeFileSync(file, two);
   const env = { HOME: home };
   const first = () => new FailedHosts(env).inOrder(destinationOf({}, env).hosts)[0]?.name;
@@ -180,7 +183,7 @@ test("a machine that failed is tried last until it answers", () => {
   expect(first()).toBe("n1");
 });
 
-test("a context keeps to the fleet that answered first, until it is added anew", async () => {
+test("a context stays pinned to the first fleet that responded, until it is added again", async () => {
   const refusal = (fleet: string | undefined) =>
     new ContextFleet({ HOME: home }, "prod").refusalOf({ host: "ssh://n2", fleet })?.message;
   expect([undefined, "a", "b", "a"].map((fleet) => refusal(fleet))).toEqual([
@@ -193,7 +196,7 @@ test("a context keeps to the fleet that answered first, until it is added anew",
   expect(refusal("b")).toBeUndefined();
 });
 
-test("from outside a Compose file brings its texts along, and makes and mounts no folder of this computer", async () => {
+test("with a remote agent, a Compose file inlines local files, and neither creates nor mounts local directories", async () => {
   const read = (mount: string) => {
     writeFileSync(
       join(home, "compose.yaml"),

@@ -1,4 +1,7 @@
-/** One command's way to other machines: what it may do there, its forwardings, and what it tells about them. */
+/**
+ * Connects one command to remote machines: checks that it may run remotely, opens the ssh forwardings, and
+ * prints notes about them.
+ */
 import { AgentUnreachable } from "../../client/failures.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { loginWords, type Host } from "../../client/ssh/host.ts";
@@ -18,8 +21,8 @@ import { FailedHosts } from "./failed-hosts.ts";
 import { reachOf } from "../../client/reach.ts";
 
 /**
- * Before the command begins; undefined when it is for the agent of this machine. Throws CommandFailure when the command cannot
- * go where it is sent. Nothing connects before the first request.
+ * Prepares the connection before the command runs. `remote` is undefined for the local agent. Throws
+ * CommandFailure if the command cannot run at its destination. Connections are opened on the first request.
  */
 export function remoteFor(
   words: readonly string[],
@@ -48,13 +51,13 @@ export function remoteFor(
       `${command} is for one machine, and the context ${destination.context} has ${hosts.length}; nothing was changed`,
       `name the machine${typed === undefined ? "" : " in place of --context"}: ${hosts.map(({ url }) => `--host ${url}`).join(", or ")}`,
     );
-  // A script that stops and starts its own machine must not take another one out of its fleet.
+  // A script that restarts its own agent must not accidentally remove a remote machine from its fleet.
   if (command === "down" && destination.isCurrent === true)
     throw usageFailure(
       `muster down ends an agent, and only ${destination.source} names another machine; nothing was changed`,
       `name the machine: --host ${first.url}; or this one, with --context ${localContext}`,
     );
-  // Completion runs at a key, in the middle of a line.
+  // Completion runs on a key press in the middle of a line, so it must not prompt.
   const mayPrompt = words[0] !== "completion";
   const isQuiet = flags.json === true || !mayPrompt;
   const manner = { mayPrompt, isQuiet, isOfOne: reach !== "fleet" };
@@ -73,9 +76,9 @@ function notFromHere(command: string, host: AnyHost, { source, hosts }: Destinat
 
 interface Manner {
   readonly mayPrompt: boolean;
-  /** Programs read standard error. */
+  /** Suppresses notes, because a program reads standard error. */
   readonly isQuiet: boolean;
-  /** The command is about the machine that answers. */
+  /** Whether the command applies to the specific machine that responds. */
   readonly isOfOne: boolean;
 }
 
@@ -108,7 +111,7 @@ function remoteTo(
       throw new AgentUnreachable(problem);
     },
     onFailure(url) {
-      // Ctrl-C ends ssh, too.
+      // Ctrl-C also kills ssh, which is not a failure of the host.
       if (!signal.aborted) failedHosts?.failed(url);
     },
     onOpen(url, passed) {
@@ -126,7 +129,7 @@ function remoteTo(
         const forwarding = await ways.open();
         return askFarMuster(forwarding, forwarding.far, command);
       }
-      // No machine has to be chosen, so no agent has to run.
+      // With a single host there is nothing to choose, so its agent does not need to be running.
       const login = await logIn(only, options);
       return askFarMuster(login, only, command).finally(() => login.close());
     },

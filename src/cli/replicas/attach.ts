@@ -7,7 +7,7 @@ import { connect, type Program } from "../root.ts";
 import { attend, failAsBroken } from "./session-console.ts";
 import { replicaTarget } from "../terminal/target.ts";
 
-/** Control and P, control and Q. */
+/** Ctrl-P followed by Ctrl-Q. */
 const detachKeys = [16, 17] as const;
 
 export function registerAttach(program: Program, context: CliContext): void {
@@ -44,7 +44,7 @@ export function registerAttach(program: Program, context: CliContext): void {
         passesInput,
         detachKeys: terminal === undefined ? [] : detachKeys,
       }).catch(failAsBroken);
-      // Who stops looking has not failed.
+      // Detaching or interrupting is not a failure.
       context.exitCode = end.kind === "ended" ? end.exitCode : 0;
     });
 }

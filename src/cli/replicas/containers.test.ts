@@ -1,4 +1,4 @@
-/** attach, cp, stats and top against a fleet in memory. */
+/** Tests attach, cp, stats and top against an in-memory fleet. */
 import { afterAll, afterEach, beforeAll, describe, expect, mock, spyOn, test } from "bun:test";
 import {
   chmodSync,
@@ -54,7 +54,7 @@ afterAll(async () => {
   rmSync(directory, { recursive: true });
 });
 
-/** Every container takes a tenth of a core. */
+/** Makes every container use a tenth of a core. */
 function busy(runtime: ContainerRuntime): ContainerRuntime {
   const usage = runtime.usage.bind(runtime);
   runtime.usage = async () =>
@@ -72,7 +72,7 @@ interface Settings {
   readonly input?: readonly (string | Uint8Array)[];
   readonly interrupted?: AbortSignal;
   readonly terminal?: ConsoleTerminal;
-  /** Called with all that was printed, after each piece. */
+  /** Called after each write with all output so far. */
   readonly printed?: (out: string) => unknown;
 }
 
@@ -121,7 +121,7 @@ function fakeTerminal(): { readonly terminal: ConsoleTerminal; readonly states: 
 }
 
 describe("attach", () => {
-  test("of a program without input it shows the output; interruption lets go with 0", async () => {
+  test("shows the output of a process without stdin, and exits with 0 when interrupted", async () => {
     const abort = new AbortController();
     const attaching = spyOn(node.agent.containers, "attach").mockImplementationOnce(async (...asked) => {
       setTimeout(() => abort.abort(), 0);
@@ -133,7 +133,7 @@ describe("attach", () => {
     expect(attaching.mock.calls[0]).toEqual([key, { replica: 0, container: "main" }, undefined]);
   });
 
-  test("input goes to the program, output comes back, and interrupted it has not failed", async () => {
+  test("forwards input and output, and exits with 0 when interrupted", async () => {
     const abort = new AbortController();
     const { code, out } = await muster(["attach", "pipe", "-n", "default"], {
       input: ["one\n", "two\n"],
@@ -144,7 +144,7 @@ describe("attach", () => {
     expect(node.world.running()).toHaveLength(3);
   });
 
-  test("a terminal is told its size, is put back, and two keys let go", async () => {
+  test("sends the terminal size, detaches on Ctrl-P Ctrl-Q, and restores the terminal", async () => {
     const attaching = spyOn(node.agent.containers, "attach");
     const { terminal, states } = fakeTerminal();
     const { code, errors } = await muster(["attach", "shell"], {
@@ -157,7 +157,7 @@ describe("attach", () => {
     expect(states).toEqual(["raw", "not listening", "as it was"]);
   });
 
-  test("a container that is not there is named with those that are", async () => {
+  test("rejects an unknown container and lists the existing ones", async () => {
     const { code, errors } = await muster(["attach", "web", "-c", "side"]);
     expect(code).toBe(2);
     expect(errors).toContain("has no container side");
@@ -165,7 +165,7 @@ describe("attach", () => {
   });
 });
 
-test("the keys that let go are found across pieces, and what only looks like them passes", async () => {
+test("the detach keys are detected across chunks, and partial matches are passed through", async () => {
   const pass = async (...pieces: readonly (readonly number[])[]): Promise<[number[], boolean]> => {
     let isFound = false;
     const source = async function* () {
@@ -183,7 +183,7 @@ test("the keys that let go are found across pieces, and what only looks like the
 });
 
 describe("cp", () => {
-  /** What was copied into the container, by its path. */
+  /** The archives copied into the container, by path. */
   const archives = (): Map<string, Uint8Array> =>
     defined(
       node.world
@@ -202,7 +202,7 @@ describe("cp", () => {
     archives().set(path, await new Bun.Archive(files).bytes());
   };
 
-  test("a directory goes in as one archive with its name first", async () => {
+  test("uploads a directory as one archive with the directory's name at the top", async () => {
     const source = place("site");
     writeFileSync(join(source, "page"), "a page", { mode: 0o640 });
     symlinkSync("page", join(source, "link"));
@@ -213,7 +213,7 @@ describe("cp", () => {
     expect(listed).toMatch(/link -> page$/m);
   });
 
-  test("a copy into a container that breaks off says that the target may be incomplete", async () => {
+  test("warns that the target may be incomplete when an upload is interrupted", async () => {
     const reset = Object.assign(new Error("reset"), { code: "ECONNRESET" });
     const copyIn = spyOn(MusterClient.prototype, "copyIn");
     const copy = () => muster(["cp", "-", "web:/srv"]);
@@ -233,7 +233,7 @@ describe("cp", () => {
     expect(await copy()).toMatchObject({ code: 3, errors: expect.not.stringContaining(warning) });
   });
 
-  test("what is in a directory goes in without the directory", async () => {
+  test("uploads only a directory's contents for DIR/.", async () => {
     const source = place("inner");
     writeFileSync(join(source, "page"), "a page");
     await muster(["cp", `${source}/.`, "web:srv"]);
@@ -241,7 +241,7 @@ describe("cp", () => {
     expect([...files.keys()].map((name) => name.replace(/^\.\//, ""))).toEqual(["page"]);
   });
 
-  test("a file comes out under its name, under another one, and over one that is there", async () => {
+  test("downloads a file under its own name, under a new name, and over an existing file", async () => {
     await shelve("/etc/note", { note: "what it says" });
     const target = place("out");
     const { out } = await muster(["cp", "web:/etc/note", target, "--json"]);
@@ -255,7 +255,7 @@ describe("cp", () => {
     expect(readdirSync(target).toSorted()).toEqual(["note", "renamed"]);
   });
 
-  test("a directory is joined with the one that is there", async () => {
+  test("merges a directory into an existing one", async () => {
     await shelve("/srv/site", { "site/new": "new", "site/old": "newer" });
     const target = place("joined");
     mkdirSync(join(target, "site"));
@@ -266,7 +266,7 @@ describe("cp", () => {
     expect(["kept", "new", "old"].map(read)).toEqual(["kept", "new", "newer"]);
   });
 
-  test("what is in a directory comes out without the directory, also the second time", async () => {
+  test("downloads only a directory's contents for DIR/., also when repeated", async () => {
     await shelve("/srv/site/.", { "site/page": "a page" });
     const target = join(place("contents"), "copy");
     for (const time of ["first", "second"]) {
@@ -275,7 +275,7 @@ describe("cp", () => {
     }
   });
 
-  test("no archive writes beside its place", async () => {
+  test("never writes outside the target directory", async () => {
     const target = place("guarded");
     const evil = place("evil");
     writeFileSync(join(evil, "x"), "planted");
@@ -296,7 +296,7 @@ describe("cp", () => {
     expect(readdirSync(target)).toEqual([]);
   });
 
-  test("links that an earlier copy brought are replaced, never followed", async () => {
+  test("replaces symlinks left by an earlier copy instead of following them", async () => {
     const machine = place("machine");
     const target = place("backup");
     writeFileSync(join(machine, "file"), "the machine's own");
@@ -328,7 +328,7 @@ describe("cp", () => {
     expect(copied).toEqual(["planted", "planted", "planted"]);
   });
 
-  test("a target that is a link to a directory is asked about, not followed", async () => {
+  test("refuses a target that is a symlink to a directory, unless it ends with a slash", async () => {
     await shelve("/etc/note", { note: "what it says" });
     const machine = place("machine");
     const link = join(place("links"), "copy");
@@ -340,7 +340,7 @@ describe("cp", () => {
     expect(readdirSync(machine)).toEqual(["note"]);
   });
 
-  test("a link on the way is followed inside its own directory, and refused when it leads out, both ways", async () => {
+  test("follows a symlink in the path only within its own directory, for uploads and downloads", async () => {
     await shelve("/etc/note", { note: "what it says" });
     const machine = place("machine");
     writeFileSync(join(machine, "secret"), "the machine's own");
@@ -366,7 +366,7 @@ describe("cp", () => {
     expect(archives().has("/taken")).toBe(false);
   });
 
-  test("a directory that is there keeps its mode", async () => {
+  test("keeps the mode of an existing directory", async () => {
     const open = place("open");
     mkdirSync(join(open, "d"));
     chmodSync(join(open, "d"), 0o777);
@@ -378,7 +378,7 @@ describe("cp", () => {
     expect(statSync(join(target, "d")).mode & 0o777).toBe(0o700);
   });
 
-  test("pipes stay out, programs lose the rights of their owner, and both is said", async () => {
+  test("skips pipes, clears setuid and setgid bits, and reports both", async () => {
     const source = place("source");
     writeFileSync(join(source, "program"), "", { mode: 0o755 });
     chmodSync(join(source, "program"), 0o6755);
@@ -400,7 +400,7 @@ describe("cp", () => {
     expect(readdirSync(target)).toEqual([]);
   });
 
-  test("a copy that breaks off leaves nothing and says so", async () => {
+  test("fails and leaves no files when a download is interrupted", async () => {
     const cut = async function* () {
       yield (await new Bun.Archive({ big: "b".repeat(100_000) }).bytes()).subarray(0, 512);
       throw new Error("the holder went away");
@@ -411,7 +411,7 @@ describe("cp", () => {
     expect(readdirSync(target)).toEqual([]);
   });
 
-  test("archives on standard input and output", async () => {
+  test("reads and writes archives on standard input and output", async () => {
     await shelve("/note", { note: "n" });
     const { bytes } = await muster(["cp", "web:/note", "-"]);
     expect((await new Bun.Archive(new Uint8Array(bytes)).files()).has("note")).toBe(true);
@@ -419,7 +419,7 @@ describe("cp", () => {
     expect(from("/copy")).toEqual(new Uint8Array(bytes));
   });
 
-  test("what cannot be is refused with what to do", async () => {
+  test("rejects invalid arguments with a reason", async () => {
     for (const [args, word] of [
       [["cp", "web:/a", "web:/b"], "both ends"],
       [["cp", "/tmp", "/var"], "neither end"],
@@ -441,13 +441,13 @@ describe("cp", () => {
 });
 
 describe("stats and top", () => {
-  test("a table, once", async () => {
+  test("print one table by default", async () => {
     const { code, out } = await muster(["stats"]);
     expect(code).toBe(0);
     expect(out).toMatch(/^REPLICA .*\n(\w+\/0 +main +n1 +10\.0% +32Mi +- +3 +0 +1Ki +0 +0\n){3}$/);
   });
 
-  test("of one replica, of another namespace, of this node alone", async () => {
+  test("filter by replica, namespace or node", async () => {
     expect(JSON.parse((await muster(["stats", "web/0", "--json"])).out)).toMatchObject([
       { name: "web", replica: 0 },
     ]);
@@ -458,14 +458,14 @@ describe("stats and top", () => {
     expect(usage.mock.calls).toEqual([["node"], ["node"]]);
   });
 
-  test("nodes that do not answer are named", async () => {
+  test("list unresponsive nodes", async () => {
     const seen = await node.agent.containers.usage("fleet");
     spyOn(node.agent.containers, "usage").mockImplementation(async () => ({ ...seen, unreachable: ["n2"] }));
     expect((await muster(["stats"])).out).toEndWith("\nnot answering: n2\n");
     expect((await muster(["top"])).out).toContain("\nnot answering: n2\n\nNAMESPACE ");
   });
 
-  test("again and again until interrupted, one JSON value a line", async () => {
+  test("repeat until interrupted, with one JSON value per line", async () => {
     const abort = new AbortController();
     const printed = (out: string): void => {
       if (out.split("\n").length > 3) abort.abort();
@@ -480,7 +480,7 @@ describe("stats and top", () => {
     for (const line of lines) expect(JSON.parse(line)[0].cpuMillis).toBe(100);
   });
 
-  test("machines and replicas, redrawn in place on a terminal", async () => {
+  test("show machines and replicas, redrawn in place on a terminal", async () => {
     const once = await muster(["top"]);
     expect(once.out).toMatch(
       /^NODE .*\nn1 +50\.0% +2 +1Gi +4Gi +3\n\nNAMESPACE .*\n(default +\w+\/0 +n1 +10\.0% .*\n){3}$/,

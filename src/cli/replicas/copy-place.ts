@@ -1,4 +1,4 @@
-/** The two ends of a copy as they stand on the command line. */
+/** The source or target of a copy, as given on the command line. */
 import type { Target } from "../terminal/target.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { replicaTarget } from "../terminal/target.ts";
@@ -9,7 +9,10 @@ export type CopyPlace =
   /** An archive on standard input or output. */
   | { readonly kind: "archive" };
 
-/** `NAME[/REPLICA]:PATH`, a local path, or `-`. A local path with a colon has a `/` or `.` in front. */
+/**
+ * Parses `NAME[/REPLICA]:PATH`, a local path, or `-`. A local path that contains a colon must start with `/`
+ * or `.`.
+ */
 export function parseCopyPlace(text: string, namespace: string): CopyPlace {
   if (text === "-") return { kind: "archive" };
   const colon = text.indexOf(":");

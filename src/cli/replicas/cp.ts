@@ -48,7 +48,7 @@ function isBroken(error: unknown): error is Error {
   return isReset(error) || (error instanceof ProblemError && error.problem.code === "unreachable");
 }
 
-/** A copy that broke off exits with 125, like the other streams. */
+/** A copy whose connection broke exits with 125, like the other streaming commands. */
 function failIfBroken(error: unknown): never {
   throw isBroken(error) ? new RunFailure(error) : error;
 }

@@ -1,21 +1,21 @@
 /**
- * What a container may not choose for the machine of whoever copies out of it: live devices and pipes, and programs that
- * run with the rights of their owner. The former are left out, the latter lose the bits for it.
+ * Sanitizes an archive copied out of a container, which must not be able to plant devices, pipes or setuid
+ * programs on the user's machine. Devices and pipes are skipped, and setuid and setgid bits are cleared.
  */
 import { ArchiveError, displayName, TarReader, type TarEntry, type TarSink } from "../../linux/tar-reader.ts";
 import { tarEnd, tarHeader, tarPadding } from "../../linux/tar-writer.ts";
 import { CommandFailure } from "../../client/failures.ts";
 
-/** Names as a person should see them. */
+/** The affected entries, with names formatted for display. */
 export interface Disarmed {
   readonly leftOut: string[];
   readonly withoutRights: string[];
 }
 
-/** set-user-id and set-group-id; on a directory the latter only says whose its files are. */
+/** The setuid and setgid bits. On a directory, setgid only sets the group of new files. */
 const rightsBits = 0o6000;
 
-/** The same archive without them. `disarmed` is filled while it is read. */
+/** Returns the sanitized archive. `disarmed` is filled in as the archive is read. */
 export async function* disarm(
   archive: AsyncIterable<Uint8Array>,
   disarmed: Disarmed,
@@ -45,7 +45,7 @@ function orRefuse(read: () => void): void {
 
 class Filter implements TarSink {
   readonly #disarmed: Disarmed;
-  /** As the archive has them: later names of the same file point to the first. */
+  /** The raw paths of skipped entries. Later hard links refer to these, and are skipped too. */
   readonly #leftOut = new Set<string>();
   readonly #chunks: Uint8Array[] = [];
   #sizeBytes = 0;
@@ -54,7 +54,7 @@ class Filter implements TarSink {
     this.#disarmed = disarmed;
   }
 
-  /** What was let through since the last time: one piece, as headers are small. */
+  /** Returns the output since the last call as one chunk, because headers are small. */
   take(): Uint8Array {
     return Buffer.concat(this.#chunks.splice(0));
   }

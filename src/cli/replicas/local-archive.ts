@@ -1,4 +1,4 @@
-/** The caller's end of a copy: the machine's own tar, and what it unpacked moved to its place. */
+/** The local side of a copy: runs the system's tar, and moves the unpacked files into place. */
 import {
   existsSync,
   lstatSync,
@@ -15,7 +15,10 @@ import { CommandFailure } from "../../client/failures.ts";
 import { disarm, type Disarmed } from "./harmless-archive.ts";
 import { inDirectory, withoutLinksAbove } from "./typed-path.ts";
 
-/** A local file or directory as an archive with one first name; `DIR/.` is what is in it. */
+/**
+ * Packs a local file or directory into an archive with one top-level entry. `DIR/.` packs only the
+ * directory's contents.
+ */
 export function packLocal(path: string): ReadableStream<Uint8Array> {
   const isContents = path === "." || path.endsWith("/.");
   if (!existsSync(path)) throw failure(`there is no ${path}`);
@@ -41,16 +44,16 @@ export function packLocal(path: string): ReadableStream<Uint8Array> {
 }
 
 export interface Unpacked extends Disarmed {
-  /** Of the archive that came. */
+  /** The size of the received archive. */
   readonly bytes: number;
 }
 
 /**
- * Unpacks an archive with one first name: into `path` when that is a directory, else under the name `path`.
- * With `isContents` it is what is in the archive's directory that goes into the one at `path`.
- * It is unpacked aside and moved when it is whole.
- * A container may have chosen all that is in the archive, and in what an earlier copy left at `path`: so no link is
- * written through.
+ * Unpacks an archive with one top-level entry: into `path` if that is a directory, and otherwise as `path`.
+ * With `isContents`, the contents of the archive's directory are merged into `path`.
+ *
+ * Files are unpacked into a temporary directory and moved once complete. A container may control the archive
+ * and anything that an earlier copy left at `path`, so nothing is written through a symlink.
  */
 export async function unpackLocal(
   archive: AsyncIterable<Uint8Array>,
@@ -60,7 +63,7 @@ export async function unpackLocal(
   const place = withoutLinksAbove(path);
   const isDirectory = isDirectoryAt(place);
   if (!isDirectory && path.endsWith("/")) throw failure(`there is no directory ${path}`);
-  // With a slash at the end it is the directory that is looked at.
+  // With a trailing slash, lstat reports the directory instead of the symlink.
   if (isDirectory && lstatSync(place).isSymbolicLink())
     throw new CommandFailure({
       code: "conflict",
@@ -117,8 +120,9 @@ async function unpackInto(archive: AsyncIterable<Uint8Array>, directory: string)
 }
 
 /**
- * Puts one thing under a name in a directory. A directory that is there keeps its owner and mode and takes what is in the
- * new one; anything else, links above all, is replaced. Names are bytes, which need not be UTF-8.
+ * Moves one entry into a directory under `name`. An existing directory keeps its owner and mode, and the new
+ * contents are merged into it. Anything else, especially a symlink, is replaced. Names are bytes and need not
+ * be UTF-8.
  */
 async function settle(from: Buffer, directory: string, name: Buffer): Promise<void> {
   const to = below(directory, name);
@@ -128,14 +132,14 @@ async function settle(from: Buffer, directory: string, name: Buffer): Promise<vo
   try {
     renameSync(from, to);
   } catch (error) {
-    // Another file system is mounted there.
+    // EXDEV means that another file system is mounted there, so copy instead.
     if (!(error instanceof Error && "code" in error && error.code === "EXDEV")) throw error;
     rmSync(to, { force: true });
     await copyWhole(from.toString(), to.toString());
   }
 }
 
-/** `shown` is what the directory is called. */
+/** `shown` is the directory's name in error messages. */
 async function merge(from: Buffer, directory: string, shown: string): Promise<void> {
   if (!lstatSync(from).isDirectory()) throw failure(`${shown} is a directory, and what is copied is not`);
   for (const name of readdirSync(from, { encoding: "buffer" }))

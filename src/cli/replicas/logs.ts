@@ -115,7 +115,10 @@ async function showAll(context: CliContext, query: SharedLogQuery, flags: LogFla
   if (failures.length > 0) throw new SeveralFailures(failures);
 }
 
-/** `whose`: of which deployment, where that is not said by the command. */
+/**
+ * Formats a log line. `whose` is the deployment to prefix it with, if the command does not identify a single
+ * replica.
+ */
 function textOf(
   { atMs, replica, text }: ReplicaLogLine,
   { timestamps }: LogFlags,
@@ -125,7 +128,7 @@ function textOf(
   return `${time}${whose === undefined ? "" : `${whose.name}/${replica} | `}${text}\n`;
 }
 
-/** Docker's `-n 20` asks for lines; here it names a namespace that nobody has. */
+/** Adds a hint for users who typed `-n 20` for a line count, as in Docker. Here `-n` selects a namespace. */
 function withDockersMeaning(error: unknown, namespace: string): unknown {
   if (!(error instanceof ProblemError) || error.problem.code !== "not-found" || !/^\d+$/.test(namespace))
     return error;

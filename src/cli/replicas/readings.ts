@@ -1,11 +1,11 @@
-/** Readings of what is used, a pause apart: once, or until the caller has seen enough. */
+/** Samples resource usage, either once or at an interval until interrupted. */
 import type { MusterClient } from "../../client/muster-client.ts";
 import { sleep } from "../../client/sleep.ts";
 import type { TerminalSize } from "../../model/container/exec.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { ratesBetween, type Rates } from "../../model/usage/usage-rates.ts";
 
-/** A rate needs two readings; this much time between them is enough for one. */
+/** A rate needs two samples. This delay between the first two is enough to compute it. */
 const firstPauseMs = 500;
 
 export interface ReadingOptions {
@@ -31,8 +31,8 @@ export async function* readRates(
 }
 
 /**
- * From the top left over what is there, the rest cleared: nothing flickers.
- * A line that wrapped would push the others down.
+ * Returns the escape sequences that overwrite the screen from the top left and clear the rest, which avoids
+ * flicker. Lines are truncated, because a wrapped line would push the others down.
  */
 export function redraw(text: string, { columns }: TerminalSize): string {
   const lines = text.split("\n").map((line) => line.slice(0, columns - 1));

@@ -1,4 +1,4 @@
-/** Joins a session with a program to the caller's console, until the program ends or the caller lets go. */
+/** Connects an exec or attach session to the user's console until the process exits or the user detaches. */
 import type { ExecSession } from "../../model/container/exec.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -6,10 +6,10 @@ import type { CliContext, ConsoleTerminal } from "../terminal/console.ts";
 import { RunFailure, usageFailure } from "../terminal/failure.ts";
 
 export interface Attendance {
-  /** Undefined: the program has none, or the caller has none. */
+  /** Undefined if the process or the user has no terminal. */
   readonly terminal: ConsoleTerminal | undefined;
   readonly passesInput: boolean;
-  /** Typed after each other, they end the session and leave the program alone. */
+  /** The key sequence that ends the session and leaves the process running. */
   readonly detachKeys: readonly number[];
   /** Called when all of the input has been sent. */
   readonly onInputEnd?: () => void;
@@ -50,7 +50,7 @@ export async function attend(
     session.kill();
   };
   try {
-    // Not awaited: input may never end, and the program's end is what counts.
+    // Not awaited, because the input may never end. The session ends when the process exits.
     if (passesInput)
       passInput(session, beforeKeys(console.input(), detachKeys, detach)).then(onInputEnd, abortInput);
     else await session.closeInput();
@@ -66,7 +66,7 @@ export async function attend(
   }
 }
 
-/** Turns the failure of a session that had begun into exit code 125. */
+/** Turns the failure of an established session into exit code 125. */
 export function failAsBroken(error: unknown): never {
   if (!(error instanceof ProblemError)) throw error;
   const message = `the connection broke, so output may be missing: ${error.problem.message}`;
@@ -78,7 +78,7 @@ async function passInput(session: ExecSession, input: AsyncIterable<Uint8Array>)
   await session.closeInput();
 }
 
-/** The input until `keys` come after each other in it, also across its pieces; then `found` is called. */
+/** Yields the input up to the sequence `keys`, which may span chunks, and then calls `found`. */
 export async function* beforeKeys(
   input: AsyncIterable<Uint8Array>,
   keys: readonly number[],
@@ -87,7 +87,7 @@ export async function* beforeKeys(
   const [first] = keys;
   let matched = 0;
   for await (const piece of input) {
-    // Nearly all of it, a file that is piped in above all.
+    // Fast path for nearly all input, especially a piped file.
     if (first === undefined || (matched === 0 && !piece.includes(first))) {
       yield piece;
       continue;
@@ -101,7 +101,7 @@ export async function* beforeKeys(
         found();
         return;
       }
-      // What looked like the keys was meant for the program.
+      // The partial match was ordinary input for the process.
       passed.push(...keys.slice(0, matched));
       matched = byte === first ? 1 : 0;
       if (matched === 0) passed.push(byte);

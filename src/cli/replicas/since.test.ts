@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { parseSince } from "./since.ts";
 
-test("a span counts back from now, a time is itself", () => {
+test("a duration counts back from now, and a timestamp is used as given", () => {
   expect(parseSince("10m", 1_000_000)).toEqual({ ok: true, value: 400_000 });
   expect(parseSince("10", 1_000_000)).toEqual({ ok: true, value: 990_000 });
   expect(parseSince("2h", 1_000)).toEqual({ ok: true, value: 0 });

@@ -4,7 +4,7 @@ import { parseSpan } from "../../manifest/quantity.ts";
 const timePattern =
   /^\d{4}-\d{2}-\d{2}(?:[Tt ]\d{2}:\d{2}(?::\d{2}(?:\.\d{1,9})?)?(?:[Zz]|[+-]\d{2}:\d{2})?)?$/;
 
-/** A point in time, as wall clock milliseconds: a span before `nowMs`, or a date, with or without a time of day. */
+/** Parses a duration before `nowMs`, or a date with an optional time, into wall-clock milliseconds. */
 export function parseSince(text: string, nowMs: number): Outcome<number, string> {
   const span = parseSpan(text);
   if (span.ok) return ok(Math.max(0, nowMs - span.value));

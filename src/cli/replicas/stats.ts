@@ -26,7 +26,7 @@ export function registerStats(program: Program, context: CliContext): void {
           ? options.allNamespaces === true || one.namespace === given.namespace
           : isOf(one, target);
       const client = connect(given, context);
-      // A name that nobody has would be a table without lines.
+      // Fail on an unknown name instead of printing an empty table.
       if (target !== undefined) await client.inspect(target.key);
       const follow = options.follow === true;
       const rates = readRates(client, context, {
@@ -84,7 +84,7 @@ function formatStats({ containers, unreachable }: Rates): string {
   return table + formatMissing(unreachable);
 }
 
-/** Of one core. */
+/** Formats CPU usage as a percentage of one core. */
 export function formatShare(cpuMillis: number): string {
   return `${(cpuMillis / 10).toFixed(1)}%`;
 }

@@ -1,14 +1,17 @@
 /**
- * Paths of this machine that somebody typed for a copy, while what is there may have come from a container.
+ * Safely resolves the local paths of a copy, which may contain files from a container.
  *
- * A link that stays in the directory it stands in is followed: all it can lead to could have been copied there as well.
- * One that leads out of it may be a container's way to the machine's own files, and is refused with where it leads.
+ * A symlink that stays within its own directory is followed, because a copy could have written to its target
+ * anyway. A symlink that points outside could give a container access to the machine's files, so it is
+ * rejected, and the error names its target.
  */
 import { closeSync, constants, lstatSync, openSync, realpathSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { CommandFailure } from "../../client/failures.ts";
 
-/** The same place with no link above its last part. That one stays as it is, with the slash at its end. */
+/**
+ * Resolves the symlinks in all but the last path component. That component and any trailing slash are kept.
+ */
 export function withoutLinksAbove(typed: string): string {
   const parts = typed.split("/").filter((part) => part !== "" && part !== ".");
   const last = parts.at(-1) === ".." ? undefined : parts.pop();
@@ -30,7 +33,7 @@ function followed(typed: string, directory: string, name: string): string {
   });
 }
 
-/** Undefined when that is not there. */
+/** Returns the symlink's target, or undefined if the target does not exist. */
 function leadsTo(link: string): string | undefined {
   try {
     return realpathSync(link);
@@ -39,12 +42,12 @@ function leadsTo(link: string): string | undefined {
   }
 }
 
-/** `O_PATH` of open(2): a place to work from, which needs no right to read it. */
+/** `O_PATH` of open(2): opens a directory as a handle, without read permission. */
 const pathOnly = 0o10000000;
 
 /**
- * Does some work in a directory, by a path that leads to this very one even when a container that shares it puts a link
- * in its place meanwhile. `isLinkMeant` when the directory may be named by a link.
+ * Runs `work` with a path that stays bound to this directory, even if a container that shares it swaps in a
+ * symlink meanwhile. `isLinkMeant` allows `directory` itself to be a symlink.
  */
 export async function inDirectory<T>(
   directory: string | Buffer,
@@ -54,7 +57,7 @@ export async function inDirectory<T>(
   const noLink = isLinkMeant ? 0 : constants.O_NOFOLLOW;
   const fd = openSync(directory, pathOnly | constants.O_DIRECTORY | noLink);
   try {
-    // Children of this process find it by this name, too.
+    // Unlike /proc/self, this path also works in child processes.
     return await work(`/proc/${process.pid}/fd/${fd}`);
   } finally {
     closeSync(fd);

@@ -1,4 +1,4 @@
-/** Nobody loses a store by what is done to a machine without being told. */
+/** Tests that no operation on a machine loses a store without a warning. */
 import { afterEach, expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
@@ -19,7 +19,7 @@ async function withStore(nodes: number): Promise<MusterClient> {
   return new MusterClient(node.socketPath);
 }
 
-test("the last machine names its stores when it is drained, and when it leaves", async () => {
+test("the last machine lists its stores when it is drained and when it leaves", async () => {
   await withStore(1);
   expect((await node.muster("node drain n1")).errors).toContain("no majority for the store default/web");
   const data = join(node.directory, "data");
@@ -32,7 +32,7 @@ test("the last machine names its stores when it is drained, and when it leaves",
   expect((await node.muster("down")).errors).toContain("no other machine took the store default/web over");
 });
 
-test("a drain of two machines ends when the vote has moved; the voter's death is told by all that it touches", async () => {
+test("a drain in a two-machine fleet waits for the vote to move, and every affected command reports a dead voter", async () => {
   const client = await withStore(2);
   await node.muster("node drain n2");
   await node.muster("node uncordon n2");
@@ -67,7 +67,7 @@ test("a drain of two machines ends when the vote has moved; the voter's death is
   expect((await node.muster("store get web pass")).out).toBe("hunter2");
 });
 
-test("a terminal gets a secret only with --reveal, and too many writes are a 429", async () => {
+test("a secret is printed to a terminal only with --reveal, and too many writes get a 429", async () => {
   await withStore(1);
   const onTerminal = async (words: string): Promise<string> => {
     let out = "";

@@ -10,7 +10,7 @@ const client = new MusterClient(node.socketPath);
 const { stores } = client;
 afterAll(() => node.close());
 
-test("values are set, compared, listed and removed, beside a deployment of the store's name", async () => {
+test("values can be set, compared, listed and removed while a deployment has the store's name", async () => {
   await muster("run web --name web --wait");
   expect((await muster("store set web colour blue --if-absent")).out).toBe("default/web/colour: version 1\n");
   expect((await muster("store set web colour blue")).out).toContain("version 1, unchanged");
@@ -31,7 +31,7 @@ test("values are set, compared, listed and removed, beside a deployment of the s
   expect((await muster("ps")).out).toContain("web");
 });
 
-test("bytes stay bytes, from none to the limit, in a store with the longest name", async () => {
+test("binary values from empty to the size limit round-trip in a store with the longest name", async () => {
   const store = { namespace: "n".repeat(63), name: "s".repeat(63) };
   for (const length of [0, 256, valueBytesMax])
     for (const secret of [false, true]) {
@@ -46,7 +46,7 @@ test("bytes stay bytes, from none to the limit, in a store with the longest name
   expect((await muster(`store set s large --file ${path}`)).errors).toContain("larger than 128 KiB");
 });
 
-test("a watch tells names and versions, and resumes with what changed, also when the store is gone", async () => {
+test("a watch reports names and versions, and resumes with the changes, even after the store is deleted", async () => {
   const store = { namespace: "watched", name: "web" };
   const read = async (value: Record<string, string>, then?: () => Promise<unknown>) => {
     const abort = new AbortController();

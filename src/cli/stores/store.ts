@@ -1,4 +1,4 @@
-/** `muster store ...`: small versioned values of a namespace. */
+/** `muster store ...`: manages a namespace's stores of small versioned values. */
 import { isUtf8 } from "node:buffer";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError } from "../../model/problem.ts";
