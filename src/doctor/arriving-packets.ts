@@ -1,13 +1,15 @@
 /**
- * Whether a firewall of this machine lets packets for a port in, read from the JSON of `nft -j list ruleset`. Pure.
+ * Determines from the output of `nft -j list ruleset` whether the local firewall accepts incoming packets for
+ * a port. Pure.
  *
- * A packet has to pass every base chain where it arrives. What hangs on conditions that are not judged here, such as who sends, counts
- * when it lets the packet in and not when it drops it: whoever wrote that had something in mind.
+ * A packet must pass every base chain on the prerouting and input hooks. A rule with a condition that is not
+ * evaluated here, such as the source address, counts if it accepts the packet but not if it drops it, on the
+ * assumption that the rule is deliberate.
  */
 export interface Arrival {
   readonly protocol: "tcp" | "udp";
   readonly port: number;
-  /** The kernel keeps no connection for it: rules for answers do not let it in. */
+  /** Whether the packet bypasses conntrack, so that rules for established connections do not accept it. */
   readonly isUntracked: boolean;
 }
 
@@ -25,16 +27,19 @@ interface Walk {
   readonly arrival: Arrival;
   readonly chains: ReadonlyMap<string, Chain>;
   readonly sets: ReadonlyMap<string, readonly unknown[]>;
-  /** Family and table, with a blank behind. */
+  /** The family and table name, with a trailing space. */
   readonly table: string;
 }
 
-/** The kernel refuses deeper ones. */
+/** The kernel's limit for nested jumps. */
 const depthMax = 16;
 const hooks = ["prerouting", "input"];
 const families = ["inet", "ip", "ip6"];
 
-/** Chains that stop it, as `inet filter input`. Tables whose names begin with `ours` are not looked at. */
+/**
+ * Returns the chains that drop the packet, such as `inet filter input`. Tables whose names start with `ours`
+ * are ignored.
+ */
 export function chainsThatStop(ruleset: unknown, arrival: Arrival, ours: string): readonly string[] {
   const chains = new Map<string, Chain>();
   const sets = new Map<string, readonly unknown[]>();
@@ -64,7 +69,7 @@ export function chainsThatStop(ruleset: unknown, arrival: Arrival, ours: string)
     .map(({ place }) => place);
 }
 
-/** What becomes of the packet in a chain; undefined: it comes to its end. */
+/** Returns a chain's verdict for the packet, or undefined if the packet reaches the end of the chain. */
 function endIn(place: string, walk: Walk, depth: number): Verdict | undefined {
   if (depth > depthMax) return undefined;
   let mayHaveLeft = false;
@@ -96,14 +101,17 @@ function endIn(place: string, walk: Walk, depth: number): Verdict | undefined {
   return undefined;
 }
 
-/** Whether a statement of a rule lets the packet go on to the next one; undefined when that is not judged. */
+/**
+ * Returns whether the packet matches a statement of a rule, or undefined if the statement is not evaluated.
+ */
 function conditionOf(statement: Fields, rule: readonly Fields[], walk: Walk): boolean | undefined {
   const { match, xt, limit, vmap } = statement;
   if (limit !== undefined) return undefined;
   if (xt !== undefined) {
     const { type, name } = fieldsOf(xt);
     if (type === "target") return true;
-    // Without a port beside it, iptables' word for the state of connections lets answers in.
+    // Without a port match in the same rule, an iptables conntrack or state match is assumed to accept only
+    // replies.
     const isForAnswers = name === "conntrack" || name === "state";
     return isForAnswers && !rule.some((one) => isPort(fieldsOf(one["match"])["left"])) ? false : undefined;
   }
@@ -120,14 +128,19 @@ function verdictOf(statement: Fields, walk: Walk): Fields | undefined {
   return ["accept", "drop", "return", "jump", "goto"].some((word) => word in of) ? of : undefined;
 }
 
-/** Where a map leads the packet; undefined: to the next rule. */
+/**
+ * Returns the verdict map's entry for the packet, or undefined if evaluation continues with the next rule.
+ */
 function entryOf(vmap: unknown, walk: Walk): unknown {
   const { key, data } = fieldsOf(vmap);
   const entries = listIn(fieldsOf(data)["set"]).map(listIn);
   return entries.find(([value]) => isAmong(key, value, walk) === true)?.[1];
 }
 
-/** Whether what the packet has in a place is one of the values; undefined when that is not judged. */
+/**
+ * Returns whether the packet field `left` matches one of the values in `right`, or undefined if the field is
+ * not evaluated.
+ */
 function isAmong(left: unknown, right: unknown, walk: Walk): boolean | undefined {
   const { arrival } = walk;
   const { meta, payload, ct } = fieldsOf(left);
@@ -141,7 +154,7 @@ function isAmong(left: unknown, right: unknown, walk: Walk): boolean | undefined
   const key = fieldsOf(meta)["key"];
   if (key === "l4proto" || (payload !== undefined && (field === "protocol" || field === "nexthdr")))
     return valuesOf(right).includes(arrival.protocol);
-  // It comes from another machine.
+  // The packet comes from another machine, so it never arrives on loopback.
   if (key === "iif" || key === "iifname")
     return valuesOf(right).every((name) => name === "lo") ? false : undefined;
   if (fieldsOf(ct)["key"] === "state")

@@ -1,4 +1,4 @@
-/** The disk below the data directory: how much room it has, and whether an overlay can lie on it. */
+/** Inspects the disk of the data directory: its free space, and whether it supports overlayfs. */
 import { existsSync, mkdirSync, mkdtempSync, rmSync, statfsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { errorMessage } from "../model/error-message.ts";
@@ -27,7 +27,7 @@ function deepestExisting(path: string): string {
   return existing;
 }
 
-/** In a mount namespace that ends with the program, so nothing is left to unmount. */
+/** Test-mounts an overlay in a temporary mount namespace, so that nothing has to be unmounted. */
 async function tryOverlay(existing: string): Promise<Answer | undefined> {
   let directory: string;
   try {

@@ -63,7 +63,7 @@ function found(check: string, change: Partial<MachineFacts>): Finding {
   );
 }
 
-test("an agent that encrypts by a program is told to be doing so", () => {
+test("encryption is ok when the agent uses wireguard-go", () => {
   const network = {
     ...{ node: "1", nodeName: "n1", encryption: "wireguard", mtuBytes: 1_350 },
     ...{ problems: [], repairs: [], heldPorts: [] },
@@ -73,14 +73,14 @@ test("an agent that encrypts by a program is told to be doing so", () => {
   expect(found("encryption", { wireguard }).status).toBe("warning");
 });
 
-test("of a healthy machine nothing is to be done", () => {
+test("a healthy machine gets no hints", () => {
   const findings = examine(healthy);
   expect(findings.filter(({ status }) => status !== "ok")).toEqual([]);
   expect(findings.filter(({ advice }) => advice !== undefined)).toEqual([]);
   expect(new Set(findings.map(({ check }) => check)).size).toBe(findings.length);
 });
 
-describe("a machine that lacks something is told what to do", () => {
+describe("hints for a machine that lacks something", () => {
   const without = (...names: readonly string[]) =>
     new Map([...healthy.programs].filter(([name]) => !names.includes(name)));
   const { disk } = healthy;
@@ -243,7 +243,7 @@ describe("a machine that lacks something is told what to do", () => {
       expect(finding.advice).toContain(advice);
     });
 
-  test("a refusal is told by its error, or else by its last line", () => {
+  test("a failed probe is reported by its error line, or else by its last line", () => {
     expect(found("nftables", { packetFilter: nftRefusal("datatype mismatch: x") }).detail).toEndWith(
       "rules for published ports: datatype mismatch: x",
     );
@@ -256,18 +256,18 @@ describe("a machine that lacks something is told what to do", () => {
 describe("the agent's port", () => {
   const use = { protocol: "tcp" as const, holders: [{ name: "nginx", pid: 71 }] };
 
-  test("taken by another program, which is named", () => {
+  test("fails the check and names the process if another program holds it", () => {
     const finding = found("port", { portUses: [use] });
     expect(finding.status).toBe("failed");
     expect(finding.detail).toBe("7440/tcp is taken by nginx (pid 71)");
   });
 
-  test("taken by the agent that answers", () => {
+  test("passes the check if the running agent holds it", () => {
     expect(found("port", { portUses: [use], agentPid: 71 })).toMatchObject({ status: "ok" });
   });
 });
 
-test("a runtime other than runc will do", () => {
+test("crun is accepted when runc is missing", () => {
   const programs = new Map([...healthy.programs, ["crun", "crun version 1.8.1"] as const]);
   programs.delete("runc");
   expect(found("runtime", { programs })).toMatchObject({
@@ -276,7 +276,7 @@ test("a runtime other than runc will do", () => {
   });
 });
 
-test("who is not root is told what was not tried, and that it was not", () => {
+test("checks that need root are reported as warnings for other users", () => {
   const findings = examine({
     ...healthy,
     userId: 1000,

@@ -1,4 +1,4 @@
-/** What the facts of a machine mean for an agent on it. Pure. */
+/** Evaluates a machine's facts and reports whether an agent can run there. Pure. */
 import { formatBytes } from "../format/bytes.ts";
 import { causeOf, failed, install, ok, warning, type Finding } from "./finding.ts";
 import type { DiskFacts, MachineFacts } from "./machine-facts.ts";
@@ -152,7 +152,7 @@ function controlGroups({ cgroups }: MachineFacts): Finding {
 function runtime(facts: MachineFacts): Finding {
   const { programs } = facts;
   const found = ["runc", "crun", "runsc"].flatMap((name) => programs.get(name) ?? []);
-  // One may be there by two names.
+  // One runtime may be installed under two names.
   const versions = [...new Set(found)].join("; ");
   if (programs.has("runc")) return ok("runtime", versions);
   if (programs.has("crun")) return ok("runtime", `${versions}; crun is used, as runc is not there`);
@@ -232,10 +232,13 @@ function firewall({ stoppingChains, hasUfw }: MachineFacts): Finding {
   );
 }
 
-/** In the chain itself: what one table lets through another still stops. */
+/**
+ * Returns the commands that allow replica traffic in this chain. An accept in another table would not
+ * override its drop.
+ */
 function howToAllow(chain: string, hasUfw: boolean): string {
   const [family, table] = chain.split(" ");
-  // It takes no rules of others, and writes its own anew.
+  // firewalld accepts no foreign rules and rewrites its own table.
   if (table === "firewalld")
     return "firewall-cmd --permanent --zone=trusted --add-interface=mstr-+; firewall-cmd --reload";
   const isOfIptables = /^ip6? filter FORWARD$/.test(chain);
@@ -264,7 +267,7 @@ interface FileSystem {
   readonly trouble?: string;
 }
 
-/** By the numbers of statfs(2). */
+/** File systems by their statfs(2) magic number. */
 const fileSystems: ReadonlyMap<number, FileSystem> = new Map([
   [0xef53, { name: "ext4" }],
   [0x5846_5342, { name: "xfs" }],
@@ -297,7 +300,7 @@ function diskSpace({ existing, freeBytes, totalBytes, freeFiles, totalFiles }: D
   const advice = "make room, or choose a --data-dir on another disk";
   if (freeBytes < freeFailedBytes) return failed("disk", space, advice);
   if (freeBytes < freeWarningBytes) return warning("disk", `${space}: few images fit`, advice);
-  // File systems such as btrfs count no files.
+  // Some file systems, such as btrfs, report no inode count.
   if (totalFiles > 0 && freeFiles < freeFilesWarning)
     return warning("disk", `${space}, but only ${freeFiles} more files`, advice);
   return ok("disk", space);

@@ -1,16 +1,16 @@
-/** What doctor says of one thing that it looked at. */
+/** The result of one doctor check. */
 import type { Answer, MachineFacts } from "./machine-facts.ts";
 import { distributionIds, installAdvice, type Need } from "./packages.ts";
 
-/** `failed`: no replica runs here as it should. `warning`: it may bite later. */
+/** `failed`: replicas cannot run properly here. `warning`: problems may occur later. */
 export type FindingStatus = "ok" | "warning" | "failed";
 
 export interface Finding {
-  /** Stable, for programs. */
+  /** A stable identifier for scripts. */
   readonly check: string;
   readonly status: FindingStatus;
   readonly detail: string;
-  /** What to do; absent when all is well. */
+  /** The suggested fix. Omitted if the check passed. */
   readonly advice?: string;
 }
 
@@ -30,7 +30,10 @@ export function install(facts: MachineFacts, ...needs: readonly Need[]): string 
   return installAdvice(distributionIds(facts.osRelease), needs);
 }
 
-/** Where a program says so, its error; nft shows the place in the text below that. */
+/**
+ * Returns a program's "Error:" line, or else its last non-empty line. nft prints the error's position below
+ * the error line.
+ */
 export function causeOf({ said, exitCode }: Answer): string {
   return (
     /\bError: (.+)/.exec(said)?.[1] ??

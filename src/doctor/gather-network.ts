@@ -1,4 +1,7 @@
-/** What of this machine's network matters to replicas. Changes nothing: links are tried in a namespace that goes again. */
+/**
+ * Gathers the network facts that matter to replicas. Changes nothing, because test links are created in a
+ * temporary namespace.
+ */
 import type { MachineFacts, PortUse } from "./machine-facts.ts";
 import { chainsThatStop } from "./arriving-packets.ts";
 import { findProgram, tryProgram } from "./try-program.ts";
@@ -17,10 +20,10 @@ export type NetworkFacts = Pick<
   | "stoppingChains"
 >;
 
-/** Our own tables, which are no firewall. */
+/** The prefix of Muster's own nftables tables, which do not count as a firewall. */
 const ownTables = "muster";
 
-/** What the agent's rules are made of, by the module of the kernel that each needs. */
+/** Samples of the agent's nftables rules, keyed by the kernel module that each needs. */
 const filterParts: Readonly<Record<string, string>> = {
   nft_fib_inet: "type filter hook prerouting priority raw; fib saddr . iif oif missing drop",
   nft_nat:
@@ -32,7 +35,7 @@ const filterParts: Readonly<Record<string, string>> = {
   nft_reject_inet: "type filter hook forward priority filter; meta l4proto tcp reject with tcp reset",
 };
 
-/** Rules as the agent writes them, to be judged by the kernel and not kept. */
+/** Rules like the agent's, which the kernel validates but does not install. */
 const rulesToCheck = `table inet muster-doctor {
 map publish { type inet_proto . inet_service : ipv4_addr . inet_service; }
 chain inbound { type nat hook prerouting priority dstnat; policy accept;
@@ -44,7 +47,7 @@ ${Object.entries(filterParts)
 }
 `;
 
-/** `agent`: what that of this machine tells of its part in the network. */
+/** `agent` is the local agent's report on its network, if it is running. */
 export async function gatherNetwork(
   agentPort: number,
   agent: MachineFacts["network"],
@@ -65,7 +68,7 @@ export async function gatherNetwork(
     { protocol: "tcp", port: agentPort, use: "agents", isUntracked: false },
     { protocol: "udp", port: agentPort, use: "agents", isUntracked: false },
     { protocol: "udp", port: tunnelPorts.plain, use: "replicas", isUntracked: true },
-    // Where the kernel cannot, a program may.
+    // Without kernel support, the agent may still encrypt with wireguard-go.
     ...(wireguard?.exitCode === 0 || (agent?.encryption ?? "none") !== "none"
       ? [
           {
@@ -94,7 +97,10 @@ function chainOf(name: string, rule: string): string {
   return `chain ${name} { ${rule.replace("; ", "; policy accept;\n")}\n}`;
 }
 
-/** Asked one by one, because the kernel does not say what it stumbled over. */
+/**
+ * Returns the missing kernel modules. Tests each rule separately, because the kernel's error does not name
+ * the module.
+ */
 async function lackingModules(): Promise<readonly string[]> {
   const answers = await Promise.all(
     Object.entries(filterParts).map(async ([name, rule]) => {
@@ -104,7 +110,7 @@ async function lackingModules(): Promise<readonly string[]> {
     }),
   );
   const lacking = answers.flat();
-  // Where nothing works, it is none of these.
+  // If every rule fails, the cause is not one of these modules.
   return lacking.length === Object.keys(filterParts).length ? [] : lacking;
 }
 
@@ -120,7 +126,10 @@ function closedPorts(
   });
 }
 
-/** As the agent itself sees them; empty where the kernel has no packet filter, which another check tells of. */
+/**
+ * Returns the blocking chains as the agent detects them. Empty if the kernel has no nftables, which another
+ * check reports.
+ */
 function stoppingChains(find: () => readonly string[]): readonly string[] {
   try {
     return find();
@@ -135,13 +144,16 @@ async function tryLink(type: string, ...options: readonly string[]): Promise<Ans
   return tryProgram(["unshare", "--net", ip, "link", "add", "name", "doctor0", "type", type, ...options]);
 }
 
-/** Devices of VXLAN share a port when their headers are alike, and ours have the group policy's. */
+/**
+ * Returns the foreign VXLAN devices that block the port. Devices can share a port only if their headers
+ * match, and Muster's use the group policy (GBP) extension.
+ */
 async function findStrangers(port: number): Promise<readonly string[]> {
   const listed = await tryProgram(["ip", "-json", "-details", "link", "show", "type", "vxlan"]);
   return listed?.exitCode === 0 ? parseStrangers(listed.out, port) : [];
 }
 
-/** Of `ip -json -details link show type vxlan`. */
+/** Parses the output of `ip -json -details link show type vxlan`. */
 export function parseStrangers(text: string, port: number): readonly string[] {
   const links: unknown = text.trim() === "" ? [] : JSON.parse(text);
   if (!Array.isArray(links)) return [];
@@ -158,7 +170,7 @@ export async function findPortUses(port: number): Promise<readonly PortUse[]> {
   return listed === undefined ? [] : parsePortUses(listed.out);
 }
 
-/** Of `ss -Hltunp`. */
+/** Parses the output of `ss -Hltunp`. */
 export function parsePortUses(table: string): readonly PortUse[] {
   const uses: PortUse[] = [];
   for (const line of table.split("\n")) {

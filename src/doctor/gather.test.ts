@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { controlGroups } from "./gather.ts";
 import { parsePortUses, parseStrangers } from "./gather-network.ts";
 
-test("control groups of either version, and of both", () => {
+test("cgroup v1, v2 and hybrid mounts are detected", () => {
   const v2 = "cgroup2 /sys/fs/cgroup cgroup2 rw,nosuid 0 0\n";
   const v1 =
     "cgroup /sys/fs/cgroup/cpu,cpuacct cgroup rw,cpu,cpuacct 0 0\ncgroup /sys/fs/cgroup/pids cgroup rw,pids 0 0\n";
@@ -15,7 +15,7 @@ test("control groups of either version, and of both", () => {
   expect(controlGroups("proc /proc proc rw 0 0\n", "")).toBeUndefined();
 });
 
-test("who has a port, by protocol, with all programs that share it", () => {
+test("port owners are parsed per protocol, including all processes that share a socket", () => {
   const table = [
     'udp UNCONN 0 0 0.0.0.0:7440 0.0.0.0:* users:(("muster",pid=7,fd=21))',
     'tcp LISTEN 0 511 *:7440 *:* users:(("nginx",pid=9,fd=3),("nginx",pid=8,fd=3))',
@@ -35,7 +35,7 @@ test("who has a port, by protocol, with all programs that share it", () => {
   ]);
 });
 
-test("devices of VXLAN with the same headers share their port", () => {
+test("VXLAN devices with matching headers can share the port", () => {
   const link = (ifname: string, data: object) => ({ ifname, linkinfo: { info_data: { id: 5, ...data } } });
   const links = [
     link("vx0", { port: 7441, gbp: true }),

@@ -1,4 +1,7 @@
-/** Looks at this machine. Changes nothing on it: what is tried, is tried in namespaces or directories that go again. */
+/**
+ * Gathers facts about this machine. Changes nothing, because all probes run in temporary namespaces or
+ * directories.
+ */
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { release } from "node:os";
 import { lookAtDisk } from "./disk.ts";
@@ -9,7 +12,7 @@ import { tryProgram } from "./try-program.ts";
 export interface GatherOptions {
   readonly dataDirectory: string;
   readonly port: number;
-  /** Undefined when none answers. */
+  /** Undefined if no agent responds. */
   readonly agentPid: number | undefined;
   readonly network: MachineFacts["network"];
 }
@@ -58,7 +61,7 @@ export async function gatherFacts(options: GatherOptions): Promise<MachineFacts>
   };
 }
 
-/** Of /proc/self/mounts, and of the file that says what version 2 has at its root. */
+/** Parses /proc/self/mounts and the root `cgroup.controllers` file of cgroup v2. */
 export function controlGroups(mounts: string, rootControllers: string): MachineFacts["cgroups"] {
   const fields = mounts.split("\n").map((line) => line.split(" "));
   const v1 = fields.flatMap(([, , type, options = ""]) => (type === "cgroup" ? options.split(",") : []));
@@ -93,7 +96,7 @@ async function programVersions(): Promise<ReadonlyMap<string, string>> {
   return versions;
 }
 
-/** Whether it is there, or comes with a module when it is first asked for. */
+/** Returns whether the file system is loaded, or available as a module that loads on first use. */
 function hasFileSystem(name: string): boolean {
   if (new RegExp(`\\b${name}$`, "m").test(text("/proc/filesystems"))) return true;
   const modules = `/lib/modules/${release()}`;
@@ -118,7 +121,7 @@ function fieldOf(status: string, name: string): string {
   return new RegExp(`^${name}:\\s*(\\S+)`, "m").exec(status)?.[1] ?? "";
 }
 
-/** Empty when there is no such file, or it is not ours to read. */
+/** Returns the file's content, or an empty string if it is missing or unreadable. */
 function text(path: string): string {
   try {
     return readFileSync(path, "utf8");

@@ -1,7 +1,7 @@
-/** What `doctor` looks at, as plain data: gathered on a machine by one file, judged by another. */
+/** The facts that `doctor` checks, as plain data. gather.ts collects them, and examine.ts evaluates them. */
 import type { NodeNetworkView } from "../model/network/network-views.ts";
 
-/** How a program answered when it was run. */
+/** The result of running a program. */
 export interface Answer {
   readonly exitCode: number;
   readonly out: string;
@@ -10,84 +10,90 @@ export interface Answer {
 
 export interface PortUse {
   readonly protocol: "tcp" | "udp";
-  /** Name and pid of each program that has it; empty when nobody could be named. */
+  /** The name and pid of each process that holds the port. Empty if none could be identified. */
   readonly holders: readonly { readonly name: string; readonly pid: number }[];
 }
 
 export interface ClosedPort {
   readonly protocol: "tcp" | "udp";
   readonly port: number;
-  /** What for, in a word or two. */
+  /** The port's purpose, in a word or two. */
   readonly use: string;
   readonly chains: readonly string[];
 }
 
 export interface DiskFacts {
   readonly path: string;
-  /** The deepest directory on the way to `path` that there is. */
+  /** The deepest existing directory on the path to `path`. */
   readonly existing: string;
-  /** Of statfs(2). */
+  /** The file system type from statfs(2). */
   readonly type: number;
   readonly freeBytes: number;
   readonly totalBytes: number;
   readonly freeFiles: number;
   readonly totalFiles: number;
-  /** What came of mounting an overlay there; undefined when that was not tried. */
+  /** The result of a test overlay mount there, or undefined if it was not attempted. */
   readonly overlay: Answer | undefined;
 }
 
 export interface MachineFacts {
   readonly userId: number;
-  /** Bits of capabilities(7). */
+  /** The effective capability bitmask; see capabilities(7). */
   readonly capabilities: bigint;
   readonly kernelRelease: string;
   readonly osRelease: string;
   readonly namespaces: readonly string[];
-  /** File systems that the kernel has, or has a module for. */
+  /** Whether the kernel has overlayfs built in or as a module. */
   readonly hasOverlay: boolean;
   readonly hasIpv6: boolean;
   readonly hasSeccomp: boolean;
-  /** It is in the kernel, and on. */
+  /** Whether AppArmor is built into the kernel and enabled. */
   readonly hasAppArmor: boolean;
-  /** How many the machine allows; undefined where the kernel has none. */
+  /** The limit on user namespaces, or undefined if the kernel does not support them. */
   readonly userNamespacesMax: number | undefined;
-  /** `memory`, `cpu`, ...; undefined when no control group is mounted. */
+  /** The cgroup version and controllers (`memory`, `cpu`, ...), or undefined if no cgroup is mounted. */
   readonly cgroups:
     { readonly version: "v1" | "v2" | "hybrid"; readonly controllers: readonly string[] } | undefined;
-  /** Programs by name to the first line they say of their version; those that are not installed are absent. */
+  /** The first line of each installed program's version output, by program name. */
   readonly programs: ReadonlyMap<string, string>;
-  /** Whether the kernel takes the rules we need, none of which is kept; undefined when that was not tried. */
+  /**
+   * The result of validating the required nftables rules without installing them, or undefined if it was not
+   * attempted.
+   */
   readonly packetFilter: Answer | undefined;
-  /** Modules without which it does not take them; empty when the reason is another. */
+  /** The missing kernel modules that made that validation fail. Empty if the cause is something else. */
   readonly filterModulesLacking: readonly string[];
-  /** Whether a pair of interfaces can be made, in a network of its own. */
+  /** The result of creating a veth pair in a temporary network namespace. */
   readonly linkPair: Answer | undefined;
-  /** Whether the kernel makes a device of WireGuard, in a network of its own. */
+  /** The result of creating a WireGuard device in a temporary network namespace. */
   readonly wireguard: Answer | undefined;
-  /** Likewise a device of VXLAN. */
+  /** The result of creating a VXLAN device in the same way. */
   readonly vxlan: Answer | undefined;
-  /** The port of the network between machines. */
+  /** The port of the overlay network between machines. */
   readonly tunnel: {
     readonly port: number;
     readonly uses: readonly PortUse[];
-    /** Interfaces of others that have the port and share it with nobody. */
+    /** Foreign interfaces that hold the port exclusively. */
     readonly strangers: readonly string[];
   };
-  /** Ports that other machines have to reach, and chains of a firewall that do not let them: `family table chain`. */
+  /**
+   * Ports that other machines must reach, each with the firewall chains that block it, as `family table
+   * chain`.
+   */
   readonly closedPorts: readonly ClosedPort[];
-  /** The firewall's rules are written by ufw. */
+  /** Whether ufw manages the firewall rules. */
   readonly hasUfw: boolean;
-  /** As the agent of this machine tells; undefined when none answers. */
+  /** The local agent's network report, or undefined if no agent responds. */
   readonly network: NodeNetworkView | undefined;
-  /** Chains of others that keep from replicas what is forwarded: `family table chain`. */
+  /** Foreign chains that block forwarded replica traffic, as `family table chain`. */
   readonly stoppingChains: readonly string[];
   readonly forwarding: { readonly ipv4: boolean; readonly ipv6: boolean };
   readonly port: number;
   readonly portUses: readonly PortUse[];
-  /** Pid of the agent that answers on the socket. */
+  /** The pid of the agent that listens on the socket. */
   readonly agentPid: number | undefined;
   readonly disk: DiskFacts;
-  /** `synchronized` as somebody says who knows; `kept` when a program for it runs; `alone` otherwise. */
+  /** `synchronized` if systemd reports so, `kept` if a time daemon is running, and `alone` otherwise. */
   readonly time: "synchronized" | "kept" | "alone";
   readonly openFilesMax: number;
 }

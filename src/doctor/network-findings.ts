@@ -1,4 +1,6 @@
-/** What keeps replicas of one machine from those of others, as far as a look at this machine tells. Pure. */
+/**
+ * Checks for local problems that prevent this machine's replicas from reaching those on other machines. Pure.
+ */
 import { brokenWays } from "../format/broken-ways.ts";
 import { causeOf, failed, install, ok, warning, type Finding } from "./finding.ts";
 import type { MachineFacts } from "./machine-facts.ts";
@@ -25,7 +27,7 @@ export function packetFilter(facts: MachineFacts): Finding {
       moduleAdvice(facts, lacking),
     );
   const cause = causeOf(facts.packetFilter);
-  // Another error with a place in the text is one that nft itself found; the kernel has not seen the rules then.
+  // Any other error with a text position comes from nft's own parser, before the kernel saw the rules.
   if (/stdin:\d+:\d+\S* Error:/.test(facts.packetFilter.said) && !cause.startsWith("Could not process rule"))
     return failed(
       "nftables",
@@ -39,7 +41,10 @@ export function packetFilter(facts: MachineFacts): Finding {
   );
 }
 
-/** Without it the agent runs, and connects what there is on its own machine. */
+/**
+ * A missing tunnel is only a warning, because the agent still runs and connects the replicas on its own
+ * machine.
+ */
 export function tunnel(facts: MachineFacts): Finding {
   const {
     vxlan,
@@ -67,7 +72,7 @@ export function tunnel(facts: MachineFacts): Finding {
   return ok("tunnel", `VXLAN, in the kernel, by UDP port ${port}`);
 }
 
-/** By a firewall that lets in only what it knows. */
+/** Checks whether a default-deny firewall blocks incoming packets from other machines. */
 export function arrivals({ closedPorts, hasUfw, userId }: MachineFacts): Finding {
   if (userId !== 0) return warning("arrivals", "not looked at", "run doctor as root");
   if (closedPorts.length === 0) return ok("arrivals", "no firewall is seen that keeps other machines away");
@@ -92,7 +97,7 @@ function howToLetIn(chain: string, protocol: string, port: number, hasUfw: boole
   return `${family === "ip6" ? "ip6tables" : "iptables"} -I INPUT -p ${protocol} --dport ${port} -j ACCEPT`;
 }
 
-/** What the agent of this machine knows of its ways to others. */
+/** Reports the local agent's view of its connections to other machines. */
 export function neighbours({ network }: MachineFacts): Finding {
   if (network === undefined) return ok("machines", "no agent that could tell how it reaches others");
   const found = [...brokenWays([network]), ...network.problems];

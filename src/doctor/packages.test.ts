@@ -3,7 +3,7 @@ import { distributionIds, installAdvice } from "./packages.ts";
 
 const advice = (osRelease: string) => installAdvice(distributionIds(osRelease), ["runtime", "ip", "ip"]);
 
-test("each distribution has its words", () => {
+test("each distribution gets its own install command and package names", () => {
   expect(advice("PRETTY_NAME=x\nID=debian\n")).toBe("apt-get install runc iproute2");
   expect(advice('ID="rocky"\nID_LIKE="rhel centos fedora"\n')).toBe("dnf install crun iproute");
   expect(advice('ID="opensuse-tumbleweed"\nID_LIKE="opensuse suse"\n')).toBe("zypper install runc iproute2");
@@ -11,11 +11,11 @@ test("each distribution has its words", () => {
   expect(advice("ID=alpine")).toBe("apk add runc iproute2");
 });
 
-test("one that is like another takes that one's", () => {
+test("a derived distribution uses the packages of its ID_LIKE parent", () => {
   expect(advice("ID=linuxmint\nID_LIKE='ubuntu debian'")).toBe("apt-get install runc iproute2");
 });
 
-test("an unknown one is told the names", () => {
+test("an unknown distribution gets a list of package names", () => {
   expect(advice("ID=mine")).toBe("install with this system's package manager: runc, iproute2");
   expect(advice("")).toStartWith("install with this system's package manager");
 });

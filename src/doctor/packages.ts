@@ -1,4 +1,4 @@
-/** What to install for a program that is missing, in the words of this distribution. */
+/** Maps missing programs to the install commands of each distribution. */
 
 export type Need =
   "apparmor" | "runtime" | "conmon" | "catatonit" | "nft" | "ip" | "unshare" | "time" | "wg" | "wireguard-go";
@@ -30,7 +30,7 @@ const packagings: readonly Packaging[] = [
     names: { ...names, time: "systemd-timesyncd" },
   },
   {
-    // Red Hat's systems have no runc since their release 10, and crun since the eighth.
+    // Red Hat systems dropped runc in release 10, and have had crun since release 8.
     ids: ["fedora", "rhel", "centos", "rocky", "almalinux"],
     install: ["dnf", "install"],
     names: { ...names, runtime: "crun", ip: "iproute" },
@@ -41,14 +41,14 @@ const packagings: readonly Packaging[] = [
   { ids: ["alpine"], install: ["apk", "add"], names },
 ];
 
-/** Of os-release(5): the distribution's own id first, then those it is like. */
+/** Parses os-release(5) and returns ID followed by the ID_LIKE values. */
 export function distributionIds(osRelease: string): readonly string[] {
   const field = (name: string): string =>
     new RegExp(`^${name}=["']?([^"'\n]*)`, "m").exec(osRelease)?.[1]?.trim() ?? "";
   return [field("ID"), ...field("ID_LIKE").split(/\s+/)].filter((id) => id !== "");
 }
 
-/** How a kernel gets modules that it lacks. */
+/** Returns a hint on how to load or install missing kernel modules. */
 export function modulesAdvice(
   distribution: readonly string[],
   kernelRelease: string,
@@ -66,7 +66,10 @@ export function modulesAdvice(
   return `${load}; if there is none, a kernel with these modules`;
 }
 
-/** One command for all of them, such as `apt-get install runc conmon`; on a distribution nobody told us of, words. */
+/**
+ * Returns one install command for all needs, such as `apt-get install runc conmon`. For an unknown
+ * distribution, returns a sentence that lists the packages.
+ */
 export function installAdvice(distribution: readonly string[], needs: readonly Need[]): string {
   const packaging = distribution
     .map((id) =>

@@ -1,15 +1,18 @@
-/** Runs a program for what it says, bounded in time. */
+/** Runs a program with a timeout and captures its output. */
 import { runProgram } from "../linux/run-program.ts";
 import type { Answer } from "./machine-facts.ts";
 
 const timeoutMs = 10_000;
 
-/** Where a program is; undefined when it is not installed. */
+/** Returns the program's path, or undefined if it is not installed. */
 export function findProgram(name: string): string | undefined {
   return Bun.which(name) ?? undefined;
 }
 
-/** Undefined when the program is not installed. One that does not end in time is killed, and that is its answer. */
+/**
+ * Returns the program's result, or undefined if it is not installed. On timeout the program is killed, and
+ * the result says so.
+ */
 export async function tryProgram(
   command: readonly [string, ...string[]],
   input = "",
