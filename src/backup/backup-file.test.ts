@@ -53,11 +53,11 @@ describe("a backup file", () => {
   test("is rejected when it is truncated or one bit is flipped", () => {
     const end = file.indexOf(0x0a);
     for (const length of [end + 1, end + 2, file.length / 2, file.length - 1])
-      expect(refusal(file.subarray(0, length))).toContain("damaged or not whole");
+      expect(refusal(file.subarray(0, length))).toContain("damaged or incomplete");
     for (let at = end + 1; at < file.length; at += 97) {
       const damaged = Buffer.from(file);
       damaged[at] = (damaged[at] ?? 0) ^ 1;
-      expect(refusal(damaged)).toContain("damaged or not whole");
+      expect(refusal(damaged)).toContain("damaged or incomplete");
     }
   });
 
@@ -70,8 +70,8 @@ describe("a backup file", () => {
       '{"format":"other","version":1}\n{}',
       "x".repeat(9999),
     ];
-    for (const other of others) expect(refusal(Buffer.from(other))).toBe("f is no backup of a fleet");
-    expect(refusal(file.subarray(0, 20))).toBe("f is no backup of a fleet");
+    for (const other of others) expect(refusal(Buffer.from(other))).toBe("f is not a fleet backup");
+    expect(refusal(file.subarray(0, 20))).toBe("f is not a fleet backup");
     expect(refusal(withContent((content) => content, 2))).toBe(
       "f has format 2, and this version of Muster reads format 1",
     );
@@ -79,7 +79,7 @@ describe("a backup file", () => {
 
   test("can be decrypted only with its passphrase", () => {
     expect(refusal(encrypted)).toBe("f is encrypted");
-    expect(refusal(encrypted, "correct horse ")).toBe("the passphrase does not open f");
+    expect(refusal(encrypted, "correct horse ")).toBe("wrong passphrase for f");
   });
 
   test("is rejected when it contains data that this version would lose", () => {
@@ -102,6 +102,8 @@ describe("a backup file", () => {
   test("is not written if it would exceed the size limit for reading", () => {
     const large = singleContainer({ image: "app:1", env: { A: "x".repeat(backupBytesMax) } });
     const deployments = [{ epoch: 1, spec: { namespace: "n", name: "n", replicas: 1, template: large } }];
-    expect(() => writeBackup({ ...backup, deployments }, undefined, 0)).toThrow("a backup holds 32 MiB");
+    expect(() => writeBackup({ ...backup, deployments }, undefined, 0)).toThrow(
+      "a backup is limited to 32 MiB",
+    );
   });
 });

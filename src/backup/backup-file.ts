@@ -101,8 +101,8 @@ export function writeBackup(backup: Backup, passphrase: string | undefined, save
   if (file.byteLength <= backupBytesMax) return file;
   throw new ProblemError({
     code: "unsupported",
-    message: `the declarations${stores === undefined ? "" : " and stores"} take ${Math.ceil(file.byteLength / 2 ** 20)} MiB, and a backup holds ${backupBytesMax / 2 ** 20} MiB`,
-    next: "keep large files of deployments and large values in an image or on a volume",
+    message: `the deployment specs${stores === undefined ? "" : " and stores"} take ${Math.ceil(file.byteLength / 2 ** 20)} MiB, but a backup is limited to ${backupBytesMax / 2 ** 20} MiB`,
+    next: "move large deployment files and large store values into an image or a volume",
   });
 }
 
@@ -114,7 +114,8 @@ export function readBackup(file: Uint8Array, name: string, passphrase: string | 
   const end = file.subarray(0, headerBytesMax).indexOf(0x0a);
   const firstLine = jsonOf(file.subarray(0, Math.max(0, end)));
   const kind = v.safeParse(kindSchema, firstLine);
-  if (!kind.success) throw refusal(`${name} is no backup of a fleet`, "name a file that muster backup wrote");
+  if (!kind.success)
+    throw refusal(`${name} is not a fleet backup`, "specify a file written by muster backup");
   if (kind.output.version !== version)
     throw refusal(
       `${name} has format ${kind.output.version}, and this version of Muster reads format ${version}`,
@@ -124,7 +125,7 @@ export function readBackup(file: Uint8Array, name: string, passphrase: string | 
   const bytes = file.subarray(end + 1);
   if (!header.success || sha256Hex(bytes) !== header.output.sha256)
     throw refusal(
-      `${name} is damaged or not whole: its content does not fit its checksum`,
+      `${name} is damaged or incomplete: its content does not match its checksum`,
       "use another copy",
     );
   const { encrypted } = header.output;
@@ -136,7 +137,7 @@ export function readBackup(file: Uint8Array, name: string, passphrase: string | 
   if (!checked.ok)
     throw new ProblemError({
       code: "invalid-request",
-      message: `${name} holds what this version of Muster does not know`,
+      message: `${name} contains data that this version of Muster does not know`,
       places: checked.error,
       next: newer,
     });
@@ -186,7 +187,10 @@ function decrypted(
   passphrase: string | undefined,
 ): Uint8Array {
   if (passphrase === undefined)
-    throw refusal(`${name} is encrypted`, "name the file that holds its passphrase with --passphrase-file");
+    throw refusal(
+      `${name} is encrypted`,
+      "pass the file that contains its passphrase with --passphrase-file",
+    );
   const key = scryptSync(passphrase, Buffer.from(encrypted.salt, "base64"), 32, scryptCost);
   try {
     const nonce = Buffer.from(encrypted.nonce, "base64");
@@ -194,6 +198,6 @@ function decrypted(
     decipher.setAuthTag(bytes.subarray(-tagBytes));
     return Buffer.concat([decipher.update(bytes.subarray(0, -tagBytes)), decipher.final()]);
   } catch {
-    throw refusal(`the passphrase does not open ${name}`, "give the one that it was written with");
+    throw refusal(`wrong passphrase for ${name}`, "use the passphrase that the backup was written with");
   }
 }

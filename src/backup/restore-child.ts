@@ -55,7 +55,7 @@ function readAll(path: string): Uint8Array {
     throw new ProblemError({
       code: "invalid-request",
       message: `cannot read the backup: ${errorMessage(error)}`,
-      next: "name a file that muster backup wrote with --restore",
+      next: "pass --restore a file written by muster backup",
     });
   }
   try {
@@ -64,9 +64,9 @@ function readAll(path: string): Uint8Array {
     throw new ProblemError({
       code: "invalid-request",
       message: stat.isFile()
-        ? `${path} is larger than any backup: ${Math.ceil(stat.size / 2 ** 20)} MiB`
-        : `${path} is no file`,
-      next: "name a file that muster backup wrote with --restore",
+        ? `${path} is too large to be a backup: ${Math.ceil(stat.size / 2 ** 20)} MiB`
+        : `${path} is not a regular file`,
+      next: "pass --restore a file written by muster backup",
     });
   } finally {
     closeSync(file);
@@ -99,8 +99,8 @@ async function refuseLiving(
   if (living.length === 0) return;
   throw new ProblemError({
     code: "conflict",
-    message: `nothing was restored: machines of the fleet in ${file} live: ${living.slice(0, 5).join(", ")}`,
-    next: "join them with an invite; or end what is left of the fleet there with muster down, and then restore it",
+    message: `nothing was restored: machines of the fleet in ${file} are still running: ${living.slice(0, 5).join(", ")}`,
+    next: "join them with an invite; or run muster down on each of them, and then restore again",
   });
 }
 

@@ -43,8 +43,7 @@ export class RestoredFleet {
       detached: true,
       env: {},
     });
-    if (exitCode !== 0)
-      throw new ProblemError(problemIn(stdout, stderr.trim() || `it ended with ${exitCode}`));
+    if (exitCode !== 0) throw new ProblemError(problemIn(stdout, stderr.trim() || `exit code ${exitCode}`));
   }
 }
 
@@ -53,6 +52,6 @@ function problemIn(answer: string, complaint: string): Problem {
     const problem: Problem = JSON.parse(answer);
     return problem;
   } catch {
-    return { code: "internal", message: `the child that restores the fleet failed: ${complaint}` };
+    return { code: "internal", message: `the restore process failed: ${complaint}` };
   }
 }

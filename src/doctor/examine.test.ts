@@ -217,12 +217,12 @@ describe("hints for a machine that lacks something", () => {
       "modprobe overlay",
     ],
     ["a disk that takes none", "overlayfs", { disk: { ...disk, overlay: refusal } }, "failed", "ext4"],
-    ["a full disk", "overlayfs", { disk: { ...disk, overlay: noRoom } }, "warning", "make room"],
+    ["a full disk", "overlayfs", { disk: { ...disk, overlay: noRoom } }, "warning", "free up disk space"],
     ["a share", "file-system", { disk: { ...disk, type: 0x6969, overlay: refusal } }, "failed", "ext4"],
     ["memory as a disk", "file-system", { disk: { ...disk, type: 0x0102_1994 } }, "warning", "ext4"],
-    ["a full disk", "disk", { disk: { ...disk, freeBytes: 1024 ** 2 } }, "failed", "make room"],
-    ["a narrow disk", "disk", { disk: { ...disk, freeBytes: 2 * gib } }, "warning", "make room"],
-    ["a disk of few files", "disk", { disk: { ...disk, freeFiles: 10 } }, "warning", "make room"],
+    ["a full disk", "disk", { disk: { ...disk, freeBytes: 1024 ** 2 } }, "failed", "free up disk space"],
+    ["a narrow disk", "disk", { disk: { ...disk, freeBytes: 2 * gib } }, "warning", "free up disk space"],
+    ["a disk of few files", "disk", { disk: { ...disk, freeFiles: 10 } }, "warning", "free up disk space"],
     ["a clock of its own", "time", { time: "alone" }, "warning", "systemd-timesyncd"],
     [
       "no user namespaces allowed",
@@ -272,7 +272,7 @@ test("crun is accepted when runc is missing", () => {
   programs.delete("runc");
   expect(found("runtime", { programs })).toMatchObject({
     status: "ok",
-    detail: "crun version 1.8.1; crun is used, as runc is not there",
+    detail: "crun version 1.8.1; crun is used, because runc is not installed",
   });
 });
 

@@ -26,9 +26,9 @@ export function examine(facts: MachineFacts): readonly Finding[] {
     overlay(facts),
     controlGroups(facts),
     runtime(facts),
-    required(facts, "conmon", "conmon", "it watches each container"),
+    required(facts, "conmon", "conmon", "it is needed to monitor containers"),
     init(facts),
-    required(facts, "ip", "ip", "it removes interfaces that linger"),
+    required(facts, "ip", "ip", "it is needed to remove leftover interfaces"),
     packetFilter(facts),
     linkPair(facts),
     tunnel(facts),
@@ -48,7 +48,7 @@ export function examine(facts: MachineFacts): readonly Finding[] {
 
 function rights({ userId, capabilities }: MachineFacts): Finding {
   if (userId !== 0)
-    return failed("user", `user id ${userId}`, "run doctor and the agent as root, such as with sudo");
+    return failed("user", `user id ${userId}`, "run doctor and the agent as root, for example with sudo");
   const has = (bit: bigint): boolean => (capabilities & (1n << bit)) !== 0n;
   if (!has(capSysAdmin) || !has(capNetAdmin))
     return failed(
@@ -56,7 +56,7 @@ function rights({ userId, capabilities }: MachineFacts): Finding {
       "root without CAP_SYS_ADMIN or CAP_NET_ADMIN",
       "run the agent on the machine itself or in a privileged container",
     );
-  return ok("user", "root, with its privileges");
+  return ok("user", "root, with the required capabilities");
 }
 
 function kernel({ kernelRelease }: MachineFacts): Finding {
@@ -85,7 +85,7 @@ function userNamespaces({ userNamespacesMax: max }: MachineFacts): Finding {
   if (max !== undefined && max > 0) return ok("user-namespaces", `at most ${max}`);
   return warning(
     "user-namespaces",
-    max === undefined ? "the kernel has none" : "none is allowed",
+    max === undefined ? "not supported by the kernel" : "disabled",
     "deployments with userNamespace: true cannot run here; sysctl -w user.max_user_namespaces=15000",
   );
 }
@@ -110,23 +110,24 @@ function appArmor(facts: MachineFacts): Finding {
 }
 
 function overlay({ hasOverlay, disk }: MachineFacts): Finding {
-  if (disk.overlay?.exitCode === 0) return ok("overlayfs", `mounted below ${disk.existing} for a try`);
+  if (disk.overlay?.exitCode === 0) return ok("overlayfs", `test mount under ${disk.existing} succeeded`);
   if (!hasOverlay)
     return failed(
       "overlayfs",
       "the kernel has no overlay file system and no module for it",
       "modprobe overlay, or a kernel with CONFIG_OVERLAY_FS",
     );
-  if (disk.overlay === undefined) return warning("overlayfs", "there, but not tried", "run doctor as root");
+  if (disk.overlay === undefined)
+    return warning("overlayfs", "available, but not tested", "run doctor as root");
   if (/no space left|ENOSPC/i.test(disk.overlay.said))
     return warning(
       "overlayfs",
-      "there, but the disk has no room to try it",
-      "make room, and run doctor again",
+      "available, but the disk is too full to test it",
+      "free up disk space, and run doctor again",
     );
   return failed(
     "overlayfs",
-    `cannot be mounted below ${disk.existing}: ${causeOf(disk.overlay)}`,
+    `cannot be mounted under ${disk.existing}: ${causeOf(disk.overlay)}`,
     "put the data directory (--data-dir) on ext4, xfs or btrfs",
   );
 }
@@ -155,7 +156,7 @@ function runtime(facts: MachineFacts): Finding {
   // One runtime may be installed under two names.
   const versions = [...new Set(found)].join("; ");
   if (programs.has("runc")) return ok("runtime", versions);
-  if (programs.has("crun")) return ok("runtime", `${versions}; crun is used, as runc is not there`);
+  if (programs.has("crun")) return ok("runtime", `${versions}; crun is used, because runc is not installed`);
   return failed("runtime", "neither runc nor crun is installed", install(facts, "runtime"));
 }
 
@@ -179,27 +180,27 @@ function linkPair(facts: MachineFacts): Finding {
   if (facts.linkPair === undefined)
     return facts.userId === 0
       ? failed("interfaces", "unshare or ip is not installed", install(facts, "unshare", "ip"))
-      : warning("interfaces", "not tried", "run doctor as root");
+      : warning("interfaces", "not tested", "run doctor as root");
   if (facts.linkPair.exitCode === 0)
-    return ok("interfaces", "a pair was made for a try, in a network of its own");
+    return ok("interfaces", "created a test veth pair in a temporary network namespace");
   return failed(
     "interfaces",
-    `no pair can be made: ${causeOf(facts.linkPair)}`,
+    `cannot create a veth pair: ${causeOf(facts.linkPair)}`,
     "modprobe veth, or a kernel with CONFIG_VETH",
   );
 }
 
 function encryption(facts: MachineFacts): Finding {
   const { wireguard, programs, userId } = facts;
-  const plain = "what replicas send to other machines is not encrypted";
+  const plain = "replica traffic to other machines is not encrypted";
   if (wireguard === undefined && userId !== 0)
-    return warning("encryption", "not tried", "run doctor as root");
+    return warning("encryption", "not tested", "run doctor as root");
   if (wireguard?.exitCode === 0)
     return programs.has("wg")
       ? ok("encryption", "WireGuard, in the kernel")
       : warning("encryption", `the program wg is not installed: ${plain}`, install(facts, "wg"));
   if ((facts.network?.encryption ?? "none") !== "none")
-    return ok("encryption", "WireGuard, by the program wireguard-go: slower than the kernel's");
+    return ok("encryption", "WireGuard through wireguard-go, which is slower than the kernel module");
   const missing = (["wg", "wireguard-go"] as const).filter((name) => !programs.has(name));
   const program = [
     ...(missing.length === 0 ? [] : [install(facts, ...missing)]),
@@ -213,8 +214,8 @@ function encryption(facts: MachineFacts): Finding {
 }
 
 function ipv6({ hasIpv6 }: MachineFacts): Finding {
-  if (hasIpv6) return ok("ipv6", "in the kernel; the machine itself needs no address of it");
-  return failed("ipv6", "switched off in the kernel", "boot without ipv6.disable=1, or modprobe ipv6");
+  if (hasIpv6) return ok("ipv6", "in the kernel; the machine does not need an IPv6 address");
+  return failed("ipv6", "disabled in the kernel", "boot without ipv6.disable=1, or modprobe ipv6");
 }
 
 function forwarding({ forwarding: { ipv4, ipv6: v6 } }: MachineFacts): Finding {
@@ -224,10 +225,10 @@ function forwarding({ forwarding: { ipv4, ipv6: v6 } }: MachineFacts): Finding {
 }
 
 function firewall({ stoppingChains, hasUfw }: MachineFacts): Finding {
-  if (stoppingChains.length === 0) return ok("firewall", "none keeps from replicas what is forwarded");
+  if (stoppingChains.length === 0) return ok("firewall", "no firewall blocks forwarded replica traffic");
   return warning(
     "firewall",
-    `drops or rejects what is forwarded, unless a rule allows it: ${stoppingChains.join(", ")}`,
+    `drops or rejects forwarded packets unless a rule allows them: ${stoppingChains.join(", ")}`,
     `allow interfaces mstr-*: ${[...new Set(stoppingChains.map((chain) => howToAllow(chain, hasUfw)))].join("; ")}`,
   );
 }
@@ -253,12 +254,12 @@ function howToAllow(chain: string, hasUfw: boolean): string {
 function port({ port: number, portUses, agentPid }: MachineFacts): Finding {
   const taken = portUses.find(({ holders }) => !holders.some(({ pid }) => pid === agentPid));
   if (portUses.length === 0) return ok("port", `${number} is free, TCP and UDP`);
-  if (taken === undefined) return ok("port", `${number} is the agent's (pid ${agentPid})`);
+  if (taken === undefined) return ok("port", `${number} is used by the agent (pid ${agentPid})`);
   const who = taken.holders.map(({ name, pid }) => `${name} (pid ${pid})`).join(", ");
   return failed(
     "port",
     `${number}/${taken.protocol} is taken by ${who === "" ? "another program" : who}`,
-    "end it, or give the agent another port with --listen",
+    "stop that program, or give the agent another port with --listen",
   );
 }
 
@@ -274,18 +275,18 @@ const fileSystems: ReadonlyMap<number, FileSystem> = new Map([
   [0x9123_683e, { name: "btrfs" }],
   [0xf2f5_2010, { name: "f2fs" }],
   [0x2fc1_2fc1, { name: "zfs" }],
-  [0x0102_1994, { name: "tmpfs", trouble: "it is memory: promises and images are gone after a reboot" }],
-  [0x794c_7630, { name: "overlay", trouble: "an overlay cannot lie on another one" }],
+  [0x0102_1994, { name: "tmpfs", trouble: "it is in memory, so promises and images are lost on reboot" }],
+  [0x794c_7630, { name: "overlay", trouble: "an overlay cannot be stacked on another overlay" }],
   [0x6969, { name: "nfs", trouble: "locks and overlays do not work on it" }],
-  [0xff53_4d42, { name: "cifs", trouble: "it keeps neither owners nor modes" }],
-  [0x4d44, { name: "vfat", trouble: "it keeps neither owners nor modes" }],
-  [0x6573_5546, { name: "fuse", trouble: "whether overlays work on it depends on the program behind it" }],
+  [0xff53_4d42, { name: "cifs", trouble: "it does not preserve file owners or modes" }],
+  [0x4d44, { name: "vfat", trouble: "it does not preserve file owners or modes" }],
+  [0x6573_5546, { name: "fuse", trouble: "overlay support depends on the FUSE driver" }],
 ]);
 
 function diskType({ path, existing, type, overlay: tried }: DiskFacts): Finding {
   const system = fileSystems.get(type);
   const name = system?.name ?? `a file system of type 0x${type.toString(16)}`;
-  const where = path === existing ? path : `${path} (to be made in ${existing})`;
+  const where = path === existing ? path : `${path} (to be created in ${existing})`;
   if (system?.trouble === undefined) return ok("file-system", `${name} at ${where}`);
   const judge = type === 0x0102_1994 || tried?.exitCode === 0 ? warning : failed;
   return judge(
@@ -297,22 +298,22 @@ function diskType({ path, existing, type, overlay: tried }: DiskFacts): Finding 
 
 function diskSpace({ existing, freeBytes, totalBytes, freeFiles, totalFiles }: DiskFacts): Finding {
   const space = `${formatBytes(freeBytes)} of ${formatBytes(totalBytes)} free at ${existing}`;
-  const advice = "make room, or choose a --data-dir on another disk";
+  const advice = "free up disk space, or choose a --data-dir on another disk";
   if (freeBytes < freeFailedBytes) return failed("disk", space, advice);
   if (freeBytes < freeWarningBytes) return warning("disk", `${space}: few images fit`, advice);
   // Some file systems, such as btrfs, report no inode count.
   if (totalFiles > 0 && freeFiles < freeFilesWarning)
-    return warning("disk", `${space}, but only ${freeFiles} more files`, advice);
+    return warning("disk", `${space}, but only ${freeFiles} free inodes`, advice);
   return ok("disk", space);
 }
 
 function time(facts: MachineFacts): Finding {
   if (facts.time === "synchronized") return ok("time", "synchronized");
   if (facts.time === "kept")
-    return ok("time", "a program keeps the clock; whether it is right it did not say");
+    return ok("time", "a time daemon is running, but its synchronization status is unknown");
   return warning(
     "time",
-    "nothing keeps this machine's clock right; certificates and invites depend on it",
+    "no time daemon synchronizes this machine's clock; certificates and invites need the correct time",
     install(facts, "time"),
   );
 }

@@ -91,7 +91,7 @@ async function programVersions(): Promise<ReadonlyMap<string, string>> {
   for (const name of versioned) {
     const answer = await tryProgram([name, name === "ip" ? "-V" : "--version"]);
     if (answer !== undefined)
-      versions.set(name, answer.out.split("\n")[0]?.trim() || `${name}, of a version it does not tell`);
+      versions.set(name, answer.out.split("\n")[0]?.trim() || `${name}, unknown version`);
   }
   return versions;
 }

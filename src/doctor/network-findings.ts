@@ -6,7 +6,7 @@ import { causeOf, failed, install, ok, warning, type Finding } from "./finding.t
 import type { MachineFacts } from "./machine-facts.ts";
 import { distributionIds, modulesAdvice } from "./packages.ts";
 
-const alone = "replicas reach only those of this machine";
+const alone = "replicas can reach only other replicas on this machine";
 
 export function moduleAdvice({ osRelease, kernelRelease }: MachineFacts, modules: readonly string[]): string {
   return modulesAdvice(distributionIds(osRelease), kernelRelease, modules);
@@ -17,7 +17,7 @@ export function packetFilter(facts: MachineFacts): Finding {
   if (said === undefined)
     return failed("nftables", "the program nft is not installed", install(facts, "nft"));
   if (facts.packetFilter === undefined)
-    return warning("nftables", `${said}; not tried`, "run doctor as root");
+    return warning("nftables", `${said}; not tested`, "run doctor as root");
   if (facts.packetFilter.exitCode === 0) return ok("nftables", said);
   const lacking = facts.filterModulesLacking;
   if (lacking.length > 0)
@@ -53,8 +53,8 @@ export function tunnel(facts: MachineFacts): Finding {
   } = facts;
   if (vxlan === undefined)
     return userId === 0
-      ? warning("tunnel", "not tried: unshare or ip is not installed", install(facts, "unshare", "ip"))
-      : warning("tunnel", "not tried", "run doctor as root");
+      ? warning("tunnel", "not tested: unshare or ip is not installed", install(facts, "unshare", "ip"))
+      : warning("tunnel", "not tested", "run doctor as root");
   if (vxlan.exitCode !== 0)
     return warning(
       "tunnel",
@@ -67,15 +67,15 @@ export function tunnel(facts: MachineFacts): Finding {
     return warning(
       "tunnel",
       `UDP port ${port} is taken by ${holders.join(", ")}: ${alone}`,
-      "let it use another port: this one is the same on all machines of a fleet. The agent takes it within seconds after it is free",
+      "move that program or interface to another port, because all machines of a fleet must use this one. The agent binds it within seconds once it is free",
     );
-  return ok("tunnel", `VXLAN, in the kernel, by UDP port ${port}`);
+  return ok("tunnel", `VXLAN, in the kernel, on UDP port ${port}`);
 }
 
 /** Checks whether a default-deny firewall blocks incoming packets from other machines. */
 export function arrivals({ closedPorts, hasUfw, userId }: MachineFacts): Finding {
-  if (userId !== 0) return warning("arrivals", "not looked at", "run doctor as root");
-  if (closedPorts.length === 0) return ok("arrivals", "no firewall is seen that keeps other machines away");
+  if (userId !== 0) return warning("arrivals", "not tested", "run doctor as root");
+  if (closedPorts.length === 0) return ok("arrivals", "no firewall found that blocks other machines");
   const names = closedPorts.map(({ protocol, port, use }) => `${port}/${protocol} (${use})`);
   const chains = [...new Set(closedPorts.flatMap((closed) => closed.chains))];
   const commands = closedPorts.flatMap(({ protocol, port, chains: stopping }) =>
@@ -83,7 +83,7 @@ export function arrivals({ closedPorts, hasUfw, userId }: MachineFacts): Finding
   );
   return warning(
     "arrivals",
-    `${chains.join(", ")} lets in no packets for ${names.join(", ")}`,
+    `${chains.join(", ")} blocks incoming packets for ${names.join(", ")}`,
     [...new Set(commands)].join("; "),
   );
 }
@@ -99,12 +99,13 @@ function howToLetIn(chain: string, protocol: string, port: number, hasUfw: boole
 
 /** Reports the local agent's view of its connections to other machines. */
 export function neighbours({ network }: MachineFacts): Finding {
-  if (network === undefined) return ok("machines", "no agent that could tell how it reaches others");
+  if (network === undefined)
+    return ok("machines", "not tested: no agent is running to report its connections");
   const found = [...brokenWays([network]), ...network.problems];
-  if (found.length === 0) return ok("machines", "this one's replicas reach those of all others");
+  if (found.length === 0) return ok("machines", "replicas on this machine can reach those on all others");
   return warning(
     "machines",
     found.join("; "),
-    "muster net shows all machines, and muster net trace FROM TO where packets stop",
+    "muster net shows all machines, and muster net trace FROM TO shows where packets are dropped",
   );
 }

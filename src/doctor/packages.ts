@@ -57,13 +57,12 @@ export function modulesAdvice(
   const load = `modprobe -a ${modules.join(" ")}`;
   const [id = ""] = distribution;
   const architecture = process.arch === "x64" ? "amd64" : process.arch;
-  if (id === "ubuntu")
-    return `${load}; if there is none: apt-get install linux-modules-extra-${kernelRelease}`;
+  if (id === "ubuntu") return `${load}; if that fails: apt-get install linux-modules-extra-${kernelRelease}`;
   if (distribution.includes("debian"))
-    return `${load}; if there is none: apt-get install linux-image-${architecture}, and boot that kernel`;
+    return `${load}; if that fails: apt-get install linux-image-${architecture}, and boot that kernel`;
   if (distribution.some((one) => one === "fedora" || one === "rhel"))
-    return `${load}; if there is none: dnf install kernel-modules, and reboot`;
-  return `${load}; if there is none, a kernel with these modules`;
+    return `${load}; if that fails: dnf install kernel-modules, and reboot`;
+  return `${load}; if that fails, use a kernel with these modules`;
 }
 
 /**

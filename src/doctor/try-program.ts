@@ -22,6 +22,6 @@ export async function tryProgram(
   if (path === undefined) return undefined;
   const env = { ...process.env, LC_ALL: "C" };
   const { exitCode, isKilled, stdout, stderr } = await runProgram([path, ...args], { input, env, timeoutMs });
-  const late = isKilled ? `\n${name} did not end within ${timeoutMs / 1000} s` : "";
+  const late = isKilled ? `\n${name} did not exit within ${timeoutMs / 1000} s` : "";
   return { exitCode, out: stdout, said: stderr + late };
 }

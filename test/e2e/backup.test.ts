@@ -101,7 +101,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     expect([said.code, said.out]).toEqual([0, expect.stringContaining(`${file}: 2 deployments`)]);
     expect(statSync(file).mode & 0o777).toBe(0o600);
     const again = await backup("n2", file);
-    expect([again.code, again.errors]).toEqual([1, expect.stringContaining("exists already")]);
+    expect([again.code, again.errors]).toEqual([1, expect.stringContaining("already exists")]);
   });
 
   test("brings everything back after all machines are lost, and takes invites that were made before", async () => {
@@ -140,7 +140,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     expect(readdirSync(fleet.dataDirectory("n3"))).toEqual([]);
     await fleet.text("n2", "down", "--keep");
     const over = await up("n2", "--restore", file);
-    expect([over.code, over.errors]).toEqual([1, expect.stringContaining("is a member of a fleet already")]);
+    expect([over.code, over.errors]).toEqual([1, expect.stringContaining("is already a member of a fleet")]);
     expect((await up("n2")).errors).toBe("");
   });
 
@@ -252,7 +252,7 @@ describe.skipIf(missing.length > 0)("a restore that is killed", () => {
       await agent.exited;
       const again = await run([...words, "--detach", "--restore", file], env);
       if (again.code !== 0) {
-        expect(again.errors).toContain("muster up starts it, and goes on");
+        expect(again.errors).toContain("muster up starts that fleet and resumes");
         expect(await run([...words, "--detach"], env)).toMatchObject({ code: 0, errors: "" });
       }
       try {

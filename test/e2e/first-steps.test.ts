@@ -108,7 +108,7 @@ describe.skipIf(isSkipped)("first steps", () => {
     const detached = await without("up", "--detach", ...flags);
     expect([detached.code, detached.errors]).toEqual([
       1,
-      `muster: the agent ended while it was starting:\n${why}next: the whole log is ${join(data, "agent.log")}\n`,
+      `muster: the agent exited during startup:\n${why}next: see the full log in ${join(data, "agent.log")}\n`,
     ]);
   });
 });

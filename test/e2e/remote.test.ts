@@ -98,7 +98,7 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     mkdirSync(join(laptop.home, ".local/state/muster/fleets"), { recursive: true });
     writeFileSync(join(laptop.home, ".local/state/muster/fleets/other"), "fd000000\n");
     const { code, errors } = await laptop.run("--context", "other", "delete", "count");
-    expect([code, errors]).toEqual([3, expect.stringContaining("ssh://root@n3 is of the fleet")]);
+    expect([code, errors]).toEqual([3, expect.stringContaining("ssh://root@n3 belongs to the fleet")]);
     expect(leftBehind()).toEqual([]);
   });
 
@@ -132,7 +132,7 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
       });
       expect([await waiting.exited, await waiting.stderr.text()]).toEqual([
         0,
-        expect.stringContaining("going on with"),
+        expect.stringContaining("continuing with"),
       ]);
       await untilLine(lines().length + 20);
       await waitFor(
@@ -150,7 +150,7 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
     expect(events.lines()).toEqual([...new Set(events.lines())]);
     expect(await command.exited).toBe(0);
     expect(lines()).toEqual(lines().map((_, index) => `${index + 1}`));
-    expect(await command.stderr.text()).toContain("going on with ssh://ann@n2");
+    expect(await command.stderr.text()).toContain("continuing with ssh://ann@n2");
   });
 
   test("ps, exec and cp work beside the dead machine, which costs time only once", async () => {

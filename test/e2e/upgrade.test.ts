@@ -274,7 +274,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         net: first,
         "rollout history web": "idle:1",
         "rollout status web": "default/web",
-        "resolve web": "stands for: default/web",
+        "resolve web": /(refers to|stands for): +default\/web/,
         "inspect again": "default/again",
         "cohort show web": first,
         events: /tide|turned/,

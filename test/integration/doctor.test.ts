@@ -35,7 +35,7 @@ describe.if(runsHere)("doctor", () => {
   test("this machine can run an agent, and is as it was afterwards", async () => {
     const { code, said } = await doctor();
     expect(said).toMatchObject({ ok: true });
-    expect(JSON.stringify(said)).toContain("for a try");
+    expect(JSON.stringify(said)).toContain("test mount under");
     expect(code).toBe(0);
     expect(readdirSync(directory)).toEqual([]);
     expect(await run("nft", "list", "tables")).toBe("");

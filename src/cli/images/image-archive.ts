@@ -23,9 +23,9 @@ export function registerImageArchives(image: ImageCommand, context: CliContext):
 function registerLoad(image: ImageCommand, context: CliContext): void {
   image
     .command("load")
-    .description("take the images of an archive: an OCI layout (directory or tar) or what docker save writes")
+    .description("load images from an archive: an OCI layout (directory or tar) or the output of docker save")
     .argument("<archive>", "path on this computer, or - for standard input")
-    .option("--name <name>", "what to call an image that the archive leaves nameless")
+    .option("--name <name>", "name for an image that has no name in the archive")
     .action(async (archive, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
@@ -46,14 +46,14 @@ function registerLoad(image: ImageCommand, context: CliContext): void {
 function registerSave(image: ImageCommand, context: CliContext): void {
   image
     .command("save")
-    .description("write images as one archive that load, docker load and skopeo read")
-    .argument("<reference...>", "as in muster image ls")
-    .option("-o, --output <file>", "where to (default: standard output, unless that is a terminal)")
+    .description("save images to one archive for muster image load, docker load or skopeo")
+    .argument("<reference...>", "image name, as listed by muster image ls")
+    .option("-o, --output <file>", "file to write (default: standard output, unless it is a terminal)")
     .action(async (references, options, command) => {
       const flags = command.optsWithGlobals();
       const { output } = options;
       if (output === undefined && context.console.terminal !== undefined)
-        throw usageFailure("an archive is nothing for a terminal", "say where it goes with --output FILE");
+        throw usageFailure("refusing to write an archive to a terminal", "specify a file with --output FILE");
       const signal = context.console.interrupted;
       const pieces = await connect(flags, context).saveImages(references, signal);
       if (output === undefined) {
@@ -68,9 +68,9 @@ function registerSave(image: ImageCommand, context: CliContext): void {
 function registerPush(image: ImageCommand, context: CliContext): void {
   image
     .command("push")
-    .description("send an image of this node to a registry")
-    .argument("<reference>", "as in muster image ls")
-    .argument("[destination]", "registry, name and tag there (default: as it is called here)")
+    .description("push an image from this node to a registry")
+    .argument("<reference>", "image name, as listed by muster image ls")
+    .argument("[destination]", "target registry, name and tag (default: the image's own name)")
     .action(async (reference, destination, _options, command) => {
       const flags = command.optsWithGlobals();
       const to = destination ?? reference;
@@ -102,7 +102,7 @@ async function written(
   } catch (error) {
     if (isFile) rmSync(target, { force: true });
     if (interrupted.aborted)
-      throw new CommandFailure({ code: "interrupted", message: `writing ${path} was given up` });
+      throw new CommandFailure({ code: "interrupted", message: `writing ${path} was interrupted` });
     const detail = errorMessage(error);
     throw new CommandFailure({ code: "internal", message: `${path} could not be written: ${detail}` });
   }

@@ -12,7 +12,7 @@ import { connect, show } from "../root.ts";
 export function registerImagePull(image: ImageCommand, context: CliContext): void {
   image
     .command("pull")
-    .description("bring an image from its registry; one that is here is brought up to date")
+    .description("pull an image from its registry, or update it if it is already on this node")
     .argument("<reference>", "such as nginx:1.27 or registry.example/app@sha256:...")
     .action(async (reference, _options, command) => {
       const flags = command.optsWithGlobals();
@@ -45,8 +45,8 @@ export async function imagesOf(
   if (context.console.interrupted.aborted)
     throw new CommandFailure({
       code: "interrupted",
-      message: `${what} was given up`,
-      next: "layers that went through are kept, and the next attempt goes on from there",
+      message: `${what} was interrupted`,
+      next: "completed layers are kept, so the next attempt resumes from there",
     });
   return images;
 }

@@ -20,15 +20,15 @@ export function registerImage(program: Program, context: CliContext): void {
 function registerLooks(image: ImageCommand, context: CliContext): void {
   image
     .command("ls")
-    .description("list the images of this node")
+    .description("list the images on this node")
     .action(async (_options, command) => {
       const flags = command.optsWithGlobals();
       await show(context, flags, await connect(flags, context).images(), formatImages);
     });
   image
     .command("inspect")
-    .description("show one image: what it runs, its layers, what it says of itself")
-    .argument("<reference>", "as in muster image ls")
+    .description("show an image's command, layers and metadata")
+    .argument("<reference>", "image name, as listed by muster image ls")
     .action(async (reference, _options, command) => {
       const flags = command.optsWithGlobals();
       await show(context, flags, await connect(flags, context).image(reference), formatDetails);
@@ -38,8 +38,8 @@ function registerLooks(image: ImageCommand, context: CliContext): void {
 function registerRemovals(image: ImageCommand, context: CliContext): void {
   image
     .command("rm")
-    .description("remove images by name; what a deployment of this node needs stays")
-    .argument("<reference...>", "as in muster image ls")
+    .description("remove images by name, except those that a deployment on this node needs")
+    .argument("<reference...>", "image name, as listed by muster image ls")
     .action(async (references, _options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
@@ -60,8 +60,8 @@ function registerRemovals(image: ImageCommand, context: CliContext): void {
     });
   image
     .command("prune")
-    .description("remove what no name leads to")
-    .option("--all", "every image that no deployment of this node needs")
+    .description("remove dangling image data that no image name refers to")
+    .option("--all", "remove every image that no deployment on this node needs")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const report = await connect(flags, context).pruneImages(options.all === true);

@@ -7,7 +7,10 @@ import { usageFailure } from "../terminal/failure.ts";
 
 export function pipedArchive(console: Console): AsyncIterable<Uint8Array> {
   if (console.terminal !== undefined)
-    throw usageFailure("no archive comes from a terminal", "pipe one in, or name its file");
+    throw usageFailure(
+      "cannot read an archive from a terminal",
+      "pipe an archive to standard input, or specify its path",
+    );
   return untilInterrupted(console.input(), console.interrupted);
 }
 
@@ -19,7 +22,7 @@ export function archiveAt(path: string): ReadableStream<Uint8Array> {
     const why = error instanceof Error && "code" in error ? String(error.code) : "";
     throw usageFailure(
       `${path} cannot be read: ${why}`,
-      "name an archive on this computer: it is sent to the machine",
+      "specify an archive on this computer; it is uploaded to the machine",
     );
   }
   return statSync(path).isDirectory() ? packLocal(`${path}/.`) : Bun.file(path).stream();

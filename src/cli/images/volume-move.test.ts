@@ -23,8 +23,8 @@ test("ps suggests a move after a placement change, drain suggests --move-data, a
     await apply("node=n2");
     await shows("stays on n1 for its data: muster volume move db --to n2 -n default");
     const moved = await muster("volume move db --to n2 -n default");
-    expect(moved.errors).toContain("expect db to be away for a stop, a start and one more such pass");
-    expect(moved.out).toStartWith("default/db/data: moved from n1 to n2; db away for ");
+    expect(moved.errors).toContain("expect db to be down for a stop, one more such pass and a start");
+    expect(moved.out).toStartWith("default/db/data: moved from n1 to n2; db down for ");
     expect((await muster("volume ls")).out).toMatch(
       /data +n1 .* old copy: moved to n2\n.*data +n2 .* in use\n$/,
     );
@@ -37,11 +37,11 @@ test("ps suggests a move after a placement change, drain suggests --move-data, a
     expect((await muster("volume rm --old db/data")).errors).toContain(
       "this node has no old copy of volume data",
     );
-    expect((await muster("volume move db --to n2")).out).toBe("default/db: the data is on n2 already\n");
+    expect((await muster("volume move db --to n2")).out).toBe("default/db: the data is already on n2\n");
     expect((await muster("volume move db --from n1")).errors).toContain("has data on n2, and none on n1");
     expect((await muster("volume move files --shared")).errors).toContain("default shares no volume files");
     await apply("node!=n1");
-    expect((await muster("volume move db --to=")).errors).toContain("It names no machine");
+    expect((await muster("volume move db --to=")).errors).toContain("It must be a machine name");
     expect((await muster("node drain n2 --move-data --within 0s")).code).toBe(2);
     expect((await muster("nodes")).out).not.toContain("drain");
     expect((await muster("node drain n2 --move-data --no-wait")).code).toBe(2);

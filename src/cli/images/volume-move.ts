@@ -32,28 +32,29 @@ export interface MoveOptions extends DiscardOption {
   readonly timeout: number;
 }
 
-export const withinHelp = "stop nothing if the last pass beside the running replicas took longer";
+export const withinHelp =
+  "abort without stopping the replicas if the last live copy pass took longer than this";
 const readyTimeoutMs = 5 * 60_000;
 
 export function parseWithin(text: string): Outcome<number, string> {
   const span = parseSpan(text);
-  return span.ok && span.value === 0 ? refused("is no time at all, and each pass takes some") : span;
+  return span.ok && span.value === 0 ? refused("must be greater than zero") : span;
 }
 
 function parseMachine(text: string): Outcome<string, string> {
-  return text === "" ? refused("names no machine") : ok(text);
+  return text === "" ? refused("must be a machine name") : ok(text);
 }
 
 export function registerMove(volume: VolumeCommand, context: CliContext): void {
   volume
     .command("move")
     .description(
-      "move data to another machine: it is copied while its replicas run, which stop only for the last pass",
+      "move volume data to another machine; replicas keep running during the copy and stop only for the final pass",
     )
-    .argument("<name>", "a deployment, DEPLOYMENT/REPLICA, or a volume that the namespace shares")
-    .option("--to <node>", "the machine that gets the data; without it, one that fits", flag(parseMachine))
-    .option("--from <node>", "only the data on this machine", flag(parseMachine))
-    .option("--shared", "the name is a shared volume's, also where a deployment has it")
+    .argument("<name>", "a deployment, DEPLOYMENT/REPLICA, or a shared volume of the namespace")
+    .option("--to <node>", "target machine (default: any machine that fits)", flag(parseMachine))
+    .option("--from <node>", "move only the data on this machine", flag(parseMachine))
+    .option("--shared", "treat the name as a shared volume, even if a deployment has the same name")
     .option("--within <span>", withinHelp, flag(parseWithin))
     .option(...discardOption)
     .option(
@@ -71,12 +72,12 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
       if (view === undefined) {
         if (replica !== undefined || options.from !== undefined)
           throw usageFailure(
-            "a shared volume is on one machine, and moves with all its replicas",
-            "name the volume alone",
+            "a shared volume is on one machine and moves together with all its replicas",
+            "specify only the volume name, without a replica or --from",
           );
         await mover.move({ namespace: key.namespace, volume: key.name });
       } else await mover.telling(mover.moveReplicas(view, chosen(view, replica, options)));
-      const nothing = `${deploymentName(key)}: the data is on ${options.to} already\n`;
+      const nothing = `${deploymentName(key)}: the data is already on ${options.to}\n`;
       await show(
         context,
         flags,
@@ -128,7 +129,7 @@ function chosen(
   if (to === undefined && new Set(homes.map(({ node }) => node)).size > 1)
     throw usageFailure(
       where,
-      `say which is to move: --from NODE, or ${view.name}/REPLICA; or --to NODE for all`,
+      `choose the data to move with --from NODE or ${view.name}/REPLICA, or move all of it with --to NODE`,
     );
   return homes.filter((home) => to === undefined || !isAt(home, to));
 }
@@ -184,7 +185,7 @@ export class Mover {
     throw new CommandFailure({
       code: "failed",
       message: `${nodeName} is drained, but still has data: ${[...new Set(stayed.map(({ message }) => message))].join("; ")}`,
-      next: "run the command again when the cause is gone",
+      next: "fix the cause and run the command again",
     });
   }
 
@@ -278,14 +279,14 @@ function newsOf(view: MoveView): readonly string[] {
   if (stage === "waiting" || (stage === "deciding" && reason !== undefined)) news.push(`waiting: ${reason}`);
   if (passMs !== undefined && who !== "")
     news.push(
-      `pass ${view.passes} took ${passWords(passMs)}: expect ${who} to be away for a stop, a start and one more such pass`,
+      `pass ${view.passes} took ${passWords(passMs)}: expect ${who} to be down for a stop, one more such pass and a start`,
     );
   return news;
 }
 
 function progressWords({ stage, passes, sentBytes, toName }: MoveView): string {
   const sent = `${formatSize(sentBytes)} sent`;
-  if (stage === "preparing") return `${toName} gets the images`;
+  if (stage === "preparing") return `${toName} is fetching the images`;
   if (stage === "copying") return `pass ${passes + 1}: ${sent}`;
   return stage === "finishing" ? `last pass: ${sent}` : stage.replace("-", " ");
 }
@@ -295,6 +296,6 @@ export function movedWords(move: Moved): string {
   const away =
     outageMs === undefined
       ? ""
-      : `; ${joined(deployments.map(({ name }) => name))} away for ${formatElapsed(outageMs)}`;
+      : `; ${joined(deployments.map(({ name }) => name))} down for ${formatElapsed(outageMs)}`;
   return `${cargoWords(move)}: moved from ${fromName} to ${toName}${away}\n`;
 }

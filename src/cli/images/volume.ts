@@ -26,9 +26,12 @@ export function registerVolume(program: Program, context: CliContext): void {
   volume
     .command("ls")
     .description(
-      "list the volumes of all nodes, those of deleted deployments too; -n limits it to a namespace",
+      "list the volumes on all nodes, including those of deleted deployments; -n filters by namespace",
     )
-    .option("--old", "only the old copies that moves have left; --json has them only with this flag")
+    .option(
+      "--old",
+      "list only the old copies left behind by moves; --json includes them only with this flag",
+    )
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const { nodes, unreachable } = await connect(flags, context).allVolumes();
@@ -52,11 +55,11 @@ export function registerVolume(program: Program, context: CliContext): void {
   volume
     .command("forget")
     .description(
-      "give up the data on a machine that is lost for good: the replicas that wait for it start elsewhere with an empty volume",
+      "abandon the data on a permanently lost machine, so that the replicas waiting for it start elsewhere with an empty volume",
     )
-    .argument("<deployment>", "its name, a namespace may stand before it")
-    .argument("<node>", "the machine that will not come back")
-    .option("--yes", "do not ask on a terminal")
+    .argument("<deployment>", "NAME or NAMESPACE/NAME")
+    .argument("<node>", "the lost machine")
+    .option("--yes", "skip the confirmation prompt")
     .action(async (name, node, options, command) => {
       const flags = command.optsWithGlobals();
       const key = deploymentTarget(name, flags.namespace);
@@ -64,24 +67,21 @@ export function registerVolume(program: Program, context: CliContext): void {
       if (options.yes !== true)
         await confirm(
           context.console,
-          `This gives up the data of ${deployment} on ${node}. ${emptyStart}.\nTo restore a backup before they start, first run: ${commandOf({ kind: "stop", deployment })}`,
+          `This abandons the data of ${deployment} on ${node}. ${emptyStart}.\nTo restore a backup before they start, first run: ${commandOf({ kind: "stop", deployment })}`,
         );
       await connect(flags, context).forgetData(key, node);
       await show(
         context,
         flags,
         { ...key, node, forgotten: true },
-        () => `${deployment}: the data on ${node} is given up. ${emptyStart}.\n`,
+        () => `${deployment}: the data on ${node} is abandoned. ${emptyStart}.\n`,
       );
     });
   volume
     .command("rm")
-    .description("remove volumes of this node that no replica uses, with all that they hold")
-    .argument(
-      "<volume...>",
-      "DEPLOYMENT/VOLUME, a namespace may stand before it; VOLUME alone is one that the namespace shares",
-    )
-    .option("--old", "remove the old copies that moves of these volumes have left here, and no volume")
+    .description("remove unused volumes on this node, including all their data")
+    .argument("<volume...>", "[NAMESPACE/]DEPLOYMENT/VOLUME, or just VOLUME for a shared volume")
+    .option("--old", "remove only the old copies that moves of these volumes left on this node")
     .action(async (names, options, command) => {
       const isOld = options.old === true;
       const flags = command.optsWithGlobals();
@@ -109,8 +109,8 @@ function volumeTarget(text: string, namespace: string): { readonly key: VolumeKe
     return { key: { namespace }, volume: /^[a-z0-9][\w.-]*$/i.test(text) ? volumeNameOf(text) : text };
   if (at < 1 || at === text.length - 1)
     throw usageFailure(
-      `${JSON.stringify(text)} names no volume`,
-      "use DEPLOYMENT/VOLUME, or VOLUME for one that is shared",
+      `${JSON.stringify(text)} is not a valid volume name`,
+      "use DEPLOYMENT/VOLUME, or VOLUME for a shared volume",
     );
   return { key: deploymentTarget(text.slice(0, at), namespace), volume: text.slice(at + 1) };
 }

@@ -20,9 +20,9 @@ export function registerLock(program: Program, context: CliContext): void {
   program
     .command("lock")
     .argument("<name>", "LOCK, STORE/LOCK or NAMESPACE/STORE/LOCK")
-    .argument("<command...>", "what to run; options behind it are its own")
-    .option("--timeout <span>", "how long to wait for the lock (default: for ever)", flag(parseSpan))
-    .option("--no-wait", "give up at once when another one has the lock")
+    .argument("<command...>", "the command to run; options after it are passed to the command")
+    .option("--timeout <span>", "how long to wait for the lock (default: forever)", flag(parseSpan))
+    .option("--no-wait", "fail immediately if the lock is already held")
     .action(async (name, words, { timeout, wait }, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
@@ -35,10 +35,10 @@ export function registerLock(program: Program, context: CliContext): void {
       let holder: string | undefined;
       const notHeld = (): CommandFailure => {
         const within = isTimed && wait ? ` after ${formatSpan(timeout)}` : "";
-        const how = holder === undefined ? "not to be had" : `held by ${holder}`;
+        const how = holder === undefined ? "unavailable" : `held by ${holder}`;
         return new CommandFailure({
           code: "timeout",
-          message: `the lock ${whole} is ${how}${within}: nothing was run`,
+          message: `the lock ${whole} is ${how}${within}; the command did not run`,
         });
       };
       const onWaiting = (by: string | undefined): void => {
@@ -47,7 +47,7 @@ export function registerLock(program: Program, context: CliContext): void {
         if (!wait || timeout === 0) throw notHeld();
         if (isNews && context.console.terminal !== undefined)
           void context.console.complain(
-            formatProblem({ code: "conflict", message: `waiting for ${whole}, which ${by} holds` }),
+            formatProblem({ code: "conflict", message: `waiting for ${whole}, held by ${by}` }),
           );
       };
       const signal = AbortSignal.any([context.console.interrupted, waiting.signal]);
@@ -68,7 +68,7 @@ export function registerLock(program: Program, context: CliContext): void {
         if (!(error instanceof LockLost)) throw error;
         const problem = {
           code: "unreachable",
-          message: `the lock ${whole} was lost, and the command was ended: ${error.message}`,
+          message: `the lock ${whole} was lost, so the command was stopped: ${error.message}`,
         } as const;
         await context.console.complain(
           flags.json === true ? `${JSON.stringify({ problem })}\n` : formatProblem(problem),
@@ -89,7 +89,7 @@ async function lockTarget(text: string, given: string, client: MusterClient) {
   const areNames = [store ?? commonStore, namespace].every((name) => namePattern.test(name));
   if (more.length > 0 || !areNames || !lockNamePattern.test(lock))
     throw usageFailure(
-      `${JSON.stringify(text)} names no lock`,
+      `${JSON.stringify(text)} is not a valid lock name`,
       `use LOCK, STORE/LOCK or NAMESPACE/STORE/LOCK; LOCK has ${lockNameWords}`,
     );
   const name = store ?? (await client.self()).deployment?.split("/")[1] ?? commonStore;

@@ -21,7 +21,7 @@ test("each response shows the new access and the previous access", async () => {
   expect(await said("add bob --role viewer -n default")).toBe("bob is viewer of default\n");
   expect(await said("ls")).toMatch(/\nann +editor +blog,shop +root +\w+\nbob +viewer +default /);
   expect(await said("ls -n shop")).not.toContain("bob");
-  expect(await said("rm ann")).toBe("ann has no access any more (was editor of blog, shop)\n");
+  expect(await said("rm ann")).toBe("ann no longer has access (was editor of blog, shop)\n");
   expect(await said("rm ann")).toBe("ann has no access\n");
   expect(JSON.parse(await said("ls --json"))).toMatchObject([{ name: "bob", namespaces: ["default"] }]);
 });
@@ -53,9 +53,9 @@ test("a rejected request gives the reason and changes nothing", async () => {
     "add ann --role operator -n shop": "always one of the whole fleet",
     "add ann --role editor -n shop blog": "too many arguments",
     "add ann --role editor -n shop,blog": "is not a name",
-    "add ann --role editor -n shop -A": "contradict",
+    "add ann --role editor -n shop -A": "cannot be used together",
     [`add ann --role editor ${tooMany}`]: "1 to 32 namespaces, not 33",
-    "rm ann -n shop": "takes no -n",
+    "rm ann -n shop": "does not accept -n",
     "rm anne": "these have: ann",
   };
   for (const [words, reason] of Object.entries(refusals))

@@ -21,16 +21,22 @@ export function registerAccess(program: Program, context: CliContext): void {
   const access = program.command("access").helpCommand(false);
   access
     .command("add")
-    .description("give a person a role, in place of what the person had; -n once for each namespace")
-    .argument("<name>", "the person's account on the machines, or a name for the token")
+    .description("grant a user a role, replacing any previous grant; repeat -n for each namespace")
+    .argument("<name>", "the user's account name on the machines, or a name for the token")
     .requiredOption("--role <role>", `one of ${roles.join(", ")}`, flag(parseRole))
-    .option("-A, --all-namespaces", "for all namespaces, also future ones; the same as no -n")
-    .option("--token", "for somebody without an account: print a new token, once; the former one ends")
-    .option("--expires <span>", "the token ends after so long, such as 90d", flag(parseTtl))
+    .option(
+      "-A, --all-namespaces",
+      "grant access to all namespaces, including future ones (the default without -n)",
+    )
+    .option(
+      "--token",
+      "create a token for a user without an account; it is printed once and revokes the previous token",
+    )
+    .option("--expires <span>", "lifetime of the token, such as 90d", flag(parseTtl))
     .action(async (name, { role, allNamespaces, token, expires }, command) => {
       const flags = command.optsWithGlobals();
       if (allNamespaces === true && typed.length > 0)
-        throw usageFailure("-A and -n contradict each other", "give one of them");
+        throw usageFailure("-A and -n cannot be used together", "use only one of them");
       if (allNamespaces !== true && typed.length === 0 && role !== "operator") refuseInherited(context);
       const client = connect(flags, context);
       const change = await client.giveAccess({
@@ -47,7 +53,7 @@ export function registerAccess(program: Program, context: CliContext): void {
     });
   access
     .command("ls")
-    .description("list who has access; with -n, to that namespace")
+    .description("list the users who have access; -n filters by namespace")
     .action(async (_options, command) => {
       const flags = command.optsWithGlobals();
       const { access: grants } = await connect(flags, context).access();
@@ -58,14 +64,14 @@ export function registerAccess(program: Program, context: CliContext): void {
     });
   access
     .command("rm")
-    .description("take back all access of a person")
-    .argument("<name>", "the person's account on the machines, or the name of a token")
+    .description("revoke all of a user's access")
+    .argument("<name>", "the user's account name on the machines, or the name of a token")
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
       if (typed.length > 0)
         throw usageFailure(
-          "access rm takes back all namespaces, so it takes no -n",
-          "to take back only some, name those that stay with muster access add",
+          "access rm revokes access to all namespaces, so it does not accept -n",
+          "to revoke only some, list the namespaces to keep with muster access add",
         );
       const change = await connect(flags, context).takeAccessBack(name);
       await show(context, flags, change, changeWords);
@@ -85,7 +91,7 @@ function refuseInherited({ env }: CliContext): void {
   const inherited = env["MUSTER_NAMESPACE"] ?? "";
   if (inherited === "") return;
   throw usageFailure(
-    "$MUSTER_NAMESPACE is set, and a grant is only for namespaces that are typed",
+    "$MUSTER_NAMESPACE is set, but a grant uses only namespaces given on the command line",
     `add -n ${inherited}, or -A for all namespaces`,
   );
 }
@@ -93,7 +99,7 @@ function refuseInherited({ env }: CliContext): void {
 function parseTtl(text: string): Outcome<number, string> {
   const span = parseSpan(text);
   if (!span.ok || (span.value >= tokenTtlMsMin && span.value <= tokenTtlMsMax)) return span;
-  return refused(`is not from ${formatSpan(tokenTtlMsMin)} to ${formatSpan(tokenTtlMsMax)}`);
+  return refused(`is not between ${formatSpan(tokenTtlMsMin)} and ${formatSpan(tokenTtlMsMax)}`);
 }
 
 function changeWords(change: AccessChange): string {
@@ -104,23 +110,23 @@ function rightChangeWords({ name, grant, before }: AccessChange): string {
   if (grant === undefined)
     return before === undefined
       ? `${name} has no access`
-      : `${name} has no access any more (was ${rightWords(before)})`;
+      : `${name} no longer has access (was ${rightWords(before)})`;
   const now = `${name} is ${rightWords(grant)}`;
   if (before === undefined) return now;
   return isSameRight(before, grant) ? `${now} already` : `${now} (was ${rightWords(before)})`;
 }
 
 function tokenChangeWords({ grant, before, token }: AccessChange): string {
-  if (grant?.token === undefined) return before?.token === undefined ? "" : "; the token has ended";
+  if (grant?.token === undefined) return before?.token === undefined ? "" : "; the token is revoked";
   const expiry = expiryWords(grant.token);
-  if (token === undefined) return `; the token stays${expiry}, and --token replaces it`;
-  return `, by this token${expiry}. It is shown only once${before === undefined ? "" : ", and the former token has ended"}`;
+  if (token === undefined) return `; the token is unchanged${expiry}; use --token to replace it`;
+  return `, with this token${expiry}. It is shown only once${before === undefined ? "" : ", and the previous token is revoked"}`;
 }
 
 async function noteUnreached(context: CliContext, { unreachable, withinMs }: AccessChange): Promise<void> {
   if (unreachable.length === 0) return;
   await context.console.complain(
-    `note: not reached: ${unreachable.join(", ")}. The former access may hold there until ${formatSpan(withinMs)} after the machine is back\n`,
+    `note: not reached: ${unreachable.join(", ")}. The previous access may still apply there until ${formatSpan(withinMs)} after the machine is back\n`,
   );
 }
 

@@ -13,7 +13,7 @@ export function parseReplicaRange(text: string): Outcome<string, string> {
   const range = parseIpv4Range(text);
   const reserved = reservedRanges.find((one) => range !== undefined && contains(one, range));
   if (reserved !== undefined)
-    return refused(`lies in ${formatIpv4Range(reserved)}, which agents keep for other uses`);
+    return refused(`is inside ${formatIpv4Range(reserved)}, which agents reserve for other uses`);
   return parseServiceRange(text);
 }
 
@@ -21,12 +21,14 @@ export function parseServiceRange(text: string): Outcome<string, string> {
   const range = parseIpv4Range(text);
   if (range === undefined) return refused("is not a range of IPv4 addresses such as 172.20.0.0/16");
   const exact = formatIpv4Range(range);
-  if (exact !== text) return refused(`is not written by its first address; write ${exact}`);
-  if (range.size < blockSize) return refused(`has fewer than ${blockSize} addresses; a /23 is the least`);
+  if (exact !== text) return refused(`does not start at its network address; write ${exact}`);
+  if (range.size < blockSize) return refused(`has fewer than ${blockSize} addresses; the minimum is a /23`);
   const isPrivate = privateRanges
     .flatMap((one) => parseIpv4Range(one) ?? [])
     .some((one) => contains(one, range));
-  return isPrivate ? ok(text) : refused(`lies in none of the private ranges ${privateRanges.join(", ")}`);
+  return isPrivate
+    ? ok(text)
+    : refused(`is not inside any of the private ranges ${privateRanges.join(", ")}`);
 }
 
 /** Returns why the two ranges conflict, or undefined if they do not. */
@@ -35,5 +37,5 @@ export function clashOfRanges(replicaRange: string, serviceRange: string): strin
   if (replicas === undefined || services === undefined) return undefined;
   // A smaller service range is fine, because replica address blocks are allocated around it.
   if (!overlaps(replicas, services) || services.size < replicas.size) return undefined;
-  return `serviceRange (${serviceRange}) leaves nothing of replicaRange (${replicaRange})`;
+  return `serviceRange (${serviceRange}) covers all of replicaRange (${replicaRange})`;
 }

@@ -93,7 +93,7 @@ test("the backup lists current and revoked users, and omits the field if there n
   expect(readFileSync(file, "utf8")).not.toContain('"people"');
   for (const words of ["add ann --role editor -n shop", "add bob --role viewer", "rm bob"])
     await node.muster(`access ${words}`);
-  expect((await backup(`${file} --force`)).out).toContain("with the access of 1 person");
+  expect((await backup(`${file} --force`)).out).toContain("with the access of 1 user");
   expect(readBackup(readFileSync(file), file, undefined).people).toEqual({
     access: node.agent.access.current(),
     takenBack: ["bob"],
@@ -112,14 +112,14 @@ test("the backup contains the quotas, and omits the field if there are none", as
 
 test("an existing file is replaced only with --force", async () => {
   writeFileSync(file, "precious");
-  expect(await backup(file)).toMatchObject({ code: 1, errors: expect.stringContaining("exists already") });
+  expect(await backup(file)).toMatchObject({ code: 1, errors: expect.stringContaining("already exists") });
   expect(readFileSync(file, "utf8")).toBe("precious");
   expect((await backup(`${file} --force`)).code).toBe(0);
   expect(readBackup(readFileSync(file), file, undefined).deployments).toEqual([]);
   expect(readdirSync(directory).toSorted()).toEqual(["data", "fleet.backup"]);
   expect(await backup(`${data} --force`)).toMatchObject({
     code: 2,
-    errors: expect.stringContaining("is no file"),
+    errors: expect.stringContaining("is not a regular file"),
   });
 });
 

@@ -53,22 +53,28 @@ export interface BackupAnswer {
 export function registerBackup(program: Program, context: CliContext): void {
   program
     .command("backup")
-    .argument("<file>", "where to; - for standard output")
-    .option("--passphrase-file <path>", "encrypt it with the passphrase in the first line of this file")
-    .option("--force", "replace the file when it exists")
+    .argument("<file>", "file to write, or - for standard output")
+    .option(
+      "--passphrase-file <path>",
+      "encrypt the backup with the passphrase on the first line of this file",
+    )
+    .option("--force", "overwrite the file if it exists")
     .option(
       "--partial",
-      "also when a steward does not answer: with what a member knew last, or without the deployment",
+      "continue if a deployment's leader does not respond: use a member's last known copy, or omit the deployment",
     )
     .addHelpText(
       "after",
-      "\nIn it: the keys of the fleet, who has access, the quotas, the stores, and the declarations of all deployments of all namespaces.\nNot in it: what is in volumes and images, logs, and events.\n",
+      "\nIncluded: the fleet's keys, user access, quotas, stores, and the specs of all deployments in all namespaces.\nNot included: volume data, images, logs and events.\n",
     )
     .action(async (file, options, command) => {
       const flags = command.optsWithGlobals();
       const isStream = file === "-";
       if (isStream && context.console.terminal !== undefined)
-        throw usageFailure("private keys are nothing for a terminal", "name a file, or pipe it on");
+        throw usageFailure(
+          "refusing to write private keys to a terminal",
+          "specify a file, or pipe the output to another command",
+        );
       if (!isStream) refusePlace(file, options.force === true);
       const passphrase =
         options.passphraseFile === undefined
@@ -118,10 +124,12 @@ function answerWords({
   const lines = [
     `${path === "-" ? "standard output" : path}: ${count} and the keys of the fleet`,
     ...(stores === 0 ? [] : [`with ${stores === 1 ? "1 store" : `${stores} stores`}`]),
-    ...(people === 0 ? [] : [`with the access of ${people === 1 ? "1 person" : `${people} people`}`]),
-    ...stale.map((name) => `as a member knew it last: ${name}`),
-    ...missing.map((name) => `not in it: ${name}`),
-    ...(encrypted ? [] : ["whoever has this file has the fleet: keep it secret, or use --passphrase-file"]),
+    ...(people === 0 ? [] : [`with the access of ${people === 1 ? "1 user" : `${people} users`}`]),
+    ...stale.map((name) => `possibly out of date (a member's last known copy): ${name}`),
+    ...missing.map((name) => `not included: ${name}`),
+    ...(encrypted
+      ? []
+      : ["this file gives full control of the fleet: keep it secret, or use --passphrase-file"]),
   ];
   return `${lines.join("\n")}\n`;
 }
@@ -131,17 +139,17 @@ async function keysOf(client: MusterClient, dataDirectory: string): Promise<Flee
   const { id } = await client.status();
   const identity = await loadIdentity(dataDirectory).catch((cause: unknown) => {
     if (!(cause instanceof Error && "code" in cause && cause.code === "EACCES")) throw cause;
-    const message = `a backup has the fleet's keys, and this account may not read them in ${dataDirectory}`;
+    const message = `a backup contains the fleet's keys, but this account cannot read them in ${dataDirectory}`;
     throw new ProblemError(
-      { code: "forbidden", message, next: "run it as root, such as with sudo" },
+      { code: "forbidden", message, next: "run the command as root, for example with sudo" },
       { cause },
     );
   });
   if (identity?.id === id) return issuerOf(identity, identity.chain);
   throw new ProblemError({
     code: "invalid-request",
-    message: `${dataDirectory} does not hold the keys of the agent that answers on ${(await client.way()).socketPath}`,
-    next: "name that agent's directory with --data-dir",
+    message: `${dataDirectory} does not hold the keys of the agent that listens on ${(await client.way()).socketPath}`,
+    next: "specify that agent's data directory with --data-dir",
   });
 }
 
@@ -255,12 +263,12 @@ async function untilTold(
 function silence(views: readonly ListedDeployment[]): Problem {
   return {
     code: "no-steward",
-    message: `no backup was written: ${views.length === 1 ? "a deployment" : `${views.length} deployments`} cannot be told, because no steward answers`,
+    message: `no backup was written: ${views.length === 1 ? "a deployment" : `${views.length} deployments`} cannot be read, because no leader responds`,
     places: views.map((view) => ({
       path: nameOf(view),
-      message: view.freshness.note ?? "no steward answers",
+      message: view.freshness.note ?? "no leader responds",
     })),
-    next: "bring the nodes named above back; or take what is known with --partial, best on a node that is a member of these cohorts",
+    next: "bring the nodes named above back online; or use --partial to back up the available data, preferably on a member of these cohorts",
   };
 }
 
@@ -271,12 +279,13 @@ function nameOf({ namespace, name }: ListedDeployment): string {
 function refusePlace(path: string, isToReplace: boolean): void {
   const known = statSync(path, { throwIfNoEntry: false });
   if (known === undefined) return;
-  if (!known.isFile()) throw usageFailure(`${path} is no file`, "name a file, or - for standard output");
+  if (!known.isFile())
+    throw usageFailure(`${path} is not a regular file`, "specify a file, or - for standard output");
   if (isToReplace) return;
   throw new ProblemError({
     code: "already-exists",
-    message: `${path} exists already`,
-    next: "name another file, or replace this one with --force",
+    message: `${path} already exists`,
+    next: "choose another file, or overwrite this one with --force",
   });
 }
 

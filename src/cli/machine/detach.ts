@@ -61,20 +61,20 @@ export async function startDetached(
         code: "internal",
         ...(said === ""
           ? {
-              message: `the agent ended while it was starting, and could not even write to ${logPath}`,
-              next: `is that disk full? Without --detach, muster up says the reason`,
+              message: `the agent exited during startup and could not write to ${logPath}`,
+              next: "check whether that disk is full; run muster up without --detach to see the error",
             }
           : {
-              message: `the agent ended while it was starting:\n${said.slice(-logTailChars).trimEnd()}`,
-              next: `the whole log is ${logPath}`,
+              message: `the agent exited during startup:\n${said.slice(-logTailChars).trimEnd()}`,
+              next: `see the full log in ${logPath}`,
             }),
       });
     }
     if (performance.now() > giveUpAt)
       throw new CommandFailure({
         code: "timeout",
-        message: `the agent (pid ${child.pid}) does not answer after ${patienceMs / 1000} s`,
-        next: `look into ${logPath}`,
+        message: `the agent (pid ${child.pid}) did not respond within ${patienceMs / 1000} s`,
+        next: `check ${logPath}`,
       });
     await Bun.sleep(pauseMs);
   }

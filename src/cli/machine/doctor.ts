@@ -33,10 +33,10 @@ const agentTimeoutMs = 3_000;
 export function registerDoctor(program: Program, context: CliContext): void {
   program
     .command("doctor")
-    .option("--config <file>", "settings of the agent, for the address it binds")
+    .option("--config <file>", "the agent's settings file, used to find its listen address")
     .option(
       "--listen <address>",
-      `address the agent is to bind (default: the setting, or [::]:${defaultPort})`,
+      `address that the agent will listen on (default: from the settings, or [::]:${defaultPort})`,
       flag(parseAddress),
     )
     .action(async (_options, command) => {

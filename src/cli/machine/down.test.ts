@@ -29,13 +29,13 @@ async function down(words: string): Promise<readonly [Ran, number]> {
 }
 
 test("down reports what happens to the containers", async () => {
-  const ended = "the agent of n1 has ended; its containers go on\n";
+  const ended = "the agent of n1 has stopped; its containers keep running\n";
   expect(await down("down --keep")).toEqual([{ code: 0, out: ended, errors: "" }, 1]);
   expect(await down("down")).toEqual([{ code: 0, out: "n1 has left the fleet\n", errors: keysStay }, 0]);
 });
 
 test("down warns when no other machine could be notified", async () => {
-  const note = "note: no other machine was there to hear it; to them n1 will be dead and not have left\n";
+  const note = "note: no other machine could be notified; the others will show n1 as dead instead of left\n";
   for (const [status, errors] of [
     ["alive", ""],
     ["suspect", note],

@@ -13,27 +13,32 @@ import { isShuttingDown } from "./halt-unit.ts";
 export function registerDown(program: Program, context: CliContext): void {
   program
     .command("down")
-    .option("--keep", "only end the agent: the containers go on, and the next agent adopts them")
-    .option("--halt", "before the machine goes off: stop the containers and end the agent, and stay a member")
+    .option("--keep", "stop only the agent; the containers keep running, and the next agent adopts them")
+    .option(
+      "--halt",
+      "prepare for shutdown: stop the containers and the agent, but remain a member of the fleet",
+    )
     .option("--at-shutdown", "with --halt: do nothing unless systemd is shutting the machine down")
-    .option("--force", "leave also when deployments cannot be changed any more without this machine")
-    .option("--forget", "leave for good: remove the fleet's keys from this machine, too")
+    .option("--force", "leave even if deployments lose their quorum and can no longer be changed")
+    .option("--forget", "leave permanently, and remove the fleet's keys from this machine")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const kept = options.keep === true;
       const isToForget = options.forget === true;
       if (kept && isToForget)
-        throw usageFailure("--keep and --forget exclude each other: who has no keys is no member");
+        throw usageFailure(
+          "--keep and --forget cannot be used together: a machine without keys is not a member",
+        );
       if (options.halt === true) {
         if (kept || isToForget || options.force === true)
           throw usageFailure(
             "--halt neither keeps the containers nor leaves the fleet",
-            "leave out --keep, --force and --forget",
+            "remove --keep, --force and --forget",
           );
         if (options.atShutdown !== true || (await isShuttingDown())) await halt(context, flags);
         return;
       }
-      if (options.atShutdown === true) throw usageFailure("--at-shutdown goes with --halt");
+      if (options.atShutdown === true) throw usageFailure("--at-shutdown requires --halt");
       const directory = dataDirectoryOf(flags, context);
       const client = connect(flags, context);
       const answers = await Promise.all([client.status(), client.nodes()]).catch((error: unknown) => {
@@ -60,17 +65,17 @@ export function registerDown(program: Program, context: CliContext): void {
       if (isToForget) await forget(directory);
       const forgotten = isToForget ? { forgotten: directory } : {};
       await show(context, flags, { node: id, name, kept, ...forgotten }, () => {
-        if (kept) return `the agent of ${name} has ended; its containers go on\n`;
+        if (kept) return `the agent of ${name} has stopped; its containers keep running\n`;
         return `${name} has left the fleet\n${isToForget ? forgottenText(directory) : ""}`;
       });
       if (kept) return;
       if (stores.length > 0 && !isToForget)
         await context.console.complain(
-          `note: no other machine took ${storesWords(stores)} over; the newest values are on this disk\n`,
+          `note: no other machine took over ${storesWords(stores)}; the newest values are on this disk\n`,
         );
       if (isUnheard(nodes))
         await context.console.complain(
-          `note: no other machine was there to hear it; to them ${name} will be dead and not have left\n`,
+          `note: no other machine could be notified; the others will show ${name} as dead instead of left\n`,
         );
       if (!isToForget)
         await context.console.complain(
@@ -85,15 +90,15 @@ async function halt(context: CliContext, flags: AgentFlags & { readonly json?: t
   await client.halt().catch((error: unknown) => {
     if (!(error instanceof AgentUnreachable)) throw error;
   });
-  const words = `the agent of ${name} has stopped its containers and ended; the next one starts them again\n`;
+  const words = `the agent of ${name} has stopped its containers and exited; the next agent starts them again\n`;
   await show(context, flags, { node: id, name, halted: true }, () => words);
 }
 
 function lastCopy(machine: string, stores: readonly string[]): ProblemError {
   return new ProblemError({
     code: "conflict",
-    message: `${machine} has not left: no other machine is up to take ${storesWords(stores)} over, and --forget removes the values`,
-    next: "start another machine, or save them with muster backup; --force leaves all the same",
+    message: `${machine} has not left: no other machine is up to take over ${storesWords(stores)}, and --forget removes the values`,
+    next: "start another machine, or save the values with muster backup; use --force to leave anyway",
   });
 }
 
@@ -104,7 +109,7 @@ function isUnheard(nodes: readonly NodeView[]): boolean {
 }
 
 function forgottenText(directory: string): string {
-  return `the fleet's keys are gone from ${directory}; volumes, images and logs are still there\n`;
+  return `the fleet's keys are gone from ${directory}; volumes, images and logs were kept\n`;
 }
 
 /** Throws unless the data directory belongs to the agent on the socket. */
@@ -116,7 +121,7 @@ async function checkKeys(
   if ((await loadIdentity(directory))?.id === id) return;
   throw usageFailure(
     `the keys of ${name} are not in ${directory}`,
-    "name its data directory with --data-dir; nothing was changed",
+    "specify its data directory with --data-dir; nothing was changed",
   );
 }
 

@@ -20,6 +20,6 @@ export async function awaitStores(
   }
   if (stores.length > 0)
     await console.complain(
-      `note: while ${machine} is off there is no majority for ${storesWords(stores)}: no other machine has taken its vote\n`,
+      `note: while ${machine} is off there is no quorum for ${storesWords(stores)}: no other machine has taken over its vote\n`,
     );
 }

@@ -20,7 +20,7 @@ test("a dead machine is forgotten after confirmation, and unreachable machines a
   await isDead("n3");
   const asked = await node.muster("node forget n3");
   expect(asked).toMatchObject({ code: 2, out: "" });
-  expect(asked.errors).toContain("this shuts n3 out for good: the fleet's keys change on n1, n2, n4");
+  expect(asked.errors).toContain("this removes n3 permanently: the fleet's keys change on n1, n2, n4");
   expect(asked.errors).toContain("add --yes to do it");
   expect((await node.muster("nodes")).out).toContain("n3");
 
@@ -30,7 +30,7 @@ test("a dead machine is forgotten after confirmation, and unreachable machines a
   expect((await node.muster("invite ls")).out).toContain("any number");
   const done = await node.muster("node forget n3 --yes");
   expect(done).toMatchObject({ code: 0, out: "n3 is forgotten: the fleet has new keys\n" });
-  expect(done.errors).toContain("n4 gets the new keys when it is there again");
+  expect(done.errors).toContain("n4 gets the new keys when it is back online");
   expect(done.errors).toContain("run muster backup again");
   expect((await node.muster("nodes")).out).not.toContain("n3");
   expect((await node.muster("invite ls")).out).not.toContain("any number");
@@ -42,7 +42,7 @@ test.each([
   ["n2 --yes", "n2 is up, and a member"],
   ["n1 --yes", "n1 is the machine that was asked"],
   ["n9 --yes", "there is no node n9"],
-  ["n2", "only a machine that is dead can be forgotten"],
+  ["n2", "only a dead machine can be forgotten"],
 ])("forget %s is refused, and changes nothing", async (words, refusal) => {
   const { code, errors } = await node.muster(`node forget ${words}`);
   expect([code > 0, errors]).toEqual([true, expect.stringContaining(refusal)]);

@@ -11,10 +11,12 @@ import type { NodeCommand } from "./node.ts";
 export function registerForget(node: NodeCommand, context: CliContext): void {
   node
     .command("forget")
-    .description("shut a machine out that never comes back, as one that was stolen, sold or burnt")
-    .argument("<node>", "its name, or the start of its id")
-    .option("--yes", "do it, and not only say what it means")
-    .option("--force", "also when most of the machines that stay are down")
+    .description(
+      "permanently remove a machine that will not return, for example because it was stolen, sold or destroyed",
+    )
+    .argument("<node>", "node name or id prefix")
+    .option("--yes", "confirm the removal; without this flag, only the consequences are shown")
+    .option("--force", "proceed even if most of the remaining machines are down")
     .action(async (wanted, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
@@ -36,13 +38,13 @@ interface Situation {
 }
 
 function whatItMeans(name: string, { found, nodes, stores }: Situation): Error {
-  const lost = stores.length === 0 ? "" : `; without ${name} there is no majority for ${storesWords(stores)}`;
+  const lost = stores.length === 0 ? "" : `; without ${name} there is no quorum for ${storesWords(stores)}`;
   const staying = nodes.filter((node) => node !== found && node.status !== "left");
   return usageFailure(
-    `this shuts ${name} out for good: the fleet's keys change on ${staying.map((node) => node.name).join(", ")}, and data that only ${name} has is given up, so its replicas start elsewhere with empty volumes${lost}`,
+    `this removes ${name} permanently: the fleet's keys change on ${staying.map((node) => node.name).join(", ")}, and data that exists only on ${name} is abandoned, so its replicas start elsewhere with empty volumes${lost}`,
     found?.status === "alive"
-      ? `${name} is up, and only a machine that is dead can be forgotten; muster down --forget lets it leave`
-      : "add --yes to do it; if there is a machine among them that you do not know, forget that one, too",
+      ? `${name} is up, and only a dead machine can be forgotten; run muster down --forget on it instead`
+      : "add --yes to do it; if you do not recognize one of these machines, forget that one too",
   );
 }
 
@@ -51,15 +53,15 @@ function notesOn({ name, untold, waiting }: ForgottenView, stores: readonly stri
     ...(stores.length === 0
       ? []
       : [
-          `there is no majority for ${storesWords(stores)}: muster store recover founds each anew from what is left`,
+          `there is no quorum for ${storesWords(stores)}: muster store recover rebuilds each from the remaining copies`,
         ]),
-    ...untold.map((node) => `${node} gets the new keys when it is there again`),
+    ...untold.map((node) => `${node} gets the new keys when it is back online`),
     ...(waiting.length === 0
       ? []
       : [
-          `no steward answers for ${waiting.join(", ")}, which may wait for data on ${name}: muster cohort show says what is missing; once one answers, run the command again`,
+          `no leader responds for ${waiting.join(", ")}, which may be waiting for data on ${name}: muster cohort show explains why; run this command again once a leader responds`,
         ]),
-    `whoever had ${name} could give access there: look through muster access ls`,
-    "invites from before are void, and backups from before hold keys that it knows: run muster backup again",
+    `anyone who controlled ${name} could have granted access: review muster access ls`,
+    "earlier invites are revoked, and earlier backups contain keys that the removed machine knows: run muster backup again",
   ];
 }

@@ -58,7 +58,7 @@ export function haltUnitWords(service: string, { command, socketPath }: HaltUnit
   ];
   return [
     ...["systemd-run", "--quiet", "--collect", "--service-type=oneshot", `--unit=${haltUnitOf(service)}`],
-    "--description=Stop of Muster's containers at shutdown",
+    "--description=Stop Muster's containers at shutdown",
     ...properties.map((property) => `--property=${property}`),
     "true",
   ];
@@ -72,6 +72,6 @@ export async function isShuttingDown(): Promise<boolean> {
 
 async function run(...words: readonly string[]): Promise<string> {
   const { exitCode, stdout, stderr } = await runProgram(words, { timeoutMs });
-  if (exitCode !== 0) throw new Error(`${words[0]}: ${stderr.trim() || "no answer"}`);
+  if (exitCode !== 0) throw new Error(`${words[0]}: ${stderr.trim() || "no error output"}`);
   return stdout.trim();
 }

@@ -54,7 +54,7 @@ test("install is idempotent, and uninstall removes the unit", async () => {
   expect(JSON.parse((await muster("install", ...words)).out)).toMatchObject({ changed: false });
   // Skip this part on a host with systemd, which does not know this unit's name.
   if (!existsSync("/run/systemd/system")) {
-    expect((await muster("uninstall", "--unit", unit)).out).toContain("removed; containers run on");
+    expect((await muster("uninstall", "--unit", unit)).out).toContain("removed; containers keep running");
     expect(existsSync(unit)).toBe(false);
     expect((await muster("uninstall", "--unit", unit)).out).toContain("nothing was changed");
   }
@@ -86,7 +86,7 @@ test("flags that up would reject are rejected at install time, not by a restart 
     ["foreground", "--zone", "x", "--detach"],
     ["absolute path", "--config", relative(process.cwd(), inPlace)],
     ["absolute path", "--invite-file", "invite"],
-    ["name that with --invite-file", "--join", "10.0.0.1:7440", "--invite", "muster1.a.b"],
+    ["pass that with --invite-file", "--join", "10.0.0.1:7440", "--invite", "muster1.a.b"],
   ]) {
     const { code, errors } = await muster("install", "--unit", unit, "--", ...flags);
     expect([flags, code, errors]).toEqual([flags, 2, expect.stringContaining(said ?? "")]);

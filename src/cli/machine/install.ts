@@ -29,10 +29,10 @@ export interface ServiceAnswer {
 export function registerInstall(program: Program, context: CliContext): void {
   program
     .command("install")
-    .argument("[flags...]", "flags of `muster up` for the service; put -- before them")
+    .argument("[flags...]", "flags to pass to `muster up` in the service; put -- before them")
     .option("--dry-run", "print the unit and change nothing")
-    .option("--no-start", "neither enable nor start it")
-    .option("--unit <path>", "where the unit is written", unitPathDefault)
+    .option("--no-start", "write the unit, but do not enable or start it")
+    .option("--unit <path>", "path of the unit file", unitPathDefault)
     .action(async (flags, options, command) => {
       const given = command.optsWithGlobals();
       const dataDirectory = dataDirectoryOf(given, context);
@@ -41,7 +41,9 @@ export function registerInstall(program: Program, context: CliContext): void {
       const words = isElsewhere ? ["--socket", socket, ...flags] : flags;
       const control = [...words, dataDirectory].find((word) => /\p{Cc}/u.test(word));
       if (control !== undefined)
-        throw usageFailure(`${JSON.stringify(control)} holds a control character, which no unit can carry`);
+        throw usageFailure(
+          `${JSON.stringify(control)} contains a control character, which is not allowed in a systemd unit`,
+        );
       await checkFlags(flags, context);
       const unit = `${unitMark}\n${systemdUnit({ command: selfCommand(), dataDirectory, flags: words })}`;
       if (options.dryRun === true) {
@@ -52,7 +54,7 @@ export function registerInstall(program: Program, context: CliContext): void {
       await show(context, given, answer, ({ started, note, changed }) =>
         [
           `${options.unit}: ${changed ? "written" : "unchanged"}`,
-          started ? "the agent is enabled and started; muster status shows it" : (note ?? "not started"),
+          started ? "the agent is enabled and started; check it with muster status" : (note ?? "not started"),
           "",
         ].join("\n"),
       );
@@ -62,13 +64,13 @@ export function registerInstall(program: Program, context: CliContext): void {
 export function registerUninstall(program: Program, context: CliContext): void {
   program
     .command("uninstall")
-    .option("--unit <path>", "where the unit is", unitPathDefault)
+    .option("--unit <path>", "path of the unit file", unitPathDefault)
     .action(async (options, command) => {
       const given = command.optsWithGlobals();
       const answer = await uninstall(options.unit);
       await show(context, given, answer, ({ changed, note }) =>
         changed
-          ? `${options.unit}: removed; containers run on, and the next agent on ${dataDirectoryOf(given, context)} adopts them\n`
+          ? `${options.unit}: removed; containers keep running, and the next agent on ${dataDirectoryOf(given, context)} adopts them\n`
           : `${note ?? ""}\n`,
       );
     });
@@ -80,13 +82,16 @@ export function registerUninstall(program: Program, context: CliContext): void {
 async function checkFlags(flags: readonly string[], context: CliContext): Promise<void> {
   if (flags.length === 0) return;
   if (flags.includes("--detach"))
-    throw usageFailure("a service keeps its agent in the foreground", "leave out --detach");
+    throw usageFailure("a service must run the agent in the foreground", "remove --detach");
   if (flags.includes("--show-config"))
-    throw usageFailure("a service is to run an agent, not to show settings", "leave out --show-config");
+    throw usageFailure(
+      "a service must run the agent, but --show-config only prints settings",
+      "remove --show-config",
+    );
   if (flags.some((word) => /^--restore(=|$)/.test(word)))
     throw usageFailure(
-      "a service starts again and again, and a fleet is restored once",
-      "run muster up --detach --restore FILE, then muster down --keep, then install without it",
+      "a service cannot use --restore: it restarts repeatedly, but a fleet is restored only once",
+      "run muster up --detach --restore FILE, then muster down --keep, then install without --restore",
     );
   const quiet: CliContext = {
     ...context,
@@ -102,18 +107,15 @@ async function checkFlags(flags: readonly string[], context: CliContext): Promis
     await program.parseAsync(["up", ...flags, "--show-config"], { from: "user" });
     const given = program.commands[0]?.opts() ?? {};
     if ((program.opts().host ?? program.opts().context) !== undefined)
-      throw usageFailure("a service is the agent of this machine", "leave out --host and --context");
+      throw usageFailure("a service can only run the agent of this machine", "remove --host and --context");
     if (given["invite"] !== undefined)
       throw usageFailure(
-        "everybody on this machine can read a unit, and an invite is a secret",
-        "write the token into a file that only root can read, and name that with --invite-file",
+        "an invite is a secret, and every user on this machine can read a unit file",
+        "write the token to a file that only root can read, and pass that with --invite-file",
       );
     for (const [flag, path] of Object.entries(given))
       if (pathFlags.has(flag) && typeof path === "string" && !isAbsolute(path))
-        throw usageFailure(
-          `a service has no directory from which it could find ${path}`,
-          "name it by its absolute path",
-        );
+        throw usageFailure(`a service cannot resolve the relative path ${path}`, "use an absolute path");
   } catch (error) {
     if (complaint === "") throw error;
     throw usageFailure(
@@ -123,7 +125,7 @@ async function checkFlags(flags: readonly string[], context: CliContext): Promis
           .replace(/^error: /, "")
           .split("\n")[0] ?? ""
       }`,
-      "muster up --help shows what it takes",
+      "see muster up --help for the valid flags",
     );
   }
 }
@@ -138,18 +140,18 @@ async function install(unit: string, path: string, isToStart: boolean): Promise<
       {
         code: "internal",
         message: `cannot write ${path}: ${errorMessage(error)}`,
-        next: "run it as root, or print the unit with --dry-run and put it where it belongs",
+        next: "run the command as root, or print the unit with --dry-run and install it yourself",
       },
       { cause: error },
     );
   }
-  if (!isToStart) return { unit: path, changed, started: false, note: "not started, as asked" };
+  if (!isToStart) return { unit: path, changed, started: false, note: "not started, because of --no-start" };
   if (!hasSystemd())
     return {
       unit: path,
       changed,
       started: false,
-      note: "no systemd runs on this machine, so nothing was started; muster up --detach starts an agent",
+      note: "systemd is not running on this machine, so nothing was started; start an agent with muster up --detach",
     };
   await systemctl("daemon-reload");
   // A running agent keeps its containers across a restart. An agent that was started manually must be stopped
@@ -160,7 +162,12 @@ async function install(unit: string, path: string, isToStart: boolean): Promise<
 
 async function uninstall(path: string): Promise<ServiceAnswer> {
   if ((await unitAt(path)) === undefined)
-    return { unit: path, changed: false, started: false, note: `there is no ${path}; nothing was changed` };
+    return {
+      unit: path,
+      changed: false,
+      started: false,
+      note: `${path} does not exist; nothing was changed`,
+    };
   if (hasSystemd()) await systemctl("disable", "--now", nameOf(path));
   await unlink(path);
   if (hasSystemd()) await systemctl("daemon-reload");
@@ -175,7 +182,7 @@ async function unitAt(path: string): Promise<string | undefined> {
   throw new ProblemError({
     code: "conflict",
     message: `${path} was not written by muster install`,
-    next: "move it away, or name another file with --unit",
+    next: "move that file away, or choose another path with --unit",
   });
 }
 
@@ -202,7 +209,7 @@ async function systemctl(...words: readonly string[]): Promise<void> {
   if (exitCode === 0) return;
   throw new CommandFailure({
     code: "internal",
-    message: `systemctl ${words.join(" ")} ended with ${exitCode}: ${stderr.trim()}`,
-    next: "systemctl status muster and journalctl -u muster say more",
+    message: `systemctl ${words.join(" ")} exited with code ${exitCode}: ${stderr.trim()}`,
+    next: "see systemctl status muster and journalctl -u muster for details",
   });
 }

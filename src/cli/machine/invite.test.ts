@@ -16,7 +16,7 @@ test("invites are listed until they expire, and a revoked invite is invalid on e
       ["00020000", "n1", expect.any(String), expect.any(String), "one, at n1"],
       [""],
     ]);
-    expect((await muster("invite rm 0001")).out).toBe("00010000: taken back\n");
+    expect((await muster("invite rm 0001")).out).toBe("00010000: revoked\n");
     expect((await muster("invite ls")).out).not.toContain("00010000");
     for (const { agent } of world.nodes) {
       const { invites } = defined(agent, "an agent").fleet;
@@ -24,7 +24,7 @@ test("invites are listed until they expire, and a revoked invite is invalid on e
       expect(await invites.isTakenBack("0002".padEnd(32, "0"))).toBe(false);
     }
     expect((await muster("invite rm 0003")).errors).toContain("no invite begins with 0003");
-    expect((await muster("invite rm web")).errors).toContain("is neither an invite nor the id of one");
+    expect((await muster("invite rm web")).errors).toContain("is neither an invite token nor an invite id");
     expect((await muster("invite web")).code).toBe(2);
   } finally {
     await node.close();
@@ -38,7 +38,9 @@ test("a member that was offline during a revocation learns of it before it accep
   try {
     await muster("invite");
     world.powerOff(third);
-    expect((await muster("invite rm 0001")).errors).toContain("n3 could not be told, and asks others");
+    expect((await muster("invite rm 0001")).errors).toContain(
+      "could not notify n3; a node checks with the others",
+    );
     await world.startAgent(third);
     const { fleet } = defined(third.agent, "its agent");
     await waitFor("it knows the others", async () =>

@@ -12,31 +12,31 @@ export function registerInvite(program: Program, context: CliContext): void {
   const invite = program.command("invite").helpCommand(false);
   invite
     .command("ls")
-    .description("list the invites of all nodes that still let machines in")
+    .description("list the valid invites of all nodes")
     .action(async (_options, command) => {
       const flags = command.optsWithGlobals();
       const answer = await connect(flags, context).invites();
       await show(context, flags, answer.invites, formatInvites);
       if (answer.unreachable.length > 0)
-        await context.console.complain(`note: not told by ${answer.unreachable.join(", ")}\n`);
+        await context.console.complain(`note: no response from ${answer.unreachable.join(", ")}\n`);
     });
   invite
     .command("rm")
-    .description("take an invite back: nobody joins by it any more")
-    .argument("<invite>", "its id, the start of it, or the token itself", flag(parseInviteId))
+    .description("revoke an invite so that no machine can join with it")
+    .argument("<invite>", "invite id, id prefix, or the token itself", flag(parseInviteId))
     .action(async (wanted, _options, command) => {
       const flags = command.optsWithGlobals();
       const answer = await connect(flags, context).takeInviteBack(wanted);
-      await show(context, flags, answer, ({ id }) => `${id.slice(0, shownDigits)}: taken back\n`);
+      await show(context, flags, answer, ({ id }) => `${id.slice(0, shownDigits)}: revoked\n`);
       if (answer.unreachable.length > 0)
         await context.console.complain(
-          `note: ${answer.unreachable.join(", ")} could not be told, and asks others before letting anybody in\n`,
+          `note: could not notify ${answer.unreachable.join(", ")}; a node checks with the others before it accepts an invite\n`,
         );
     });
   invite
-    .option("--ttl <span>", "how long the token is good for, at most 30d", flag(parseTtl), 3_600_000)
-    .option("--once", "let one machine in and no other; it has to join at this one")
-    .option("--token", "print the token alone, for a file")
+    .option("--ttl <span>", "how long the token is valid, at most 30d", flag(parseTtl), 3_600_000)
+    .option("--once", "allow only one machine to join, and only through this node")
+    .option("--token", "print only the token, for example to write it to a file")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const answer = await connect(flags, context).invite(options.ttl, options.once === true);
@@ -44,9 +44,9 @@ export function registerInvite(program: Program, context: CliContext): void {
         options.token === true
           ? `${token}\n`
           : [
-              "# on the machine that is to join:",
+              "# run this on the machine that should join:",
               `muster up --detach --join ${shellWord(join.join(","))} --invite ${token}`,
-              `# good until ${new Date(expiresAtMs).toISOString()}; ${options.once === true ? "the first who has the token" : "whoever has the token"} can join`,
+              `# valid until ${new Date(expiresAtMs).toISOString()}; ${options.once === true ? "the first machine to use the token" : "any machine with the token"} can join`,
               "",
             ].join("\n"),
       );
@@ -60,7 +60,7 @@ function parseInviteId(text: string): Outcome<string, string> {
   try {
     return ok(parseInvite(text).id);
   } catch {
-    return refused("is neither an invite nor the id of one");
+    return refused("is neither an invite token nor an invite id");
   }
 }
 
@@ -80,7 +80,10 @@ function formatInvites(invites: InvitesView["invites"]): string {
 function parseTtl(text: string): Outcome<number, string> {
   const span = parseSpan(text);
   if (!span.ok || (span.value >= inviteTtlMsMin && span.value <= inviteTtlMsMax)) return span;
-  return { ok: false, error: `is not from ${formatSpan(inviteTtlMsMin)} to ${formatSpan(inviteTtlMsMax)}` };
+  return {
+    ok: false,
+    error: `is not between ${formatSpan(inviteTtlMsMin)} and ${formatSpan(inviteTtlMsMax)}`,
+  };
 }
 
 /** Quotes IPv6 addresses, because zsh treats their brackets as a glob pattern. */

@@ -15,7 +15,7 @@ const rowOf = async (name: string): Promise<string | undefined> =>
 test("labels and taints can be changed on any machine, and muster nodes shows them", async () => {
   expect((await node.muster("node label n2 disk=ssd rack=7")).out).toBe("n2 has disk=ssd,rack=7\n");
   expect((await node.muster("node taint n2 gpu")).out).toBe(
-    "n2 has disk=ssd,rack=7, and keeps away what does not tolerate gpu\n",
+    "n2 has disk=ssd,rack=7, and keeps away replicas that do not tolerate gpu\n",
   );
   expect((await node.muster("node label n2 rack- disk=hdd")).out).toContain("n2 has disk=hdd, and keeps");
   await node.muster("node label n1 a=b");

@@ -31,11 +31,11 @@ export function registerNode(program: Program, context: CliContext): void {
   node
     .command("drain")
     .description(
-      "let its replicas serve elsewhere, and take no new ones, before it is repaired or switched off",
+      "move a node's replicas to other nodes and accept no new ones, for example before maintenance",
     )
-    .argument("<node>", "its name, or the start of its id")
-    .option("--no-wait", "do not wait until they do")
-    .option("--move-data", "move the volumes too, one after the other, each to a machine that fits")
+    .argument("<node>", "node name or id prefix")
+    .option("--no-wait", "do not wait for the replicas to move")
+    .option("--move-data", "also move the volumes, one at a time, each to a machine that fits")
     .option("--within <span>", `with --move-data: ${withinHelp}`, flag(parseWithin))
     .option(...discardOption)
     .option("--timeout <span>", "how long to wait", flag(parseSpan), drainTimeoutMs)
@@ -43,9 +43,12 @@ export function registerNode(program: Program, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       if (options.moveData === true && !options.wait)
-        throw usageFailure("--move-data begins each move when the one before is over", "leave --no-wait out");
+        throw usageFailure(
+          "--move-data must wait for each move before it starts the next",
+          "remove --no-wait",
+        );
       if (options.moveData !== true && options.within !== undefined)
-        throw usageFailure("--within is about data that moves", "add --move-data");
+        throw usageFailure("--within applies only when data is moved", "add --move-data");
       if (options.discardUnnamed !== true) await refuseUnnamedData(client, wanted, options.moveData === true);
       const mover = new Mover(client, context, options);
       const drained = await client.setAvailability(wanted, "draining");
@@ -64,35 +67,35 @@ export function registerNode(program: Program, context: CliContext): void {
     });
   node
     .command("cordon")
-    .description("let it take no new replicas; what it has goes on")
-    .argument("<node>", "its name, or the start of its id")
+    .description("stop scheduling new replicas on a node; its current replicas keep running")
+    .argument("<node>", "node name or id prefix")
     .action(async (wanted, _options, command) => {
       const flags = command.optsWithGlobals();
       const answer = await connect(flags, context).setAvailability(wanted, "cordoned");
-      await show(context, flags, answer, ({ name }) => `${name} takes no new replicas\n`);
+      await show(context, flags, answer, ({ name }) => `${name} accepts no new replicas\n`);
     });
   node
     .command("uncordon")
-    .description("let it take replicas again, after a drain or a cordon")
-    .argument("<node>", "its name, or the start of its id")
+    .description("allow new replicas on a node again after a drain or cordon")
+    .argument("<node>", "node name or id prefix")
     .action(async (wanted, _options, command) => {
       const flags = command.optsWithGlobals();
       const answer = await connect(flags, context).setAvailability(wanted, "open");
-      await show(context, flags, answer, ({ name }) => `${name} takes replicas\n`);
+      await show(context, flags, answer, ({ name }) => `${name} accepts replicas\n`);
     });
   node
     .command("label")
-    .description("say what it has, for deployments to go by: disk=ssd; disk- takes the label away")
-    .argument("<node>", "its name, or the start of its id")
-    .argument("<labels...>", "KEY=VALUE, or KEY-", several(parseLabelChange), [])
+    .description("set node labels for placement rules: disk=ssd sets a label, and disk- removes it")
+    .argument("<node>", "node name or id prefix")
+    .argument("<labels...>", "KEY=VALUE to set a label, or KEY- to remove it", several(parseLabelChange), [])
     .action(async (wanted, labels, _options, command) => {
       await changeMarks(wanted, { ...noChange, labels: joined(labels) }, command.optsWithGlobals(), context);
     });
   node
     .command("taint")
-    .description("keep away replicas that do not tolerate a word such as gpu; gpu- takes it away")
-    .argument("<node>", "its name, or the start of its id")
-    .argument("<taints...>", "WORD, or WORD-", several(parseTaintChange), [])
+    .description("keep away replicas that do not tolerate a taint: gpu sets a taint, and gpu- removes it")
+    .argument("<node>", "node name or id prefix")
+    .argument("<taints...>", "TAINT to set a taint, or TAINT- to remove it", several(parseTaintChange), [])
     .action(async (wanted, taints, _options, command) => {
       await changeMarks(wanted, { ...noChange, taints: joined(taints) }, command.optsWithGlobals(), context);
     });
@@ -111,7 +114,8 @@ async function changeMarks(
 ): Promise<void> {
   const marked = await connect(given, context).changeMarks(wanted, change);
   await show(context, given, marked, ({ name, labels, taints }) => {
-    const kept = taints.length === 0 ? "" : `, and keeps away what does not tolerate ${taints.join(", ")}`;
+    const kept =
+      taints.length === 0 ? "" : `, and keeps away replicas that do not tolerate ${taints.join(", ")}`;
     return `${name} has ${labelWords(labels) || "no labels"}${kept}\n`;
   });
 }
@@ -124,8 +128,8 @@ async function waitUntilDrained(
 ): Promise<HeldThere> {
   const aim = {
     name,
-    lacks: "has replicas still",
-    next: `add a machine or make room, and run the command again; muster node uncordon ${name} lets them stay`,
+    lacks: "still has replicas",
+    next: `add a machine or free up capacity, and run the command again; muster node uncordon ${name} cancels the drain`,
   };
   const watch = new DrainWatch(performance.now());
   return poll(aim, options, async () => {
@@ -140,16 +144,19 @@ async function waitUntilDrained(
     if (problem !== undefined) throw new CommandFailure(problem);
     const reasons = new Set(held.going.flatMap(({ reason }) => reason ?? []));
     const count = held.going.length === 1 ? "1 replica is" : `${held.going.length} replicas are`;
-    const state = [`${count} to serve elsewhere`, ...reasons].join("; ");
+    const state = [`${count} waiting to move`, ...reasons].join("; ");
     return { done: held.going.length === 0 ? held : undefined, state };
   });
 }
 
 function drainedWords({ name }: NodeAvailability, held: HeldThere | undefined): string {
-  if (held === undefined) return `${name} gives its replicas away\n`;
+  if (held === undefined) return `${name} is draining\n`;
   const staying = held.staying.map(({ replica, reason }) => `  ${replica}: ${reason}\n`);
-  const rest = staying.length === 0 ? "" : `until the machine goes there run\n${staying.join("")}`;
+  const rest =
+    staying.length === 0
+      ? ""
+      : `these replicas keep running there until the machine stops:\n${staying.join("")}`;
   const hasData = held.staying.some(({ reason }) => reason === dataReason);
   const advice = hasData ? `muster node drain ${name} --move-data moves their data too\n` : "";
-  return `${name} has given its replicas away, and takes no new ones until muster node uncordon ${name}\n${rest}${advice}`;
+  return `${name} is drained, and accepts no new replicas until you run muster node uncordon ${name}\n${rest}${advice}`;
 }

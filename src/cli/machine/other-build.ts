@@ -17,7 +17,8 @@ export async function withOtherBuild(
   const builds = `${agent.version} (${agent.commit}) and this command ${version} (${commit})`;
   const { host } = await client.way();
   if (host === undefined) {
-    const restart = "restart the agent, by systemctl restart muster or by muster down --keep and muster up";
+    const restart =
+      "restart the agent with systemctl restart muster, or with muster down --keep and muster up";
     return withNext(problem, `the agent is ${builds}: ${restart}`);
   }
   // A remote agent often runs another build, which may be unrelated to the problem, so the original hint is

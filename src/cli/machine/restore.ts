@@ -18,8 +18,8 @@ export async function restorable(
   if (hasIdentity(dataDirectory))
     throw new ProblemError({
       code: "conflict",
-      message: `nothing was restored: this machine is a member of a fleet already (${dataDirectory})`,
-      next: "muster up starts it, and goes on with a restore that was cut short; docs/guides/backup.md says how to restore in its place",
+      message: `nothing was restored: this machine is already a member of a fleet (${dataDirectory})`,
+      next: "muster up starts that fleet and resumes an interrupted restore; see docs/guides/backup.md to replace it with a backup",
     });
   const secret =
     passphraseFile === undefined ? {} : { passphrase: await readPassphrase(passphraseFile, interrupted) };

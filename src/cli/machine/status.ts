@@ -18,7 +18,7 @@ export function registerStatus(program: Program, context: CliContext): void {
           "members",
           `${status.members.alive} alive, ${status.members.suspect} suspect, ${status.members.dead} dead`,
         ],
-        ...(status.refusal === undefined ? [] : [["not let in", status.refusal] as const]),
+        ...(status.refusal === undefined ? [] : [["not admitted", status.refusal] as const]),
         ["promises", `${status.promises}`],
         ["cohorts", `${status.groups}`],
         ["memory", formatBytes(status.rssBytes)],
@@ -34,5 +34,5 @@ export function registerStatus(program: Program, context: CliContext): void {
 export function joinedLine({ fleet, admittedBy }: StatusView): string {
   if (admittedBy === undefined) return "";
   const { name = "the member", address } = admittedBy;
-  return `it joined the fleet ${fleet}, let in by ${name} at ${address}\n`;
+  return `it joined the fleet ${fleet}, admitted by ${name} at ${address}\n`;
 }

@@ -14,8 +14,8 @@ const otherLines = 4;
 export function registerTop(program: Program, context: CliContext): void {
   program
     .command("top")
-    .option("--once", "print it once, as when the output is no terminal")
-    .option("--interval <span>", "time between two readings", flag(parseSpan), intervalMsDefault)
+    .option("--once", "print one reading and exit (the default when the output is not a terminal)")
+    .option("--interval <span>", "refresh interval", flag(parseSpan), intervalMsDefault)
     .action(async (options, command) => {
       const given = command.optsWithGlobals();
       const { terminal } = context.console;

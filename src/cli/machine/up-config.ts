@@ -98,110 +98,116 @@ function parsePeopleDirectory(text: string): Outcome<string, string> {
 const entries = {
   name: one("a name", parseNodeName, {
     flag: "--name <name>",
-    help: "name of this node (default: the host's)",
+    help: "name of this node (default: the hostname)",
   }),
-  zone: one("a zone", parseNodeName, { flag: "--zone <zone>", help: "where this machine stands" }),
+  zone: one("a zone", parseNodeName, {
+    flag: "--zone <zone>",
+    help: "zone of this machine, such as a rack or data center",
+  }),
   listen: one("an address such as 10.0.0.1:7440", parseBind, {
     flag: "--listen <address>",
     help: `address to bind (default: [::]:${defaultPort})`,
   }),
   advertise: one("an address such as 10.0.0.1:7440", parseAddress, {
     flag: "--advertise <address>",
-    help: "address the others use, when it is not the one bound",
+    help: "address that other nodes use to reach this one, if it differs from the bound address",
   }),
   join: several("addresses", parseAddress, {
     flag: "--join <addresses>",
-    help: "members of the fleet to join, with commas; may be repeated",
+    help: "comma-separated addresses of fleet members to join; may be repeated",
   }),
   invite: one("a token", ok, {
     flag: "--invite <token>",
-    help: "what lets this machine join (better: --invite-file or $MUSTER_INVITE, which ps does not show)",
+    help: "invite token for joining (prefer --invite-file or $MUSTER_INVITE, which ps does not show)",
     conflicts: "inviteFile",
   }),
-  inviteFile: one("a path", ok, { flag: "--invite-file <path>", help: "file that holds the invite" }),
+  inviteFile: one("a path", ok, {
+    flag: "--invite-file <path>",
+    help: "file that contains the invite token",
+  }),
   labels: several("key=value", checkedBy(parseLabel), {
     flag: "--label <key=value>",
     help: "label of this node; may be repeated",
   }),
   refuseImages: several("an image or a pattern such as docker.io/*", parseImagePattern, {
     flag: "--refuse-image <pattern>",
-    help: "image that this machine never runs, as in docker.io/* or *:latest; may be repeated",
+    help: "never run matching images on this machine, such as docker.io/* or *:latest; may be repeated",
   }),
   refuseNamespaces: several("a namespace", parseName, {
     flag: "--refuse-namespace <name>",
-    help: "namespace of which this machine takes nothing; may be repeated",
+    help: "never run replicas of this namespace on this machine; may be repeated",
   }),
   refuseAccess: several("privileged, paths or api", parseAccessWord, {
     flag: "--refuse-access <word>",
-    help: "what no replica gets on this machine: privileged (more rights than a container has), paths (files of the machine), api (a socket to the agent); may be repeated",
+    help: "deny replicas this access on this machine: privileged (extra privileges), paths (host paths) or api (a socket to the agent); may be repeated",
   }),
   cpu: one("an amount of CPU such as 2", parseCpu, {
     flag: "--cpu <amount>",
-    help: "CPU to offer instead of what the machine has",
+    help: "CPU to offer to replicas, overriding the detected amount",
   }),
   memory: one("an amount of memory such as 4Gi", parseMemory, {
     flag: "--memory <amount>",
-    help: "memory to offer instead of what the machine has",
+    help: "memory to offer to replicas, overriding the detected amount",
   }),
   plainHttpRegistries: several("HOST:PORT", parseRegistry, {
     flag: "--plain-http-registry <host:port>",
-    help: "registry that is spoken to without TLS; may be repeated",
+    help: "registry to access over HTTP without TLS; may be repeated",
   }),
   registryMirrors: several("REGISTRY=HOST:PORT", checkedBy(parseMirror), {
     flag: "--registry-mirror <registry=host:port>",
-    help: "who is asked first for a registry's images, as in docker.io=10.0.0.1:5000; may be repeated",
+    help: "mirror to try first for a registry's images, such as docker.io=10.0.0.1:5000; may be repeated",
   }),
   imageDiskHigh: one("a percentage", parsePercent),
   imageDiskLow: one("a percentage", parsePercent),
-  cgroupParent: one("a control group such as /muster", ok, {
+  cgroupParent: one("a cgroup such as /muster", ok, {
     flag: "--cgroup-parent <path>",
-    help: "control group above those of all containers (default: a scope of systemd, or /muster/NODE)",
+    help: "parent cgroup of all containers (default: a systemd scope, or /muster/NODE)",
   }),
   cniNetwork: one("a path", ok, {
     flag: "--cni-network <file>",
-    help: "list of CNI plugins that give each replica one more interface",
+    help: "CNI configuration list that gives each replica an additional network interface",
   }),
   encryption: one("auto, on or off", parseEncryption, {
     flag: "--encryption <use>",
-    help: "encrypt what replicas send to other machines: where the kernel can, or also by wireguard-go (default: auto)",
+    help: "encrypt replica traffic between machines: auto where the kernel supports WireGuard, on also with wireguard-go (default: auto)",
     choices: encryptionUses,
   }),
   replicaRange: one("a range such as 172.20.0.0/14", parseReplicaRange, {
     flag: "--replica-range <range>",
-    help: "IPv4 addresses of which each machine takes 512 for its replicas (default: 10.208.0.0/12)",
+    help: "IPv4 range for replicas; each machine takes 512 addresses (default: 10.208.0.0/12)",
   }),
   serviceRange: one("a range such as 172.24.0.0/16", parseServiceRange, {
     flag: "--service-range <range>",
-    help: "IPv4 addresses that names of deployments lead to (default: 10.223.0.0/16, or another that is free)",
+    help: "IPv4 range for the service addresses that deployment names resolve to (default: 10.223.0.0/16, or another free range)",
   }),
-  recoverAfter: one("a span of time, or never", checkedBy(parseRecoverAfter), {
+  recoverAfter: one("a duration, or never", checkedBy(parseRecoverAfter), {
     flag: "--recover-after <time>",
-    help: "how long most machines that lead a deployment have to be dead until the others found it anew, or never (default: 5s)",
+    help: "how long a majority of a deployment's voters must be dead before the remaining nodes recover it, or never (default: 5s)",
   }),
   failureTimeoutFactor: one("a whole number from 1 to 10", parseFailureTimeoutFactor, {
     flag: "--failure-timeout-factor <number>",
-    help: "multiply the failure detector's timeouts by 1 to 10, for overloaded machines; failover takes as much longer (default: 1)",
+    help: "multiply the failure detector's timeouts by 1 to 10, for overloaded machines; failover slows by the same factor (default: 1)",
   }),
   apiPort: one("a port number", parsePortNumber, {
     flag: "--api-port <port>",
-    help: "also serve the API on 127.0.0.1, to who shows the token in api-token of the data directory",
+    help: "also serve the API on 127.0.0.1; clients need the token in the data directory's api-token file",
   }),
   metricsListen: one("an address such as 127.0.0.1:9440", parseListen, {
     flag: "--metrics-listen <address>",
-    help: "also serve /metrics and /targets on this address, to whoever can connect",
+    help: "also serve /metrics and /targets on this address, without authentication",
   }),
   peopleDir: one("a path, or off", parsePeopleDirectory, {
     flag: "--people-dir <dir>",
-    help: `where people with access get their sockets, or off (default: ${peopleDirectoryDefault})`,
+    help: `directory for the sockets of users with access, or off (default: ${peopleDirectoryDefault})`,
   }),
   logLevel: one("a level", parseLogLevel, {
     flag: "--log-level <level>",
-    help: "least severe lines that are logged (default: info)",
+    help: "minimum log level (default: info)",
     choices: logLevels,
   }),
   logFormat: one("a format", parseLogFormat, {
     flag: "--log-format <format>",
-    help: "json for programs, text for people (default: json)",
+    help: "json for programs, text for humans (default: json)",
     choices: logFormats,
   }),
 };
@@ -212,7 +218,7 @@ export const configSchema = v.pipe(
     v.check(
       ({ imageDiskHigh = 100, imageDiskLow = 0 }) => imageDiskLow <= imageDiskHigh,
       ({ input }) =>
-        `${input.imageDiskLow} % is above imageDiskHigh (${input.imageDiskHigh} %); unused images make room from there down to here`,
+        `${input.imageDiskLow} % is above imageDiskHigh (${input.imageDiskHigh} %); unused images are removed from imageDiskHigh down to imageDiskLow`,
     ),
     ["imageDiskLow"],
   ),
@@ -247,7 +253,7 @@ export function flagsConfig(given: FlagTexts): Outcome<UpConfig, Problem> {
     ? config
     : refused({
         code: "invalid-request",
-        message: "the flags cannot be used; nothing was started",
+        message: "the flags are invalid; nothing was started",
         places: config.error,
       });
 }
@@ -294,7 +300,10 @@ export function environmentConfig(
   });
   if (!config.ok) faults.push(...config.error);
   if (given["invite"] !== undefined && given["inviteFile"] !== undefined)
-    faults.push({ path: "MUSTER_INVITE_FILE", message: "an invite is given beside its file" });
+    faults.push({
+      path: "MUSTER_INVITE_FILE",
+      message: "set either the invite or the invite file, not both",
+    });
   if (faults.length === 0 && config.ok) return config;
   const count = faults.length === 1 ? "1 error" : `${faults.length} errors`;
   return refused({
@@ -312,5 +321,7 @@ export function environmentConfig(
 function unknownVariable(variable: string, known: readonly string[]): string {
   const bare = (name: string): string => name.slice("MUSTER_".length);
   const meant = nearest(bare(variable), [...known, ...otherVariables].map(bare));
-  return meant === undefined ? "is no setting" : `is no setting; did you mean MUSTER_${meant}?`;
+  return meant === undefined
+    ? "is not a known setting"
+    : `is not a known setting; did you mean MUSTER_${meant}?`;
 }

@@ -15,14 +15,21 @@ export function parseUpConfig(text: string | Uint8Array, file: string): Outcome<
   const [document, second] = documents;
   if (second !== undefined)
     return refused(
-      problem([{ ...second.place([], "value"), message: "a configuration file holds one document" }]),
+      problem([
+        { ...second.place([], "value"), message: "a configuration file must contain only one document" },
+      ]),
     );
   if (document === undefined) return ok({});
   const config = checkDocument(configSchema, document);
   if (!config.ok) return refused(problem(config.error));
   if (config.value.invite !== undefined && config.value.inviteFile !== undefined)
     return refused(
-      problem([{ ...document.place(["inviteFile"], "key"), message: "an invite is given beside its file" }]),
+      problem([
+        {
+          ...document.place(["inviteFile"], "key"),
+          message: "set either the invite or the invite file, not both",
+        },
+      ]),
     );
   return ok(config.value);
 }
@@ -31,6 +38,6 @@ function problem(faults: readonly Fault[]): Problem {
   return {
     ...manifestProblem(faults),
     code: "invalid-request",
-    next: "correct the places named above; docs/reference/settings.md lists the settings",
+    next: "correct the errors listed above; docs/reference/settings.md lists the settings",
   };
 }

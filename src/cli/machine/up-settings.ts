@@ -78,7 +78,11 @@ export function mergeLayers(layers: readonly Layer[]): Settings {
   }
   const clash = clashOfRanges(config.replicaRange ?? formatIpv4Range(usualRange), config.serviceRange ?? "");
   if (clash !== undefined)
-    throw new ProblemError({ code: "invalid-request", message: clash, next: "choose ranges that lie apart" });
+    throw new ProblemError({
+      code: "invalid-request",
+      message: clash,
+      next: "choose ranges that do not overlap",
+    });
   return { config: withOrderedMarks(config, origins), origins };
 }
 
@@ -94,7 +98,7 @@ function withOrderedMarks(config: UpConfig, origins: ReadonlyMap<SettingName, st
   throw new ProblemError({
     code: "invalid-request",
     message: `imageDiskLow (${imageDiskLow} %, ${from}) is above imageDiskHigh (${imageDiskHigh} %, ${origins.get("imageDiskHigh")})`,
-    next: "unused images make room from the high mark down to the low one: lower the low one",
+    next: "unused images are removed from imageDiskHigh down to imageDiskLow, so lower imageDiskLow",
   });
 }
 
@@ -168,11 +172,11 @@ export async function withInvite(config: UpConfig, interrupted: AbortSignal): Pr
   if (invite !== undefined || path === undefined) return config;
   const words = {
     code: "invalid-request",
-    next: "write what `muster invite --token` prints into that file",
+    next: "write the output of `muster invite --token` to that file",
   } as const;
   const text = (await readSetting(path, { ...words, what: "the invite" }, interrupted)).toString();
   const line = text.split("\n").find((one) => one.trim() !== "" && !one.startsWith("#"));
-  if (line === undefined) throw new ProblemError({ ...words, message: `${path} holds no invite` });
+  if (line === undefined) throw new ProblemError({ ...words, message: `${path} contains no invite` });
   return { ...config, invite: line.trim() };
 }
 

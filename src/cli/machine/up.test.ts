@@ -181,8 +181,8 @@ describe("node settings", () => {
     expect(config.ok).toBe(false);
     if (config.ok) return;
     expect(config.error.places?.map(({ path, message }) => [path, message])).toEqual([
-      ["MUSTER_LISTN", "is no setting; did you mean MUSTER_LISTEN?"],
-      ["MUSTER_QQ", "is no setting"],
+      ["MUSTER_LISTN", "is not a known setting; did you mean MUSTER_LISTEN?"],
+      ["MUSTER_QQ", "is not a known setting"],
       ["MUSTER_CPU", '"much" is not an amount of CPU such as 500m, 0.5 or 2'],
     ]);
   });
@@ -203,7 +203,7 @@ describe("node settings", () => {
       writeFileSync(path, "# for rack 2\n\nmuster1.a.b\n");
       expect((await read(path)).invite).toBe("muster1.a.b");
       writeFileSync(path, "# for rack 2\n");
-      await expect(read(path)).rejects.toThrow("holds no invite");
+      await expect(read(path)).rejects.toThrow("contains no invite");
       await expect(read(`${path}.gone`)).rejects.toThrow(`${path}.gone`);
       await expect(read("/dev/zero")).rejects.toThrow("/dev/zero is larger than 8 MiB");
     } finally {

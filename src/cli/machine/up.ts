@@ -64,12 +64,12 @@ export function registerUp(program: Program, context: CliContext): void {
     .command("up")
     .option(
       "--config <file>",
-      `settings from a YAML file (default: $MUSTER_CONFIG, or ${defaultConfigPath} where there is one)`,
+      `read settings from a YAML file (default: $MUSTER_CONFIG, or ${defaultConfigPath} if it exists)`,
     )
-    .option("--restore <file>", "found the fleet of a backup again, with all its deployments")
-    .option("--passphrase-file <path>", "file whose first line opens an encrypted backup")
-    .option("--show-config", "print every setting and where it is from, and start nothing")
-    .option("--detach", "go on in the background and return when the agent is ready");
+    .option("--restore <file>", "restore a fleet and all its deployments from a backup")
+    .option("--passphrase-file <path>", "file whose first line is the passphrase of an encrypted backup")
+    .option("--show-config", "print every setting and its origin without starting the agent")
+    .option("--detach", "run in the background, and return when the agent is ready");
   const texts = new Map<string, string | readonly string[]>();
   for (const name of settingNames) {
     const option = optionOf(name, texts);
@@ -119,8 +119,8 @@ async function start(
   if (process.getuid?.() !== 0)
     throw new ProblemError({
       code: "unsupported",
-      message: "the agent needs root: it makes namespaces, mounts and control groups",
-      next: "start it as root, such as with sudo",
+      message: "the agent needs root to create namespaces, mounts and cgroups",
+      next: "start it as root, for example with sudo",
     });
   const dataDirectory = dataDirectoryOf(given, context);
   const restored = await restoredFleet(given, settings, dataDirectory, context);
@@ -133,7 +133,7 @@ async function start(
   ].filter((name) => name !== "");
   if (isMember && idle.length > 0)
     await context.console.complain(
-      `note: this machine is a member of a fleet already (${dataDirectory}); ${idle.join(" and ")} ${idle.length === 1 ? "is" : "are"} ignored, unless the fleet's keys have changed while it was away\n`,
+      `note: this machine is already a member of a fleet (${dataDirectory}); ${idle.join(" and ")} ${idle.length === 1 ? "is" : "are"} ignored, unless the fleet's keys changed while it was offline\n`,
     );
   if (isDetached) {
     const invite = origins.get("invite") === "flag" ? config.invite : undefined;
@@ -150,12 +150,12 @@ async function restoredFleet(
 ): Promise<RestoredFleet | undefined> {
   if (restore === undefined) {
     if (passphraseFile === undefined) return undefined;
-    throw usageFailure("--passphrase-file opens a backup, and none is given", "name it with --restore");
+    throw usageFailure("--passphrase-file requires a backup to restore", "specify the backup with --restore");
   }
   if ((["join", "invite", "inviteFile"] as const).some((name) => origins.get(name) === "flag"))
     throw usageFailure(
-      "a machine restores a fleet or joins one, not both",
-      "restore it on the first machine, and let the others join that",
+      "a machine can restore a fleet or join one, but not both",
+      "restore on the first machine, then join the others to it",
     );
   return restorable(restore, passphraseFile, dataDirectory, context.console.interrupted);
 }
@@ -175,14 +175,14 @@ async function alreadyAnswering(socketPath: string): Promise<ProblemError> {
     );
     return new ProblemError({
       code: "conflict",
-      message: `an agent${pid} has ${socketPath} and does not answer`,
-      next: "end that process; its containers go on, and the next agent adopts them",
+      message: `an agent${pid} holds ${socketPath} but does not respond`,
+      next: "kill that process; its containers keep running, and the next agent adopts them",
     });
   }
   return new ProblemError({
     code: "conflict",
-    message: `an agent already answers on ${socketPath}${holder}`,
-    next: "muster status shows it; another one needs a --data-dir of its own",
+    message: `an agent is already running on ${socketPath}${holder}`,
+    next: "check it with muster status; a second agent needs its own --data-dir",
   });
 }
 
@@ -208,7 +208,7 @@ export async function settingsOf(
 }
 
 async function readConfig(path: string, { console }: CliContext): Promise<UpConfig> {
-  const words = { what: "the configuration file", next: "name another with --config" };
+  const words = { what: "the configuration file", next: "specify another file with --config" };
   const bytes = await readSetting(path, words, console.interrupted);
   if (bytes.length === 0) return {};
   const config = parseUpConfig(bytes, path);
@@ -263,7 +263,7 @@ async function serve(
     );
     await askForHalt({ command: selfCommand(), socketPath: resolve(socketPath) }).catch((error: unknown) =>
       context.console.complain(
-        `note: at a shutdown systemd will end the containers itself: ${String(error)}\n`,
+        `note: could not register the halt unit, so systemd will stop the containers itself at shutdown: ${String(error)}\n`,
       ),
     );
     await Promise.race([node.closed, aborted(context.console.interrupted)]);

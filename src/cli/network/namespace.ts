@@ -14,14 +14,16 @@ export function registerNamespace(program: Program, context: CliContext): void {
   const namespace = program.command("namespace").helpCommand(false);
   namespace
     .command("ls")
-    .description("list the namespaces, which of them are open to each other, and their quotas")
+    .description("list namespaces, whether they are open or closed, and their quotas")
     .action(async (_options, command) => {
       const flags = command.optsWithGlobals();
       await show(context, flags, await connect(flags, context).namespaces(), formatNamespaces);
     });
   namespace
     .command("close")
-    .description("let other namespaces reach only what its deployments publish, or allow them")
+    .description(
+      "isolate a namespace: others can reach only the ports it publishes and the deployments that allow them",
+    )
     .argument("<name>", "the namespace", flag(parseAskedName))
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
@@ -29,12 +31,12 @@ export function registerNamespace(program: Program, context: CliContext): void {
       await show(context, flags, change, changeWords);
       if (change.alike !== undefined)
         await context.console.complain(
-          `note: ${change.alike.join(", ")} still comes in: packets of the two cannot be told apart, so move one to a namespace of another name\n`,
+          `note: ${change.alike.join(", ")} can still connect: packets of the two namespaces are indistinguishable, so move one of them to a namespace with another name\n`,
         );
     });
   namespace
     .command("open")
-    .description("let its replicas and those of all other open namespaces reach each other")
+    .description("allow traffic between this namespace and all other open namespaces")
     .argument("<name>", "the namespace", flag(parseAskedName))
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
@@ -59,6 +61,6 @@ function formatNamespaces(namespaces: readonly NamespaceView[]): string {
 function changeWords({ name, isOpen, changed, withinMs }: NamespaceChange): string {
   const state = isOpen ? "open" : "closed";
   return changed
-    ? `${name}: ${state}, for new connections to any machine within ${formatSpan(withinMs)}\n`
-    : `${name}: ${state} already\n`;
+    ? `${name}: ${state}, effective for new connections on all machines within ${formatSpan(withinMs)}\n`
+    : `${name}: already ${state}\n`;
 }

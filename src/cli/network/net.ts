@@ -13,18 +13,18 @@ export function registerNet(program: Program, context: CliContext): void {
   const net = program.command("net").helpCommand(false);
   net
     .command("trace")
-    .description("follow a packet from replica to replica, and say where it stops")
+    .description("trace a packet between replicas or nodes, and show where it is dropped")
     .argument("<from>", "a replica such as web/1 or shop/web/1, or a node")
-    .argument("<to>", "a replica, a deployment for all that run, or a node")
+    .argument("<to>", "a replica, a deployment (all its running replicas), or a node")
     .option(
       "--port <port>",
-      "whether a program takes connections there; 53/udp for one of UDP",
+      "also check that a process listens on this port; write 53/udp for UDP",
       parsePacketPort,
     )
     .action(async (from, to, { port }, command) =>
       showTrace(context, command.optsWithGlobals(), { from, to, ...(port === undefined ? {} : { port }) }),
     );
-  net.option("--node", "only how the node that answers stands").action(async (options, command) => {
+  net.option("--node", "show only the node that serves the request").action(async (options, command) => {
     const flags = command.optsWithGlobals();
     const view = await connect(flags, context).network(options.node === true ? "node" : "fleet");
     await show(context, flags, view, formatNetwork);
@@ -50,7 +50,7 @@ function formatNetwork({ nodes, unreachable, openNamespaces = [], absentPorts = 
   const ports = nodes.flatMap(({ nodeName, heldPorts }) =>
     heldPorts.map(
       ({ namespace, name, holder, ...place }) =>
-        `${nodeName}: port ${placeWords(place)} does not lead to ${namespace}/${name}: ${holder} has it\n`,
+        `${nodeName}: port ${placeWords(place)} is not forwarded to ${namespace}/${name}: it is in use by ${holder}\n`,
     ),
   );
   return [
@@ -78,7 +78,7 @@ function firewallWords({ nodeName, firewall = [] }: NodeNetworkView): readonly s
     stopsIn: firewall.some(({ stopsIn }) => stopsIn),
     stopsOut: firewall.some(({ stopsOut }) => stopsOut),
   });
-  return [`${what}; muster doctor there names the commands that allow it\n`];
+  return [`${what}; run muster doctor on that node for the commands that allow the traffic\n`];
 }
 
 /** A single open namespace is not reported, because it has no other namespace to be open to. */

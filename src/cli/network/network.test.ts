@@ -48,7 +48,7 @@ test("net prints one line per problem", async () => {
   expect(out.split("\n").slice(2)).toEqual([
     expect.stringMatching(/^no way to n3 from n1: packets to its UDP port 7441 do not arrive/),
     "n1: the fleet has no block of addresses left",
-    "n1: port 8080/tcp does not lead to shop/web: a program of this machine has it",
+    "n1: port 8080/tcp is not forwarded to shop/web: it is in use by a program of this machine",
     "not answering: n2",
     "",
   ]);
@@ -70,7 +70,7 @@ test("resolve shows the DNS answer, the deployment and the source of the data", 
   const { out } = await node.muster("resolve web -n shop");
   expect(out).toMatch(/^answer: +10\.223\.\d+\.\d+, fd00:1:[0-9a-f:]+:ffff:ffff\n/);
   expect(out).toMatch(
-    /^stands for: shop\/web\nasked from: the namespace shop\nknown from: cohort \w+\.1\.\w+ at index \d+\n/m,
+    /^refers to: +shop\/web\nqueried in: the namespace shop\nsource: +cohort \w+\.1\.\w+ at index \d+\n/m,
   );
   const view = JSON.parse((await node.muster("resolve web.shop --json")).out);
   expect(view).toMatchObject({
@@ -113,7 +113,7 @@ test("trace reports where a packet is dropped, with a hint and a non-zero exit c
     "NODE  AT       FOUND",
     "n2    program  STOPS: nothing listens on port 81/tcp",
     "What to do: its programs listen on 80",
-    "3 more replicas were not looked at",
+    "3 more replicas were not traced",
     "",
   ]);
 });
@@ -137,7 +137,7 @@ test("resolve handles SRV queries and reverse lookups", async () => {
   const { records } = JSON.parse((await node.muster("resolve web.shop --json")).out);
   for (const { value } of records)
     expect((await node.muster(`resolve ${value}`)).out).toMatch(
-      /^answer: +web\.shop\.muster\.internal, web\.shop\.svc\.cluster\.local\nstands for: shop\/web\n/,
+      /^answer: +web\.shop\.muster\.internal, web\.shop\.svc\.cluster\.local\nrefers to: +shop\/web\n/,
     );
   const unknown = await node.muster("resolve _81._tcp.web.shop");
   expect(unknown.code).toBe(1);
@@ -150,7 +150,7 @@ test("resolve lists all deployments that share an alias", async () => {
   await node.muster("run nginx --name one -n shop --alias My_App --wait");
   await node.muster("run nginx --name two -n shop --alias my_app --wait");
   expect((await node.muster("resolve my_app -n shop")).out).toMatch(
-    /^stands for: +shop\/(one, shop\/two|two, shop\/one)$/m,
+    /^refers to: +shop\/(one, shop\/two|two, shop\/one)$/m,
   );
   expect((await node.muster("inspect one -n shop")).out).toMatch(/^aliases: +my_app$/m);
   for (const name of ["one", "two"]) await node.muster(`delete shop/${name} --wait`);
@@ -158,12 +158,12 @@ test("resolve lists all deployments that share an alias", async () => {
 
 test("the allowed callers depend on the querying namespace", async () => {
   const letIn = async (): Promise<string | undefined> =>
-    /^lets in: +(.*)$/m.exec((await node.muster("resolve web.shop")).out)?.[1];
-  expect(await letIn()).toBe("nobody of that namespace; `allow: [default/*]` at shop/web would");
+    /^allows: +(.*)$/m.exec((await node.muster("resolve web.shop")).out)?.[1];
+  expect(await letIn()).toBe("nobody from that namespace; add `allow: [default/*]` to shop/web to allow it");
   await node.muster("run nginx --name db");
   expect((await node.muster("namespace ls")).out).toMatch(/^default +closed +1\nshop +closed +1\n/m);
   expect((await node.muster("namespace open shop")).out).toMatch(/^shop: open, .* within 10s\n$/);
-  expect((await node.muster("namespace open shop")).out).toBe("shop: open already\n");
+  expect((await node.muster("namespace open shop")).out).toBe("shop: already open\n");
   expect((await node.muster("net")).out).not.toContain("open to each other");
   await node.muster("namespace open default");
   expect((await node.muster("net")).out).toContain("open to each other: the namespaces default, shop;");

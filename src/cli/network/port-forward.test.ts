@@ -31,7 +31,7 @@ test("local ports are forwarded to replicas on any node until the command is int
     };
     const context = { env: { MUSTER_SOCKET: node.socketPath }, exitCode: 0, console };
     const ports = (): readonly number[] =>
-      [...out.matchAll(/^127\.0\.0\.1:(\d+) leads to port \d+ of default\/web\/2$/gm)].map(([, port]) =>
+      [...out.matchAll(/^127\.0\.0\.1:(\d+) forwards to port \d+ of default\/web\/2$/gm)].map(([, port]) =>
         Number(port),
       );
     const running = runCli(["port-forward", "web/2", ":80", ":443"], context);

@@ -20,8 +20,12 @@ interface Pair {
 export function registerPortForward(program: Program, context: CliContext): void {
   program
     .command("port-forward")
-    .argument("<name>", "NAME or NAME/REPLICA, a namespace may stand before it")
-    .argument("<ports...>", "LOCAL:REMOTE; PORT is PORT:PORT, and :REMOTE takes any local port", parsePair)
+    .argument("<name>", "[NAMESPACE/]NAME or [NAMESPACE/]NAME/REPLICA")
+    .argument(
+      "<ports...>",
+      "LOCAL:REMOTE; PORT means PORT:PORT, and :REMOTE picks a free local port",
+      parsePair,
+    )
     .action(async (name, pairs, _options, command) => {
       const flags = command.optsWithGlobals();
       const target = replicaTarget(name, flags.namespace);
@@ -82,8 +86,8 @@ async function listen(
       reject(
         new CommandFailure({
           code: "conflict",
-          message: `port ${local} of this machine cannot be had: ${cause.message}`,
-          next: `:${remote} takes any that is free`,
+          message: `cannot listen on local port ${local}: ${cause.message}`,
+          next: `use :${remote} to pick a free port`,
         }),
       ),
     );
@@ -92,7 +96,7 @@ async function listen(
   const address = server.address();
   const port = typeof address === "object" && address !== null ? address.port : local;
   const name = replica === undefined ? deploymentName(key) : `${deploymentName(key)}/${replica}`;
-  await console.write(`127.0.0.1:${port} leads to port ${remote} of ${name}\n`);
+  await console.write(`127.0.0.1:${port} forwards to port ${remote} of ${name}\n`);
   return server;
 }
 

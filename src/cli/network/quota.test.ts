@@ -42,7 +42,7 @@ test("a quota can be set before the first deployment, changed one limit at a tim
   expect(await out("namespace quota shop --memory none --replicas 5")).toBe(
     "shop: cpu 500m of 4, replicas 1 of 5\n",
   );
-  expect(await out("namespace quota shop --cpu 4")).toEndWith(", as before\n");
+  expect(await out("namespace quota shop --cpu 4")).toEndWith(", unchanged\n");
   expect(await out("namespace ls")).toMatch(/^shop +closed +1 +500m of 4 +- +1 of 5$/m);
   expect(await out("namespace quota shop")).toMatch(/^web +500m +64Mi +1$/m);
   expect(await out("namespace open shop")).toStartWith("shop: open");

@@ -28,25 +28,31 @@ type Limit = number | "none";
 export function registerQuota(namespace: Parent, context: CliContext): void {
   namespace
     .command("quota")
-    .description("show or set how much its deployments may declare together; limits that are not named stay")
-    .argument("<name>", "the namespace, also one without a deployment yet", flag(parseAskedName))
-    .option("--cpu <amount>", "cores, such as 4 or 500m; none takes the limit away", flag(orNone(parseCpu)))
-    .option("--memory <amount>", "memory, such as 8Gi; or none", flag(orNone(parseMemory)))
-    .option("--replicas <count>", "replicas of all its deployments; or none", flag(orNone(parseCount)))
+    .description(
+      "show or set the total resources that a namespace's deployments may request; omitted limits are unchanged",
+    )
+    .argument("<name>", "the namespace; it does not need to have deployments yet", flag(parseAskedName))
+    .option("--cpu <amount>", "CPU cores, such as 4 or 500m; none removes the limit", flag(orNone(parseCpu)))
+    .option("--memory <amount>", "memory, such as 8Gi; none removes the limit", flag(orNone(parseMemory)))
+    .option(
+      "--replicas <count>",
+      "total number of replicas; none removes the limit",
+      flag(orNone(parseCount)),
+    )
     .option(
       "--wildcards <hosts>",
-      "wildcard hosts that its editors may use, with commas, such as '*.shop.example.org'; or none",
+      "comma-separated wildcard hosts that editors may use, such as '*.shop.example.org'; or none",
       flag(parseWildcards),
     )
-    .option("--none", "take the whole quota away")
+    .option("--none", "remove the entire quota")
     .action(async (name, { cpu, memory, replicas, wildcards, none }, command) => {
       const flags = command.optsWithGlobals();
       const given = { cpuMillis: cpu, memoryBytes: memory, replicas };
       const isGiven = [...Object.values(given), wildcards].some((limit) => limit !== undefined);
       if (none === true && isGiven)
         throw usageFailure(
-          "--none takes all limits away, and a limit is given too",
-          "write --cpu none to take one away",
+          "--none removes all limits, so it cannot be combined with a limit",
+          "to remove a single limit, write for example --cpu none",
         );
       const client = connect(flags, context);
       const current = async (): Promise<Bounded> =>
@@ -64,7 +70,7 @@ export function registerQuota(namespace: Parent, context: CliContext): void {
         context,
         flags,
         change,
-        () => `${name}: ${quotaWords(change)}${change.changed ? "" : ", as before"}\n`,
+        () => `${name}: ${quotaWords(change)}${change.changed ? "" : ", unchanged"}\n`,
       );
       await tellNotes(context, flags, [...useNotes(change), ...untoldNotes(change)]);
     });
@@ -150,18 +156,18 @@ function useNotes({ name, quota = {}, use }: Bounded): readonly string[] {
   );
   return [
     above.length > 0 &&
-      `${name} is above its quota of ${above.map((one) => resourceWords[one]).join(" and ")}: all goes on running, and only growth is refused`,
+      `${name} is above its quota of ${above.map((one) => resourceWords[one]).join(" and ")}: everything keeps running, and only growth is refused`,
     unlimited.length > 0 &&
-      `containers without a limit may use more than is counted, and get no more replicas: ${unlimited.map((one) => one.name).join(", ")}`,
+      `containers without a limit may use more than is counted, and cannot be scaled up: ${unlimited.map((one) => one.name).join(", ")}`,
     use.unreachable !== undefined &&
-      `the use may be greater, and growth is refused, while ${use.unreachable.join(", ")} cannot be reached`,
+      `usage may be higher than shown, and growth is refused, while ${use.unreachable.join(", ")} cannot be reached`,
   ].filter((note) => note !== false);
 }
 
 function untoldNotes({ unreachable = [], withinMs }: NamespaceChange): readonly string[] {
   if (unreachable.length === 0) return [];
   return [
-    `not reached: ${unreachable.join(", ")}; a machine goes by the change within ${formatSpan(withinMs)} of its return`,
+    `not reached: ${unreachable.join(", ")}; a machine applies the change within ${formatSpan(withinMs)} after it is back`,
   ];
 }
 

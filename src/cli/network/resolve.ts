@@ -7,7 +7,10 @@ import { formatFacts, formatTable } from "../terminal/table.ts";
 export function registerResolve(program: Program, context: CliContext): void {
   program
     .command("resolve")
-    .argument("<name>", "as a replica asks for it: web, web.shop, 2.web, _5432._tcp.db; or an address")
+    .argument(
+      "<name>",
+      "a DNS name as a replica would query it (web, web.shop, 2.web, _5432._tcp.db), or an IP address",
+    )
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
       const view = await connect(flags, context).resolve(name, flags.namespace);
@@ -18,10 +21,10 @@ export function registerResolve(program: Program, context: CliContext): void {
 function formatName(view: NameView): string {
   const facts = formatFacts([
     ["answer", view.records.map(({ value }) => value).join(", ") || "nothing"],
-    ["stands for", [`${view.namespace}/${view.name}`, ...(view.others ?? [])].join(", ")],
-    ["asked from", `the namespace ${view.from}`],
-    ...(view.callers === undefined ? [] : [["lets in", callerWords(view, view.callers)] as const]),
-    ["known from", sourceOf(view)],
+    ["refers to", [`${view.namespace}/${view.name}`, ...(view.others ?? [])].join(", ")],
+    ["queried in", `the namespace ${view.from}`],
+    ...(view.callers === undefined ? [] : [["allows", callerWords(view, view.callers)] as const]),
+    ["source", sourceOf(view)],
   ]);
   const table = formatTable(
     ["REPLICA", "NODE", "IPV4", "IPV6"],
@@ -31,11 +34,11 @@ function formatName(view: NameView): string {
 }
 
 function callerWords({ from, namespace, name }: NameView, callers: readonly Caller[]): string {
-  if (callers.length > 0) return `of that namespace only ${callers.join(", ")}`;
-  return `nobody of that namespace; \`allow: [${from}/*]\` at ${namespace}/${name} would`;
+  if (callers.length > 0) return `only ${callers.join(", ")} from that namespace`;
+  return `nobody from that namespace; add \`allow: [${from}/*]\` to ${namespace}/${name} to allow it`;
 }
 
 function sourceOf({ group, index, isFresh }: NameView): string {
   const cohort = `cohort ${group} at index ${index}`;
-  return isFresh ? cohort : `${cohort}, which does not answer just now`;
+  return isFresh ? cohort : `${cohort}, which is currently not responding`;
 }

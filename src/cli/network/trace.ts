@@ -22,7 +22,8 @@ export async function showTrace(
 export function parsePacketPort(text: string): PacketPort {
   const [, digits = "", protocol] = /^(\d{1,5})(?:\/(tcp|udp))?$/.exec(text) ?? [];
   const number = Number(digits);
-  if (number < 1 || number > 65_535) throw new InvalidArgumentError("It is no port such as 5432 or 53/udp.");
+  if (number < 1 || number > 65_535)
+    throw new InvalidArgumentError("It is not a port such as 5432 or 53/udp.");
   return { number, protocol: protocol === "udp" ? "udp" : "tcp" };
 }
 
@@ -34,7 +35,7 @@ function formatTrace({ from, paths, others }: TraceView): string {
   const short = paths
     .filter(isShort)
     .map(({ to, nodeName }) => `${from} to ${to} on ${nodeName}: gets through\n`);
-  const rest = others === 0 ? "" : `${others} more replicas were not looked at\n`;
+  const rest = others === 0 ? "" : `${others} more replicas were not traced\n`;
   return [whole.join("\n"), ...short, rest].join("");
 }
 

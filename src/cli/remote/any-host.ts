@@ -18,6 +18,6 @@ export function isHttps(host: AnyHost): host is HttpsHost {
 /** Returns why these hosts cannot form one context, or undefined if they can. */
 export function mixtureFault(hosts: readonly AnyHost[]): string | undefined {
   return hosts.length > 1 && hosts.some(isHttps)
-    ? "a host with https:// is alone in its context: all addresses of its name are tried"
+    ? "an https:// host must be the only host in its context; all addresses that its name resolves to are tried"
     : undefined;
 }

@@ -203,7 +203,7 @@ test("a context or $MUSTER_HOST can name the host, and the contexts file stores 
   const { url } = await entrance();
   const run = (words: string, more = {}) =>
     runAgainst("", words.split(" "), "", { env: { ...env, ...more } });
-  expect((await run(`context add prod ${url} ssh://n1`)).errors).toContain("alone in its context");
+  expect((await run(`context add prod ${url} ssh://n1`)).errors).toContain("the only host in its context");
   await run(`context add prod ${url}/`);
   expect(readFileSync(at("home/.config/muster/contexts.yaml"), "utf8")).toBe(
     `contexts:\n  prod:\n    - ${url}\n`,
@@ -226,7 +226,7 @@ test("client-side errors are reported before anything is sent", async () => {
     [url, "ps", { SSL_CERT_FILE: at("none") }, "cannot be read"],
     [url, "ps", { NODE_EXTRA_CA_CERTS: at("good.key") }, "has no certificate"],
     ...["down", "image prune", "doctor", "backup -"].map(
-      (words) => [url, words, {}, "needs one certain machine"] as const,
+      (words) => [url, words, {}, "needs a specific machine"] as const,
     ),
   ];
   for (const [host, words, more, said] of cases) {

@@ -12,8 +12,8 @@ import { usageFailure } from "../terminal/failure.ts";
 
 export function notByHttps(command: string, { url }: HttpsHost): Error {
   return usageFailure(
-    `${command} needs one certain machine, and ${url} leads to any of them; nothing was changed`,
-    "run it on the machine, or name that: --host ssh://MACHINE",
+    `${command} needs a specific machine, but ${url} may reach any of them; nothing was changed`,
+    "run it on the machine, or select one with --host ssh://MACHINE",
   );
 }
 
@@ -38,12 +38,15 @@ export function remoteByHttps(
       // Imported lazily, because other commands start faster without the TLS code.
       const loaded = await import("../../client/https/https-ways.ts");
       if (made === undefined && isOfOne)
-        note(`note: this is about whichever machine ${host.url} leads to; --host ssh://MACHINE names one`);
+        note(
+          `note: this applies to whichever machine ${host.url} reaches; select one with --host ssh://MACHINE`,
+        );
       made ??= new loaded.HttpsWays(host, { env, signal, note });
       return made.open();
     },
     passOver: (way) => made?.passOver(way),
-    unreachable: (way, cause) => defined(made, "the ways of an open way").unreachable(way, cause),
+    unreachable: (way, cause) =>
+      defined(made, "the connection pool of an open connection").unreachable(way, cause),
   };
   return {
     client: new MusterClient(ways, console.interrupted),

@@ -27,15 +27,15 @@ export class ContextFleet {
     if (fleet === undefined)
       return {
         code: "unreachable",
-        message: `the agent on ${host} does not tell its fleet`,
-        next: `muster status with --host ${host} says why`,
+        message: `the agent on ${host} did not report its fleet`,
+        next: `run muster status with --host ${host} to see why`,
       };
     this.#fleet ??= this.#read() ?? this.#keep(fleet);
     if (fleet === this.#fleet) return undefined;
     return {
       code: "unreachable",
-      message: `${host} is of the fleet ${fleet}, and the context ${this.#name} is for ${this.#fleet}`,
-      next: `name the machines of one fleet anew: muster context add ${this.#name} HOST... --force`,
+      message: `${host} belongs to the fleet ${fleet}, but the context ${this.#name} is for ${this.#fleet}`,
+      next: `redefine the context with machines of one fleet: muster context add ${this.#name} HOST... --force`,
     };
   }
 

@@ -12,14 +12,14 @@ export function registerContext(program: Program, context: CliContext): void {
   const contexts = program.command("context").helpCommand(false);
   contexts
     .command("add")
-    .description("give a name to machines of one fleet, which are tried in this order")
-    .argument("<context>", "its name")
+    .description("add a context: a name for machines of one fleet, which are tried in the given order")
+    .argument("<context>", "context name")
     .argument("<host...>", anyHostForm)
-    .option("--force", "replace a context of that name")
+    .option("--force", "replace an existing context with the same name")
     .action(async (name, urls, options, command) => {
       if (!contextNamePattern.test(name))
         throw usageFailure(
-          `${JSON.stringify(name)} is no name for a context`,
+          `${JSON.stringify(name)} is not a valid context name`,
           "the name comes first: muster context add prod ssh://ann@n1",
         );
       refuseLocal(name);
@@ -28,7 +28,7 @@ export function registerContext(program: Program, context: CliContext): void {
       if (file.contexts.has(name) && options.force !== true)
         throw new CommandFailure({
           code: "already-exists",
-          message: `there is a context ${name} already`,
+          message: `the context ${name} already exists`,
           next: "add --force to replace it",
         });
       file.add(name, hosts);
@@ -36,7 +36,7 @@ export function registerContext(program: Program, context: CliContext): void {
       const next =
         name === file.current
           ? ""
-          : `; --context ${name} takes it once, muster context use ${name} from now on`;
+          : `; use it for one command with --context ${name}, or make it the default with muster context use ${name}`;
       const count = hosts.length === 1 ? "1 machine" : `${hosts.length} machines`;
       await show(
         context,
@@ -69,8 +69,8 @@ export function registerContext(program: Program, context: CliContext): void {
     });
   contexts
     .command("use")
-    .description(`make a context the current one; ${localContext} is the agent of this machine`)
-    .argument("<context>", "its name")
+    .description(`set the current context; ${localContext} is the agent on this machine`)
+    .argument("<context>", "context name")
     .action(async (name, _options, command) => {
       const file = new ContextsFile(context.env);
       if (name !== localContext) refuseUnknown(file, name);
@@ -82,7 +82,7 @@ export function registerContext(program: Program, context: CliContext): void {
   contexts
     .command("rm")
     .description("remove a context; nothing changes on its machines")
-    .argument("<context>", "its name")
+    .argument("<context>", "context name")
     .action(async (name, _options, command) => {
       refuseLocal(name);
       const file = new ContextsFile(context.env);
@@ -95,11 +95,12 @@ export function registerContext(program: Program, context: CliContext): void {
 }
 
 function hostsOf(urls: readonly string[]): readonly AnyHost[] {
-  if (urls.length > contextHostsMax) throw usageFailure(`a context has ${contextHostsMax} hosts at most`);
+  if (urls.length > contextHostsMax)
+    throw usageFailure(`a context can have at most ${contextHostsMax} hosts`);
   const hosts = urls.map((url, at) => {
     const host = parseAnyHost(url);
     if (!host.ok) throw usageFailure(host.error);
-    if (urls.indexOf(url) !== at) throw usageFailure(`${url} is named twice`);
+    if (urls.indexOf(url) !== at) throw usageFailure(`${url} is listed twice`);
     return host.value;
   });
   const fault = mixtureFault(hosts);
@@ -123,5 +124,5 @@ async function tellOverride({ env, console }: CliContext, flags: { readonly json
     (name) => env[name],
   );
   if (variable !== undefined && flags.json !== true)
-    await console.complain(`note: $${variable} is set, and comes before the current context\n`);
+    await console.complain(`note: $${variable} is set and overrides the current context\n`);
 }

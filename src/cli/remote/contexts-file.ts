@@ -89,7 +89,11 @@ export class ContextsFile {
     for (const { name, key, value } of this.#entries(this.#document.contents, "current and contexts")) {
       if (name === "contexts") this.#readContexts(value);
       else if (name === "current") this.current = this.#text(value, "the name of a context") || undefined;
-      else throw this.#fault(key, `there is no key ${JSON.stringify(name)}; known are current and contexts`);
+      else
+        throw this.#fault(
+          key,
+          `unknown key ${JSON.stringify(name)}; the valid keys are current and contexts`,
+        );
     }
   }
 
@@ -119,9 +123,9 @@ export class ContextsFile {
   }
 
   #readContexts(node: unknown): void {
-    for (const { name, key, value } of this.#entries(node, "names with their hosts")) {
+    for (const { name, key, value } of this.#entries(node, "context names to hosts")) {
       if (!contextNamePattern.test(name) || name === localContext)
-        throw this.#fault(key, `no context can be called ${JSON.stringify(name)}`);
+        throw this.#fault(key, `${JSON.stringify(name)} is not a valid context name`);
       const items = isSeq(value) ? value.items : isNothing(value) ? [] : [value];
       if (items.length === 0 || items.length > contextHostsMax)
         throw this.#fault(key, `expected 1 to ${contextHostsMax} hosts for ${name}`);
@@ -155,18 +159,15 @@ export class ContextsFile {
     );
     return new CommandFailure({
       code: "usage",
-      message: "the file of contexts cannot be used",
+      message: "the contexts file is invalid",
       places: [{ file: this.path ?? "", line, column: col, message }],
-      next: `correct it; --host and --context ${localContext} work without it`,
+      next: `correct the file; --host and --context ${localContext} work without it`,
     });
   }
 
   #save(): void {
     if (this.path === undefined)
-      throw usageFailure(
-        "there is no home directory for the file of contexts",
-        "set HOME or XDG_CONFIG_HOME",
-      );
+      throw usageFailure("there is no home directory for the contexts file", "set HOME or XDG_CONFIG_HOME");
     const text = this.#document.toString({ lineWidth: 0 });
     try {
       replaceFile(this.path, this.#hasReturns ? text.replaceAll("\n", "\r\n") : text);
@@ -187,9 +188,10 @@ function textIn(path: string): string {
   // This also covers an inaccessible file in another user's home, such as after su.
   if (!existsSync(path)) return "";
   const unusable = (why: string): Error =>
-    usageFailure(`the file of contexts ${path} ${why}`, "correct it, or remove it");
+    usageFailure(`the contexts file ${path} ${why}`, "correct it, or remove it");
   const stat = statSync(path);
-  if (!stat.isFile() || stat.size > fileBytesMax) throw unusable("is no file, or is larger than 1 MiB");
+  if (!stat.isFile() || stat.size > fileBytesMax)
+    throw unusable("is not a regular file, or is larger than 1 MiB");
   let bytes: Uint8Array;
   try {
     bytes = readFileSync(path);
@@ -197,6 +199,6 @@ function textIn(path: string): string {
     throw unusable(`cannot be read: ${errorMessage(error)}`);
   }
   const { text, unreadable } = readText(bytes);
-  if (unreadable !== undefined) throw unusable("is no text in UTF-8");
+  if (unreadable !== undefined) throw unusable("is not valid UTF-8");
   return text.replace(/^\ufeff/, "");
 }

@@ -87,7 +87,7 @@ function named(context: string, source: string, file: () => ContextsFile): Desti
   if (hosts !== undefined) return { hosts, source, context };
   throw usageFailure(
     `${source}: there is no context ${JSON.stringify(context)}`,
-    "muster context ls lists them, and muster context use chooses one",
+    "list the contexts with muster context ls, and select one with muster context use",
   );
 }
 
@@ -95,7 +95,7 @@ function excluded(one: string, other: string): Error {
   return usageFailure(
     `${one} and ${other} name different agents`,
     one.startsWith("$")
-      ? "unset one of them, or choose by a flag: --host, --context, --socket"
-      : "leave one of them out; a socket of a far machine is a part of its host: ssh://ann@n1/PATH",
+      ? "unset one of them, or override both with --host, --context or --socket"
+      : "remove one of them; to use a socket on a remote machine, add its path to the host: ssh://ann@n1/PATH",
   );
 }

@@ -187,9 +187,9 @@ test("a context stays pinned to the first fleet that responded, until it is adde
   const refusal = (fleet: string | undefined) =>
     new ContextFleet({ HOME: home }, "prod").refusalOf({ host: "ssh://n2", fleet })?.message;
   expect([undefined, "a", "b", "a"].map((fleet) => refusal(fleet))).toEqual([
-    "the agent on ssh://n2 does not tell its fleet",
+    "the agent on ssh://n2 did not report its fleet",
     undefined,
-    "ssh://n2 is of the fleet b, and the context prod is for a",
+    "ssh://n2 belongs to the fleet b, but the context prod is for a",
     undefined,
   ]);
   await muster("context add prod ssh://n1 ssh://n2");

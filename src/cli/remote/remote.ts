@@ -35,7 +35,7 @@ export function remoteFor(
     if (isOfLab && (flags.host !== undefined || (flags.context ?? localContext) !== localContext))
       throw usageFailure(
         `muster ${command} works on the computer that runs it`,
-        "leave out --host and --context",
+        "remove --host and --context",
       );
     return {};
   }
@@ -48,14 +48,14 @@ export function remoteFor(
     throw notByHttps(command || "backup", first);
   if (reach === "named-machine" && hosts.length > 1)
     throw usageFailure(
-      `${command} is for one machine, and the context ${destination.context} has ${hosts.length}; nothing was changed`,
-      `name the machine${typed === undefined ? "" : " in place of --context"}: ${hosts.map(({ url }) => `--host ${url}`).join(", or ")}`,
+      `${command} applies to one machine, but the context ${destination.context} has ${hosts.length}; nothing was changed`,
+      `select the machine${typed === undefined ? "" : " instead of using --context"}: ${hosts.map(({ url }) => `--host ${url}`).join(", or ")}`,
     );
   // A script that restarts its own agent must not accidentally remove a remote machine from its fleet.
   if (command === "down" && destination.isCurrent === true)
     throw usageFailure(
-      `muster down ends an agent, and only ${destination.source} names another machine; nothing was changed`,
-      `name the machine: --host ${first.url}; or this one, with --context ${localContext}`,
+      `muster down stops an agent, and ${destination.source} implicitly selects a remote machine; nothing was changed`,
+      `select it explicitly with --host ${first.url}, or this machine with --context ${localContext}`,
     );
   // Completion runs on a key press in the middle of a line, so it must not prompt.
   const mayPrompt = words[0] !== "completion";
@@ -69,7 +69,7 @@ export function remoteFor(
 function notFromHere(command: string, host: AnyHost, { source, hosts }: Destination): Error {
   const ssh = hosts.length === 1 && !isHttps(host) ? loginWords(host) : "ssh MACHINE";
   return usageFailure(
-    `muster ${command} works on the computer that runs it, and ${source} names another one; nothing was changed`,
+    `muster ${command} works on the computer that runs it, but ${source} selects another one; nothing was changed`,
     `run it there: ${ssh} sudo muster ${command}; or here, with --context ${localContext}`,
   );
 }
@@ -116,9 +116,9 @@ function remoteTo(
     },
     onOpen(url, passed) {
       failedHosts?.answered(url);
-      for (const { message } of passed) note(`note: ${message}; going on with ${url}`);
+      for (const { message } of passed) note(`note: ${message}; continuing with ${url}`);
       if (isOfOne && hasOthers)
-        tell(`note: this is about ${url}, one of the machines of ${name}; --host names another`);
+        tell(`note: this applies to ${url}, one of the machines of ${name}; select another with --host`);
     },
   });
   return {

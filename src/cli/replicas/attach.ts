@@ -13,9 +13,9 @@ const detachKeys = [16, 17] as const;
 export function registerAttach(program: Program, context: CliContext): void {
   program
     .command("attach")
-    .argument("<name>", "NAME or NAME/REPLICA, a namespace may stand before it")
-    .option("-c, --container <name>", "which of its containers (default: the first)", flag(parseName))
-    .option("--no-stdin", "only look, pass no input on")
+    .argument("<name>", "[NAMESPACE/]NAME or [NAMESPACE/]NAME/REPLICA")
+    .option("-c, --container <name>", "container of the replica (default: the first)", flag(parseName))
+    .option("--no-stdin", "show output only; do not attach standard input")
     .action(async (name, options, command) => {
       const given = command.optsWithGlobals();
       const { key, replica } = replicaTarget(name, given.namespace);
@@ -38,7 +38,7 @@ export function registerAttach(program: Program, context: CliContext): void {
       );
       const passesInput = container.stdin === true && options.stdin;
       if (terminal !== undefined && passesInput)
-        await context.console.complain("attached; control-P control-Q lets go\n");
+        await context.console.complain("attached; press control-P control-Q to detach\n");
       const end = await attend(session, context, {
         terminal,
         passesInput,

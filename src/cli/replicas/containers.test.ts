@@ -217,7 +217,7 @@ describe("cp", () => {
     const reset = Object.assign(new Error("reset"), { code: "ECONNRESET" });
     const copyIn = spyOn(MusterClient.prototype, "copyIn");
     const copy = () => muster(["cp", "-", "web:/srv"]);
-    const warning = "the copy broke off, so files at /srv of default/web may be incomplete";
+    const warning = "the copy was interrupted, so files at /srv of default/web may be incomplete";
     for (const cause of [
       new AgentUnreachable(node.socketPath, { cause: reset }),
       new ProblemError({ code: "unreachable", message: "n2 broke off the request" }),
@@ -335,7 +335,7 @@ describe("cp", () => {
     symlinkSync(machine, link);
     const { code, errors } = await muster(["cp", "web:/etc/note", link]);
     expect({ code, files: readdirSync(machine) }).toEqual({ code: 1, files: [] });
-    expect(errors).toContain(`write ${link}/ to copy into the directory that it leads to`);
+    expect(errors).toContain(`write ${link}/ to copy into the directory that it points to`);
     expect((await muster(["cp", "web:/etc/note", `${link}/`])).code).toBe(0);
     expect(readdirSync(machine)).toEqual(["note"]);
   });
@@ -421,9 +421,9 @@ describe("cp", () => {
 
   test("rejects invalid arguments with a reason", async () => {
     for (const [args, word] of [
-      [["cp", "web:/a", "web:/b"], "both ends"],
-      [["cp", "/tmp", "/var"], "neither end"],
-      [["cp", "web:", "/tmp"], "names no path"],
+      [["cp", "web:/a", "web:/b"], "both source and target"],
+      [["cp", "/tmp", "/var"], "neither source nor target"],
+      [["cp", "web:", "/tmp"], "has no path"],
       [["cp", "we b:/x", "/tmp"], "is not a valid deployment name"],
     ] as const) {
       const { code, errors } = await muster(args);

@@ -18,8 +18,8 @@ export function registerCp(program: Program, context: CliContext): void {
   program
     .command("cp")
     .argument("<source>", "NAME[/REPLICA]:PATH, a local path, or - for an archive on standard input")
-    .argument("<target>", "the same; - prints the archive")
-    .option("-c, --container <name>", "which of its containers (default: the first)", flag(parseName))
+    .argument("<target>", "NAME[/REPLICA]:PATH, a local path, or - to write an archive to standard output")
+    .option("-c, --container <name>", "container of the replica (default: the first)", flag(parseName))
     .action(async (source, target, options, command) => {
       const given = command.optsWithGlobals();
       const from = parseCopyPlace(source, given.namespace);
@@ -36,8 +36,10 @@ export function registerCp(program: Program, context: CliContext): void {
         bytes = await copyIn(client, { from, to, choice: choiceOf(to) }, context).catch(failIfBroken);
       else
         throw usageFailure(
-          from.kind === "container" ? "both ends are in containers" : "neither end is in a container",
-          "one end is NAME/REPLICA:PATH, the other a local path",
+          from.kind === "container"
+            ? "both source and target are in containers"
+            : "neither source nor target is in a container",
+          "one must be NAME/REPLICA:PATH, and the other a local path",
         );
       if (to.kind === "archive") return;
       await show(context, given, { from: source, to: target, archiveBytes: bytes }, () => "");
@@ -108,7 +110,7 @@ async function copyIn(
     // The agent unpacks in place, so a file that was being replaced is now truncated.
     throw new ProblemError({
       code: "unreachable",
-      message: `the copy broke off, so files at ${to.path} of ${deploymentName(to.target.key)} may be incomplete: ${error.message}`,
+      message: `the copy was interrupted, so files at ${to.path} of ${deploymentName(to.target.key)} may be incomplete: ${error.message}`,
       next: "copy again; muster nodes shows which machines are up",
     });
   });

@@ -9,19 +9,19 @@ import { parseVariable } from "../terminal/variables.ts";
 export function registerExec(program: Program, context: CliContext): void {
   program
     .command("exec")
-    .argument("<name>", "NAME or NAME/REPLICA, a namespace may stand before it")
-    .argument("<command...>", "what to run; options behind it are its own")
-    .option("-c, --container <name>", "in this container of the replica (default: the first)")
-    .option("-i, --interactive", "pass standard input on")
-    .option("-t, --tty", "give it a terminal")
+    .argument("<name>", "[NAMESPACE/]NAME or [NAMESPACE/]NAME/REPLICA")
+    .argument("<command...>", "the command to run; options after it are passed to the command")
+    .option("-c, --container <name>", "container of the replica (default: the first)")
+    .option("-i, --interactive", "pass standard input to the command")
+    .option("-t, --tty", "allocate a terminal")
     .option(
       "-e, --env <name=value>",
-      "variable of the environment, or the name of one of yours; may be repeated",
+      "set an environment variable; a name alone passes on its local value; may be repeated",
       flags(parseVariable),
       [],
     )
-    .option("-u, --user <user>", "user, as uid[:gid] or by name")
-    .option("-w, --workdir <dir>", "directory to run it in")
+    .option("-u, --user <user>", "user to run as: uid[:gid] or a name")
+    .option("-w, --workdir <dir>", "working directory of the command")
     .action(async (name, args, options, command) => {
       const given = command.optsWithGlobals();
       const { key, replica } = replicaTarget(name, given.namespace);
@@ -31,7 +31,7 @@ export function registerExec(program: Program, context: CliContext): void {
       };
       const terminal = options.tty === true ? context.console.terminal : undefined;
       if (options.tty === true && terminal === undefined)
-        throw usageFailure("-t needs a terminal for input and output", "leave it out in scripts");
+        throw usageFailure("-t needs a terminal for input and output", "omit -t in scripts");
       const session = await connect(given, context).exec(key, choice, {
         args,
         env: options.env.flat().map(([variable, value]) => `${variable}=${value}`),

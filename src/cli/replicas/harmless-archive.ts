@@ -38,7 +38,7 @@ function orRefuse(read: () => void): void {
     const where = error.entry === "" ? "" : ` at ${displayName(error.entry)}`;
     throw new CommandFailure({
       code: "invalid-request",
-      message: `what came is no archive to unpack${where}: ${error.message}`,
+      message: `the received archive is invalid${where}: ${error.message}`,
     });
   }
 }

@@ -67,8 +67,8 @@ export async function unpackLocal(
   if (isDirectory && lstatSync(place).isSymbolicLink())
     throw new CommandFailure({
       code: "conflict",
-      message: `${path} is a link, and may be one that an earlier copy brought`,
-      next: `write ${path}/ to copy into the directory that it leads to, or remove the link`,
+      message: `${path} is a symlink, which an earlier copy may have created`,
+      next: `write ${path}/ to copy into the directory that it points to, or remove the link`,
     });
   const parent = isDirectory ? place : dirname(place);
   if (!isDirectoryAt(parent)) throw failure(`there is no directory ${parent}`);
@@ -81,7 +81,7 @@ export async function unpackLocal(
       try {
         await unpackInto(disarm(count(archive, counted), disarmed), aside);
         const [name, ...others] = readdirSync(aside, { encoding: "buffer" });
-        if (others.length > 0) throw failure("the archive is not of one file or directory");
+        if (others.length > 0) throw failure("the archive has more than one top-level entry");
         if (name === undefined && disarmed.leftOut.length === 0) throw failure("the archive is empty");
         if (name === undefined) return;
         const from = below(aside, name);
@@ -141,7 +141,7 @@ async function settle(from: Buffer, directory: string, name: Buffer): Promise<vo
 
 /** `shown` is the directory's name in error messages. */
 async function merge(from: Buffer, directory: string, shown: string): Promise<void> {
-  if (!lstatSync(from).isDirectory()) throw failure(`${shown} is a directory, and what is copied is not`);
+  if (!lstatSync(from).isDirectory()) throw failure(`${shown} is a directory, but the source is not`);
   for (const name of readdirSync(from, { encoding: "buffer" }))
     await settle(below(from, name), directory, name);
 }

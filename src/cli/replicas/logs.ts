@@ -28,29 +28,36 @@ interface LogFlags extends AgentFlags {
 export function registerLogs(program: Program, context: CliContext): void {
   program
     .command("logs")
-    .argument("[name]", "NAME or NAME/REPLICA, a namespace may stand before it")
+    .argument("[name]", "[NAMESPACE/]NAME or [NAMESPACE/]NAME/REPLICA")
     .option(...allOption)
-    .option("-c, --container <name>", "of this container of each replica (default: the first)")
-    .option("-f, --follow", "go on with what is written next")
-    .option("-p, --previous", "the last lines of the run that failed last, also of a replica that is gone")
+    .option("-c, --container <name>", "container of each replica (default: the first)")
+    .option("-f, --follow", "keep streaming new lines")
+    .option(
+      "-p, --previous",
+      "show the last lines of the most recent failed run, even if its replica no longer exists",
+    )
     .option(
       "--of-version <number>",
-      "with --previous: of this version, as the history numbers them",
+      "with --previous: select this version, as numbered in the history",
       flag(parseVersion),
     )
-    .option("--run <number>", "of a job: of this run (default: the newest)", flag(parseCount))
-    .option("--since <time>", "only what was written since: 10m ago, or 2026-01-31T12:00:00Z", flag(since))
-    .option("--tail <lines>", "only the last so many lines", flag(parseCount))
-    .option("-t, --timestamps", "put the time before each line")
+    .option("--run <number>", "for a job: select this run (default: the newest)", flag(parseCount))
+    .option(
+      "--since <time>",
+      "show only lines written since this time: a duration such as 10m, or 2026-01-31T12:00:00Z",
+      flag(since),
+    )
+    .option("--tail <lines>", "show only this many of the most recent lines", flag(parseCount))
+    .option("-t, --timestamps", "prefix each line with its timestamp")
     .action(async (given, options, command) => {
       const flags = command.optsWithGlobals();
       const name = nameUnlessAll(given, flags);
       if (options.ofVersion !== undefined && options.previous !== true)
-        throw usageFailure("--of-version chooses among previous runs", "add --previous");
+        throw usageFailure("--of-version requires --previous", "add --previous");
       if (options.previous === true && (options.follow === true || name === undefined))
-        throw usageFailure("--previous shows one run that has ended", "leave out --follow and --all");
+        throw usageFailure("--previous shows a single finished run", "remove --follow and --all");
       if (options.run !== undefined && (options.previous === true || name === undefined))
-        throw usageFailure("--run names one run of one job", "leave out --previous and --all");
+        throw usageFailure("--run selects one run of one job", "remove --previous and --all");
       const query = {
         signal: context.console.interrupted,
         ...(options.tail === undefined ? {} : { tail: options.tail }),
@@ -96,7 +103,7 @@ async function showOne(
 
 async function showAll(context: CliContext, query: SharedLogQuery, flags: LogFlags): Promise<void> {
   if (flags.container !== undefined)
-    throw usageFailure("--container needs a deployment", "name one in place of --all");
+    throw usageFailure("--container needs a deployment", "specify a deployment instead of --all");
   const client = connect(flags, context);
   const output = new GatheredOutput(context.console);
   const tell = ({ namespace, name }: DeploymentKey, line: ReplicaLogLine): Promise<void> =>

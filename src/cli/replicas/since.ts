@@ -10,6 +10,6 @@ export function parseSince(text: string, nowMs: number): Outcome<number, string>
   if (span.ok) return ok(Math.max(0, nowMs - span.value));
   const atMs = timePattern.test(text) ? Date.parse(text) : Number.NaN;
   return Number.isNaN(atMs) || atMs < 0
-    ? refused("is neither a span such as 10m nor a time such as 2026-01-31T12:00:00Z")
+    ? refused("is neither a duration such as 10m nor a time such as 2026-01-31T12:00:00Z")
     : ok(atMs);
 }

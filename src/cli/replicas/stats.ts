@@ -13,11 +13,11 @@ export const intervalMsDefault = 2_000;
 export function registerStats(program: Program, context: CliContext): void {
   program
     .command("stats")
-    .argument("[name]", "NAME or NAME/REPLICA (default: all of the namespace)")
-    .option("-A, --all-namespaces", "of every namespace")
-    .option("--node", "only what runs on the node that answers")
-    .option("-f, --follow", "read again and again, until interrupted")
-    .option("--interval <span>", "time between two readings", flag(parseSpan), intervalMsDefault)
+    .argument("[name]", "NAME or NAME/REPLICA (default: all replicas in the namespace)")
+    .option("-A, --all-namespaces", "show all namespaces")
+    .option("--node", "show only replicas on the node that serves the request")
+    .option("-f, --follow", "keep refreshing until interrupted")
+    .option("--interval <span>", "refresh interval", flag(parseSpan), intervalMsDefault)
     .action(async (name, options, command) => {
       const given = command.optsWithGlobals();
       const target = name === undefined ? undefined : replicaTarget(name, given.namespace);

@@ -28,8 +28,8 @@ function followed(typed: string, directory: string, name: string): string {
   if (end === undefined || directory === "/" || end.startsWith(`${directory}/`)) return end ?? path;
   throw new CommandFailure({
     code: "conflict",
-    message: `${typed}: ${path} is a link to ${end}, and may be one that an earlier copy brought`,
-    next: `name the place without the link, below ${end}, if that is meant`,
+    message: `${typed}: ${path} is a link to ${end}, which an earlier copy may have created`,
+    next: `if this is intended, specify the path under ${end} directly`,
   });
 }
 

@@ -21,15 +21,15 @@ async function withStore(nodes: number): Promise<MusterClient> {
 
 test("the last machine lists its stores when it is drained and when it leaves", async () => {
   await withStore(1);
-  expect((await node.muster("node drain n1")).errors).toContain("no majority for the store default/web");
+  expect((await node.muster("node drain n1")).errors).toContain("no quorum for the store default/web");
   const data = join(node.directory, "data");
   const { id } = await foundFleet(data, { name: "muster", nowMs: Date.now() });
   spyOn(node.agent.fleet, "status").mockReturnValue({ ...node.agent.fleet.status(), id });
   expect(await node.muster(`--socket ${node.socketPath} --data-dir ${data} down --forget`)).toMatchObject({
     code: 1,
-    errors: expect.stringContaining("no other machine is up to take the store default/web over"),
+    errors: expect.stringContaining("no other machine is up to take over the store default/web"),
   });
-  expect((await node.muster("down")).errors).toContain("no other machine took the store default/web over");
+  expect((await node.muster("down")).errors).toContain("no other machine took over the store default/web");
 });
 
 test("a drain in a two-machine fleet waits for the vote to move, and every affected command reports a dead voter", async () => {
@@ -51,7 +51,7 @@ test("a drain in a two-machine fleet waits for the vote to move, and every affec
 
   for (const words of ["store set web k w", "store recover web"])
     expect((await node.muster(words)).errors).toContain("give up the writes that the voter took while");
-  expect((await node.muster("node forget n2")).errors).toContain("no majority for the store default/web");
+  expect((await node.muster("node forget n2")).errors).toContain("no quorum for the store default/web");
   await expect(savedStores(client.stores, false)).rejects.toThrow("no backup was written");
   expect(await savedStores(client.stores, true)).toMatchObject({
     stores: [{ values: [{ key: "k" }, { key: "pass" }] }],

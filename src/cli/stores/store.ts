@@ -26,9 +26,9 @@ import { formatTable } from "../terminal/table.ts";
 const storeCommand = (program: Program) => program.command("store").helpCommand(false);
 type StoreCommand = ReturnType<typeof storeCommand>;
 
-const storeHelp = "its name, a namespace may stand before it";
-const staleHelp = "without a majority, take what a member knew last";
-const versionHelp = "only if the value has this version";
+const storeHelp = "NAME or NAMESPACE/NAME";
+const staleHelp = "if the store has no quorum, read a member's last known copy";
+const versionHelp = "only if the value currently has this version";
 
 export function registerStore(program: Program, context: CliContext): void {
   const store = storeCommand(program);
@@ -36,26 +36,29 @@ export function registerStore(program: Program, context: CliContext): void {
   registerWrites(store, context);
   store
     .command("delete")
-    .description("end a store with all its values")
+    .description("delete a store and all its values")
     .argument("<store>", storeHelp)
-    .option("--yes", "say that the values are to be lost")
+    .option("--yes", "confirm that the values will be lost")
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const key = storeTarget(name, flags.namespace);
       if (options.yes !== true)
         throw usageFailure(
-          `this would end the store ${storeName(key)} with all its values`,
-          "say so with --yes",
+          `this would delete the store ${storeName(key)} and all its values`,
+          "confirm with --yes",
         );
       const answer = await connect(flags, context).stores.delete(key);
       await show(context, flags, { ...key, ...answer }, () => `${storeName(key)}: deleted\n`);
     });
   store
     .command("recover")
-    .description("found a store anew from what is left, when most of its voters are lost")
+    .description("rebuild a store from the remaining copies after it has lost a majority of its voters")
     .argument("<store>", storeHelp)
-    .option("--lost-are-off", "the lost voters are off: one that still runs would go on with its own values")
-    .option("--even-empty", "also when no machine that is up has a copy: all values are lost then")
+    .option(
+      "--lost-are-off",
+      "confirm that the lost voters are off; one that is still running would continue with its own values",
+    )
+    .option("--even-empty", "recover even if no running machine has a copy, which loses all values")
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const key = storeTarget(name, flags.namespace);
@@ -79,13 +82,14 @@ function registerReads(store: StoreCommand, context: CliContext): void {
     .command("ls")
     .description("list the stores of all namespaces, or the keys of one store")
     .argument("[store]", storeHelp)
-    .option("--prefix <text>", "only keys that begin so")
+    .option("--prefix <text>", "list only keys with this prefix")
     .option("--stale", staleHelp)
     .action(async (name, { prefix = "", stale = false }, command) => {
       const flags = command.optsWithGlobals();
       const { stores } = connect(flags, context);
       if (name === undefined) {
-        if (prefix !== "") throw usageFailure("--prefix is for the keys of one store", "name the store");
+        if (prefix !== "")
+          throw usageFailure("--prefix applies to the keys of one store", "specify the store");
         const isNamed = command.getOptionValueSourceWithGlobals("namespace") === "cli";
         return show(context, flags, await stores.list(isNamed ? flags.namespace : undefined), formatStores);
       }
@@ -99,7 +103,7 @@ function registerReads(store: StoreCommand, context: CliContext): void {
     .argument("<store>", storeHelp)
     .argument("<key>", "the value's key")
     .option("--stale", staleHelp)
-    .option("--reveal", "show a secret value also on a terminal")
+    .option("--reveal", "print a secret value even on a terminal")
     .action(async (name, key, { stale = false, reveal }, command) => {
       const flags = command.optsWithGlobals();
       const { console } = context;
@@ -111,13 +115,13 @@ function registerReads(store: StoreCommand, context: CliContext): void {
         throw new ProblemError({
           code: "not-found",
           message: `there is no value ${what}`,
-          next: "muster store ls lists the stores, and with a name its keys",
+          next: "muster store ls lists the stores, and muster store ls STORE lists its keys",
         });
       const isSeen = console.isOutputTerminal ?? console.terminal !== undefined;
       if (isSeen && value.secret && reveal !== true)
         throw usageFailure(
           `${what} is secret, and this is a terminal`,
-          "pipe it on, or show it with --reveal",
+          "pipe the output to another command, or print it with --reveal",
         );
       if (value.isStale) await console.complain(staleNote);
       const { bytes, ...rest } = value;
@@ -130,7 +134,10 @@ function registerReads(store: StoreCommand, context: CliContext): void {
         );
       if (!isSeen) return console.write(bytes);
       if (!isUtf8(bytes))
-        throw usageFailure(`${what} is no text, and this is a terminal`, "pipe it on, or into a file");
+        throw usageFailure(
+          `${what} is not text, and this is a terminal`,
+          "pipe the output to another command or to a file",
+        );
       await console.write(withoutUnseen(Buffer.from(bytes).toString().replace(/\n?$/, "\n")));
     });
 }
@@ -138,24 +145,27 @@ function registerReads(store: StoreCommand, context: CliContext): void {
 function registerWrites(store: StoreCommand, context: CliContext): void {
   store
     .command("set")
-    .description("set a value, byte for byte; the first write founds the store")
+    .description("set a value, byte for byte; the first write creates the store")
     .argument("<store>", storeHelp)
     .argument("<key>", "the value's key")
-    .argument("[value]", "a text; without it, --file")
-    .option("--file <path>", "the value is this file; - for standard input")
-    .option("--secret", "seal it, as secret files are")
+    .argument("[value]", "the value as text; omit it when using --file")
+    .option("--file <path>", "read the value from this file, or - for standard input")
+    .option("--secret", "encrypt the value, like a secret file")
     .option("--if-version <version>", versionHelp, flag(parseVersion))
-    .option("--if-absent", "only if there is no such value")
+    .option("--if-absent", "only if the key does not exist yet")
     .action(async (name, key, text, options, command) => {
       const flags = command.optsWithGlobals();
       const target = storeTarget(name, flags.namespace);
       const { file, secret = false } = options;
       const conditions = conditionsOf(options);
       if ((text === undefined) === (file === undefined))
-        throw usageFailure("say the value once", "give a text, --file PATH, or --file - for standard input");
+        throw usageFailure(
+          "specify exactly one value",
+          "pass the value as an argument, with --file PATH, or with --file - for standard input",
+        );
       if (secret && text !== undefined)
         throw usageFailure(
-          "a secret among the arguments shows in the list of processes and the shell's history",
+          "a secret passed as an argument is visible in the process list and the shell history",
           "use --file PATH, or --file - for standard input",
         );
       const bytes = text ?? (await contentOf(file ?? "-", context));
@@ -182,20 +192,20 @@ function registerWrites(store: StoreCommand, context: CliContext): void {
         context,
         flags,
         answer,
-        () => `${storeName(target)}/${key}: ${answer.changed ? "removed" : "was not there"}\n`,
+        () => `${storeName(target)}/${key}: ${answer.changed ? "removed" : "did not exist"}\n`,
       );
     });
 }
 
-const staleNote = "note: no majority answers; this is what a member knew last\n";
+const staleNote = "note: the store has no quorum; this is a member's last known copy\n";
 
 function storeTarget(text: string, namespace: string): StoreKey {
   const [first = "", second, ...more] = text.split("/");
   const key = second === undefined ? { namespace, name: first } : { namespace: first, name: second };
   if (more.length === 0 && namePattern.test(key.name) && namePattern.test(key.namespace)) return key;
   throw usageFailure(
-    `${JSON.stringify(text)} names no store`,
-    "use NAME, or NAMESPACE/NAME; a key is an argument of its own",
+    `${JSON.stringify(text)} is not a valid store name`,
+    "use NAME or NAMESPACE/NAME; pass the key as a separate argument",
   );
 }
 
@@ -206,7 +216,7 @@ function parseVersion(text: string): Outcome<number, string> {
 function conditionsOf({ ifVersion, ifAbsent }: ValueConditions): ValueConditions {
   if (ifVersion === undefined) return ifAbsent === true ? { ifAbsent } : {};
   if (ifAbsent === true)
-    throw usageFailure("--if-version and --if-absent cannot both hold", "use one of them");
+    throw usageFailure("--if-version and --if-absent cannot be used together", "use one of them");
   return { ifVersion };
 }
 
@@ -214,7 +224,7 @@ async function contentOf(path: string, { console }: CliContext): Promise<Uint8Ar
   const source = path === "-" ? console.input() : path;
   const bytes = await readAtMost(source, valueBytesMax, console.interrupted).catch((error: unknown) => {
     if (error instanceof CommandFailure || !(error instanceof Error)) throw error;
-    throw usageFailure(`cannot read the value: ${error.message}`, "name a file, or - for standard input");
+    throw usageFailure(`cannot read the value: ${error.message}`, "specify a file, or - for standard input");
   });
   if (bytes === undefined) throw new ProblemError(valueTooLarge());
   return bytes;
@@ -231,8 +241,8 @@ function formatStores(stores: readonly StoreView[]): string {
 }
 
 function statusOf(freshness: StoreFreshness | undefined): string {
-  if (freshness === undefined) return "no member answers";
-  return freshness.source === "steward" ? "ok" : `no steward; as ${freshness.node} knew it`;
+  if (freshness === undefined) return "no member responds";
+  return freshness.source === "steward" ? "ok" : `no leader; last known copy from ${freshness.node}`;
 }
 
 function formatValues({ values }: ValuesView): string {

@@ -56,7 +56,7 @@ test("a token is shown once, has its grant's rights and name, and is kept nowher
   const { out, errors } = await node.muster("access add ci --role editor -n shop --token");
   const token = out.slice(0, -1);
   expect(token).toMatch(tokenPattern);
-  expect(errors).toBe("ci is editor of shop, by this token. It is shown only once\n");
+  expect(errors).toBe("ci is editor of shop, with this token. It is shown only once\n");
   expect(await holder(token).self()).toMatchObject({ caller: "ci", role: "editor", namespaces: ["shop"] });
   await holder(token).scale(web, 1);
   await holder(token).restart(web);
@@ -73,10 +73,10 @@ test("a token is shown once, has its grant's rights and name, and is kept nowher
 
 test("adding again keeps the token or replaces it, and says which", async () => {
   const first = await tokenFor("again");
-  expect(await must("access add again --role viewer")).toContain("the token stays");
+  expect(await must("access add again --role viewer")).toContain("the token is unchanged");
   expect(await holder(first).self()).toMatchObject({ role: "viewer" });
   const { out, errors } = await node.muster("access add again --role viewer --token");
-  expect(errors).toContain("the former token has ended");
+  expect(errors).toContain("the previous token is revoked");
   expect([(await ask(first)).status, (await ask(out.trim())).status]).toEqual([401, 200]);
   await must("access add ann --role viewer");
   for (const words of [`access rm ${first}`, `ps ${first} ${first}`, `--host ${first} ps`])
@@ -84,7 +84,7 @@ test("adding again keeps the token or replaces it, and says which", async () => 
   for (const [words, reason] of [
     ["ann --role viewer --token", "has access by an account"],
     ["ann --role viewer --expires 1h", "only a token expires"],
-    ["new --role viewer --token --expires 0", "is not from 1s"],
+    ["new --role viewer --token --expires 0", "is not between 1s"],
   ] as const)
     expect(await node.muster(`access add ${words}`)).toMatchObject({
       out: "",
