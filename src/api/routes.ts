@@ -240,7 +240,9 @@ interface WatchRoutes {
     AsyncIterable<WatchLine>
   >;
   "POST /v1/watch": WithBody<WatchRequest, AsyncIterable<WatchLine>>;
-  "POST /v1/watch/took": WithBody<{ n: number }, { readonly isKnown: boolean }>;
+  "POST /v1/watch/ack": WithBody<{ n: number }, { readonly isKnown: boolean }>;
+  /** Alias of `POST /v1/watch/ack`. */
+  "POST /v1/watch/took": WatchRoutes["POST /v1/watch/ack"];
 }
 
 export interface RouteTable

@@ -236,7 +236,10 @@ export class MusterClient {
     return this.#values("POST /v1/watch", { body: request }, signal);
   }
 
-  /** Answers a line of routes, and all before it. */
+  /**
+   * Acknowledges route line `n` and all earlier lines. Calls `/v1/watch/took`, because the agent may run version 0.2.0,
+   * which has no `/v1/watch/ack`.
+   */
   took(n: number) {
     return this.#json("POST /v1/watch/took", { body: { n } });
   }

@@ -59,6 +59,26 @@ test("a program gets the routes of those that name it, in any namespace", async 
   expect(await proxy.client.took(1)).toEqual({ isKnown: false });
 });
 
+test.each(["ack", "took"])(
+  "POST /v1/watch/%s accepts an ack only from the program or an operator",
+  async (path) => {
+    const post = async ({ socketPath }: typeof root, n: number) => {
+      const request = { unix: socketPath, method: "POST", body: JSON.stringify({ n }) };
+      return (await fetch(`http://muster/v1/watch/${path}`, request)).json();
+    };
+    await root.client.declare({ ...specWith("{proxy: {port: 80}}"), name: path }, { createOnly: true });
+    const end = new AbortController();
+    const known: unknown[] = [];
+    for await (const line of watchFleet(proxy.client, { kinds: ["route"] }, { signal: end.signal })) {
+      if ("synced" in line) end.abort();
+      if (!("route" in line) || line.route !== `shop/${path}`) continue;
+      for (const caller of [viewer, proxy, root]) known.push(await post(caller, line.n));
+    }
+    expect(known).toEqual([{ isKnown: false }, { isKnown: true }, { isKnown: true }]);
+    expect(await post(proxy, -1)).toMatchObject({ problem: { code: "invalid-request" } });
+  },
+);
+
 test.each([
   ["root without a program", root, "kinds=route", 400],
   ["root beside another kind", root, "kinds=route,node&program=proxy", 400],

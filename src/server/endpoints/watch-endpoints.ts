@@ -117,19 +117,25 @@ export const watchEndpoints = [
     answer: watchLines,
     handle: watch,
   }),
-  endpoint({
+  ackEndpoint("/v1/watch/ack", "Acknowledge that this route line and all earlier ones are applied"),
+  ackEndpoint("/v1/watch/took", "Alias of POST /v1/watch/ack"),
+] as const;
+
+/** Returns the endpoint at which a program acknowledges route lines. An operator may acknowledge for any program. */
+function ackEndpoint<const Path extends string>(path: Path, summary: string) {
+  return endpoint({
     method: "POST",
-    path: "/v1/watch/took",
+    path,
     needs: "look",
-    summary: "New connections go by this line of routes, and by all before it",
+    summary,
     takes: body(closedObject({ n: whole(0, Number.MAX_SAFE_INTEGER) })),
     answer: json("took"),
     handle: ({ api, caller, given: { n } }) => {
       if (hasRole(caller, "operator")) return { isKnown: api.watch.took(n, undefined) };
       return { isKnown: caller.program !== undefined && api.watch.took(n, caller.program.deployment) };
     },
-  }),
-] as const;
+  });
+}
 
 function watch(call: {
   readonly api: NodeApi;

@@ -19,6 +19,7 @@ const openToSelf = [
   "/v1/deployments",
   "/v1/stores",
   "/v1/watch",
+  "/v1/watch/ack",
   "/v1/watch/took",
 ];
 

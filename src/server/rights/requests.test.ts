@@ -125,6 +125,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "DELETE /v1/stores/NAMESPACE/NAME/locks/LOCK": { query: "fence=1" },
     "PUT /v1/self/gauges": { body: { gauges: "none" }, isInvalid: true },
     "PUT /v1/self/problems": { body: { problems: "none" }, isInvalid: true },
+    "POST /v1/watch/ack": { body: { n: 1 } },
     "POST /v1/watch/took": { body: { n: 1 } },
     ...Object.fromEntries(
       ["secrets", "configs"].flatMap((kinds): [string, Sample][] => [
