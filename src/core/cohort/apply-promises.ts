@@ -1,4 +1,7 @@
-/** What became of promises, applied to the replicated state. */
+/**
+ * Applies the log entries about promises (awards, responses, reports, breaks and releases) to the replicated
+ * state.
+ */
 import type { HistoryKind } from "../../model/event.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { limitHitsOverMs, limitWords, type LimitHits } from "../../model/limit-hits.ts";
@@ -47,7 +50,7 @@ export function applyAward(draft: Draft, change: Change<"award">): void {
     draft.promises.set(promise.id, promise);
     note(draft, { kind: "awarded", cause: change.reason }, promise);
   }
-  // A slot that is releasing counts as empty: its place may just have been given to another slot.
+  // A releasing slot counts as empty, because its placement may just have been given to another slot.
   draft.emptyOtherwise = Math.min(draft.emptyOtherwise, slotsWithout(draft, isServing));
 }
 
@@ -58,7 +61,7 @@ export function applyAnswer(draft: Draft, change: Change<"answer">): void {
   }
   for (const { promise: id, refusal } of change.refused) {
     const promise = draft.promises.get(id);
-    // A promised one was admitted: the refusal is older, or belongs to a repeated award.
+    // The node has already admitted this promise, so the refusal is stale or belongs to a resent award.
     if (promise === undefined || promise.stage === "promised") continue;
     draft.promises.delete(id);
     const { replica } = promise;
@@ -133,7 +136,10 @@ function noteLimits(draft: Draft, promise: PromiseRecord, { containers }: Instan
   }
 }
 
-/** The first hit, one after a quiet time, and each power of two: what goes on for days is not to push all else out of the history. */
+/**
+ * Returns true for the first limit hit, the first after a quiet period, and each power of two. Hits that
+ * continue for days must not push all other events out of the history.
+ */
 function isWorthALine(hits: LimitHits, before: LimitHits | undefined): boolean {
   if (before === undefined || hits.atMs - before.atMs > limitHitsOverMs) return true;
   return (["oomKills", "refusedForks"] as const).some(
@@ -141,14 +147,20 @@ function isWorthALine(hits: LimitHits, before: LimitHits | undefined): boolean {
   );
 }
 
-/** What has run has written to its volumes, as far as anybody knows. */
+/**
+ * Records the node as the slot's data node once the replica has run, because it may have written to its
+ * volumes.
+ */
 function settle(draft: Draft, { replica, node, templateHash }: PromiseRecord, phase: InstancePhase): void {
   const template = draft.base.templates.get(templateHash);
   if (!hasRun(phase) || draft.homes.get(replica) === node) return;
   if (template !== undefined && keepsData(template)) draft.homes = new Map([...draft.homes, [replica, node]]);
 }
 
-/** That a replica without probes is ready the moment it runs is not worth a line. */
+/**
+ * Adds a history line when readiness changes. A replica without probes is ready as soon as it runs, which
+ * gets no line.
+ */
 function noteReadiness(draft: Draft, promise: PromiseRecord, report: InstanceReport): void {
   const wasRunning = promise.phase === "running";
   const isExplained =
@@ -190,7 +202,7 @@ export function applyBreak(draft: Draft, change: Change<"break">): void {
     const promise = draft.promises.get(id);
     if (promise === undefined || promise.stage === "broken") continue;
     if (isWantedSlot(draft, promise.replica)) draft.emptyOtherwise += 1;
-    // Moved to the end: the oldest broken ones are dropped first.
+    // Reinsert the promise at the end of the map, because the oldest broken promises are dropped first.
     draft.promises.delete(id);
     draft.promises.set(id, {
       ...promise,
@@ -205,7 +217,8 @@ export function applyGoneOn(draft: Draft, { node, reports }: Change<"gone-on">):
   for (const report of reports) {
     const promise = draft.promises.get(report.promise);
     if (promise?.node !== node || !isWantedSlot(draft, promise.replica) || !mayGoOn(draft, promise)) continue;
-    // Of a broken promise nothing but the number of a report was taken.
+    // While the promise was broken, only the `seq` of its reports was recorded. Reset `seq` so that this
+    // report is applied in full.
     const kept: PromiseRecord = { ...promise, stage: "promised", seq: 0 };
     draft.promises.set(kept.id, kept);
     note(draft, { kind: "promised", cause: "its node is back, and it goes on in place" }, kept);
@@ -227,7 +240,10 @@ export function applyRelease(draft: Draft, change: Change<"release">): void {
   }
 }
 
-/** Only what is not wanted can be released: a serving promise must be broken or released first. */
+/**
+ * Removes promises that are releasing or broken. A serving promise is skipped: it must first be broken or
+ * marked as releasing.
+ */
 export function applyReleased(draft: Draft, change: Change<"released">): void {
   for (const id of change.promises) {
     const promise = draft.promises.get(id);

@@ -1,4 +1,7 @@
-/** What a user asked for, applied to the replicated state. */
+/**
+ * Applies user requests to the replicated state. The refusals built here are stored in that state, so their
+ * text must stay the same in every release.
+ */
 import { advise, briefly } from "../../model/advice-words.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused } from "../../model/outcome.ts";
@@ -29,7 +32,7 @@ import { hasDeclined, withCopies, type ConfigCopy } from "../../model/config.ts"
 import { isHashTaken, takeCopies, withKeptCopies } from "./versions/config-copies.ts";
 import { undoTarget } from "./versions/undo.ts";
 
-/** Applies the change once: a request id that was answered is not applied again. */
+/** Applies the change idempotently: a request ID that already has a response is skipped. */
 export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
   const { requestId, keepsAdvice } = change;
   if (draft.requests.has(requestId)) return;
@@ -38,12 +41,16 @@ export function applyRequest(draft: Draft, change: UserChange & RequestStamp): v
   if (keepsAdvice !== true) dropAdvice(draft, requestId, answer);
   if (!answer.ok) return;
   if (change.kind === "declare" && change.endsFailure === true) endFailure(draft);
-  // Whoever waits for this request is not to give up for what was found before it.
+  // Clear the scheduling failures, so that a client that waits for this request does not abort because of an
+  // earlier one.
   const { obstacles: _obstacles, ...unplaced } = draft.unplaced;
   draft.unplaced = unplaced;
 }
 
-/** Removes the advice of an entry without `keepsAdvice`. Stored logs have such entries, and every release must replay them to the same state. */
+/**
+ * Removes the suggested commands for an entry without `keepsAdvice`. Stored logs have such entries, and every
+ * release must replay them to the same state.
+ */
 function dropAdvice({ history, requests }: Draft, requestId: string, answer: RequestAnswer): void {
   for (const [at, { helps: _helps, ...line }] of history.entries()) history[at] = line;
   if (answer.ok) return;
@@ -100,7 +107,7 @@ function answerTo(draft: Draft, change: UserChange): RequestAnswer {
     return replicasProblem(change.replicas) ?? scale(draft, change);
   }
   if (change.kind === "forget-data") return forgetData(draft, change.node);
-  // The next number may be in the hash of the held update.
+  // Skip a version number, because the held update's hash may already contain the next one.
   if (change.kind === "restart" && waitingUpdate(draft) !== undefined) draft.specVersion += 1;
   if (change.kind === "move") return receipt(draft, applyMove(draft, change));
   if (change.kind === "restart")
@@ -148,20 +155,26 @@ function applyStore(draft: Draft, change: StoreChange): RequestAnswer {
   return ok({ ...receiptOf(draft, changed), version });
 }
 
-/** An update as a restart is: of the same declaration, by another hash. */
+/**
+ * Applies new config versions. If replicas must be replaced, this works like a restart: the spec stays the
+ * same and gets a new hash.
+ */
 function applyConfigs(draft: Draft, copies: readonly ConfigCopy[]): RequestAnswer {
   const hadDeclined = hasDeclined(draft.spec.template);
   const update = takeCopies(draft, copies);
-  // Store and deployment agree again, as files and fleet do when what came back is declared.
+  // The store and the deployment agree again, so clear the failure. Applying the manifest of a rolled-back
+  // version has the same effect.
   if (update === true && hadDeclined && !hasDeclined(draft.spec.template)) endFailure(draft);
   if (typeof update === "boolean") return receipt(draft, update);
-  // The next number may be in the hash of the held update.
+  // Skip a version number, because the held update's hash may already contain the next one.
   if (waitingUpdate(draft) !== undefined) draft.specVersion += 1;
   const templateHash = restartedHash(draft.templateHash, draft.specVersion + 1);
   return applyPinned(draft, update.spec, templateHash, { keepsVersion: true, words: update.words });
 }
 
-/** The newer number holds also when a held update goes on. */
+/**
+ * Sets the replica count, also in a held update, so that the update does not undo the scaling when it starts.
+ */
 function scale(draft: Draft, change: Extract<UserChange, { readonly kind: "scale" }>): RequestAnswer {
   const { replicas } = change;
   const held = waitingUpdate(draft);
@@ -172,17 +185,17 @@ function scale(draft: Draft, change: Extract<UserChange, { readonly kind: "scale
   return applySpec(draft, { ...draft.spec, replicas }, draft.templateHash, change);
 }
 
-/** It takes the place of an update that is held. */
+/** Applies a new spec, which replaces any held update. */
 function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "declare" }>): RequestAnswer {
   const { runsAgain, isConfined } = change;
-  // Declaring what runs already changes nothing, restarted or not.
+  // Applying the running template again changes nothing, even if a restart has changed its hash.
   const isSame = change.templateHash === hashAlone(draft.templateHash);
-  // Newer copies come by an entry of their own.
+  // Keep the current config copies. Newer ones arrive in a separate log entry.
   const spec = isSame
     ? { ...change.spec, template: withCopies(change.spec.template, draft.spec.template.configs ?? []) }
     : withKeptCopies(draft, change.spec);
   const before = waitingUpdate(draft);
-  // The next number may be in the hash of the held update.
+  // Skip a version number, because the held update's hash may already contain the next one.
   if (before !== undefined && before.templateHash !== hashAlone(before.templateHash)) draft.specVersion += 1;
   const again = runsAgain === true ? restartedHash(draft.templateHash, draft.specVersion + 1) : undefined;
   const isTaken = isHashTaken(draft, spec.template, change.templateHash);
@@ -204,7 +217,7 @@ function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "dec
   return before === undefined ? answer : receipt(draft, true);
 }
 
-/** Nothing holds it any more. */
+/** Starts a held update whose dependencies are met. */
 export function applyHeldUpdate(draft: Draft, update: HeldUpdate | undefined): void {
   if (update === undefined) return;
   const { spec, templateHash, pins, isConfined } = update;
@@ -245,7 +258,10 @@ function replicasProblem(replicas: number): { readonly ok: false; readonly error
   });
 }
 
-/** What was begun without a lease runs for as long as it likes, also where nobody can reach it. */
+/**
+ * Refuses a change of guarantee while replicas may still run. A replica that started without a lease can run
+ * indefinitely, even on an unreachable node.
+ */
 function guaranteeProblem(
   { spec, promises }: Draft,
   declared: DeploymentSpec,
@@ -266,7 +282,10 @@ function guaranteeProblem(
   });
 }
 
-/** Where it runs everywhere the number that is declared says only whether it runs at all. */
+/**
+ * Keeps the current replica count of a deployment that runs on every node. Its declared count only turns it
+ * on or off.
+ */
 function keptSpread(before: DeploymentSpec, spec: DeploymentSpec): DeploymentSpec {
   const isKept =
     isEverywhere(before.place) && isEverywhere(spec.place) && before.replicas * spec.replicas > 0;
@@ -305,13 +324,13 @@ function undo(
   { to, keepsCopies }: Extract<UserChange, { readonly kind: "undo" }>,
 ): RequestAnswer {
   const why = "it is undone";
-  // The step back from a held update is the version that runs.
+  // Undoing a held update returns to the running version.
   const isCurrent =
     to === undefined ? waitingUpdate(draft) !== undefined : to === (draft.rollout?.version ?? 1);
   if (isCurrent) return receipt(draft, dropUpdate(draft, why));
   const former = formerVersion(draft, to);
   if (!former.ok) return former;
-  // The next number may be in the hash of the held update.
+  // Skip a version number, because the held update's hash may already contain the next one.
   if (dropUpdate(draft, why) && keepsCopies === true) draft.specVersion += 1;
   const { template, templateHash } = undoTarget(draft, former.value, keepsCopies === true);
   const answer = applySpec(draft, { ...draft.spec, template }, templateHash, {
@@ -323,7 +342,10 @@ function undo(
   return answer;
 }
 
-/** What runs there goes on: only slots without a promise are let go. */
+/**
+ * Abandons the data on `node`. Only slots without a promise are affected, so replicas that run there
+ * continue.
+ */
 function forgetData(draft: Draft, node: NodeId): RequestAnswer {
   const held = new Set([...draft.promises.values()].filter(isOccupying).map(({ replica }) => replica));
   const given = [...draft.homes].filter(([replica, home]) => home === node && !held.has(replica));

@@ -32,7 +32,7 @@ function founded(replicas: number): CohortState {
   });
 }
 
-/** Applies changes one after the other and keeps what history said. */
+/** Test harness that applies changes in order and records the history lines. */
 class Log {
   state: CohortState;
   lines: string[] = [];
@@ -86,21 +86,21 @@ function report(
 }
 
 describe("requests", () => {
-  test("the founding declaration is answered from the state", () => {
+  test("the response to the create request is stored in the initial state", () => {
     expect(new Log(founded(3)).answer("founding")).toMatchObject({
       ok: true,
       value: { desired: 3, changed: true, epoch: 1, index: foundingIndex },
     });
   });
 
-  test("H3: a request id is applied once, whatever it asks the second time", () => {
+  test("H3: a request ID is applied once, even if it is reused for another change", () => {
     const log = new Log(founded(3)).user("r", { kind: "scale", replicas: 5 });
     log.user("other", { kind: "scale", replicas: 2 }).user("r", { kind: "scale", replicas: 5 });
     expect(log.state.spec.replicas).toBe(2);
     expect(log.answer("r")).toMatchObject({ ok: true, value: { desired: 5, index: 2 } });
   });
 
-  test("what builds on a declaration that is no more is refused", () => {
+  test("a change based on an outdated spec is refused", () => {
     const basis = { templateHash: "web:1", replicas: 3 };
     const change = {
       kind: "declare",
@@ -116,7 +116,7 @@ describe("requests", () => {
     expect(log.answer("again")).toMatchObject({ ok: true, value: { changed: true } });
   });
 
-  test("what is so already is not changed and leaves no history", () => {
+  test("applying an unchanged spec changes nothing and adds no history", () => {
     const log = new Log(founded(3)).user("r", {
       kind: "declare",
       spec: specOf(3),
@@ -128,7 +128,7 @@ describe("requests", () => {
     expect(log.state.specVersion).toBe(1);
   });
 
-  test("whom it allows is changed without another template, and what builds on the former list is refused", () => {
+  test("changing `allow` keeps the template, and a change based on the old list is refused", () => {
     const same = { kind: "declare", spec: specOf(2), templateHash: "web:1", createOnly: false } as const;
     const allow = ["blog/*", "crm/web"];
     const log = new Log(founded(2)).steward(award([0, "a"], [1, "b"]));
@@ -143,7 +143,7 @@ describe("requests", () => {
     expect(log.causes.slice(-2)).toEqual(["2 replicas, allow blog/*, crm/web", "2 replicas, allow none"]);
   });
 
-  test("what it is a part of is changed without another template", () => {
+  test("changing `application` keeps the template", () => {
     const spec = { ...specOf(2), application: "shop" };
     const log = new Log(founded(2)).user("1", {
       kind: "declare",
@@ -156,7 +156,7 @@ describe("requests", () => {
     expect(log.causes).toEqual(["2 replicas, application shop"]);
   });
 
-  test("how it is updated is changed without another template", () => {
+  test("changing `update` keeps the template", () => {
     const spec = { ...specOf(2), update: { parallel: 2, watchMs: 30_000 } };
     const log = new Log(founded(2)).user("1", {
       kind: "declare",
@@ -168,7 +168,7 @@ describe("requests", () => {
     expect(log.causes).toEqual(["2 replicas, update parallel 2, watch 30 s"]);
   });
 
-  test("a restart makes every replica outdated, and declaring the same again undoes nothing of it", () => {
+  test("a restart makes every replica outdated, and applying the same spec again does not undo it", () => {
     const log = new Log(founded(2)).user("1", { kind: "restart" });
     expect([log.state.templateHash, log.state.specVersion]).toEqual(["web:1+2", 2]);
     expect(log.causes).toEqual(["restart of 2 replicas of web:1"]);
@@ -197,7 +197,7 @@ describe("requests", () => {
     expect(log.state.spec).toEqual(specOf(3));
   });
 
-  test("H7: deletion sticks: it raises the charter, refuses declarations and ends when nothing is left", () => {
+  test("H7: deletion is final: it raises the directory record's version, refuses new specs and completes when no replica is left", () => {
     const log = new Log(founded(2)).steward(award([0, "a"], [1, "b"]));
     log.user("del", { kind: "delete" });
     expect(log.state).toMatchObject({ status: "deleting", charterVersion: 2 });
@@ -214,7 +214,7 @@ describe("requests", () => {
     });
   });
 
-  test("answers are kept for the newest requests only", () => {
+  test("responses are kept only for the newest requests", () => {
     const log = new Log(founded(3));
     for (let i = 0; i < requestsMax + 10; i++) log.user(`r${i}`, { kind: "scale", replicas: 3 });
     expect(log.state.requests.size).toBe(requestsMax);
@@ -224,7 +224,7 @@ describe("requests", () => {
 });
 
 describe("promises", () => {
-  test("H1: an award for an occupied slot, a slot out of range or another template is void", () => {
+  test("H1: an award for an occupied slot, an out-of-range slot or another template is ignored", () => {
     const log = new Log(founded(2)).steward(award([0, "a"], [0, "b"], [2, "c"]), award([0, "c"], [1, "c"]));
     log.steward({ ...award([1, "d"]), kind: "award", templateHash: "web:0", awards: [], reason: "" });
     expect(log.stages()).toEqual(["g/1 0@a awarded", "g/2 1@c awarded"]);
@@ -241,7 +241,7 @@ describe("promises", () => {
     expect(log.stages()).toEqual(["g/1 0@a broken", "g/2 0@b awarded"]);
   });
 
-  test("H2: ids count up and are never used twice", () => {
+  test("H2: promise IDs increase and are never reused", () => {
     const log = new Log(founded(1)).steward(award([0, "a"]), {
       kind: "answer",
       promised: [],
@@ -251,7 +251,7 @@ describe("promises", () => {
     expect(log.lines).toEqual(["awarded", "refused", "awarded"]);
   });
 
-  test("a report makes an unanswered award a promise, and a refusal after that is too late", () => {
+  test("a report confirms an unacknowledged award, and a later refusal is ignored", () => {
     const log = new Log(founded(1)).steward(award([0, "a"]), report("a", "g/1", 1, "running"), {
       kind: "answer",
       promised: [],
@@ -261,7 +261,7 @@ describe("promises", () => {
     expect(log.lines).toEqual(["awarded", "promised", "running"]);
   });
 
-  test("only a newer report of the promise's own node counts", () => {
+  test("a report is applied only if it is newer and comes from the promise's node", () => {
     const log = new Log(founded(1)).steward(
       award([0, "a"]),
       report("a", "g/1", 2, "running"),
@@ -271,7 +271,7 @@ describe("promises", () => {
     expect(log.state.promises.get("g/1")).toMatchObject({ phase: "running", seq: 2 });
   });
 
-  test("a run that follows another says how that one ended", () => {
+  test("the history line of a restart says how the previous run ended", () => {
     const phase = "running" as const;
     const main = { name: "main", isInit: false, phase, ready: true, restarts: 1, lastEnd: "exited with 9" };
     const log = new Log(founded(1)).steward(award([0, "a"]), report("a", "g/1", 1, phase));
@@ -284,7 +284,7 @@ describe("promises", () => {
     expect(log.causes.at(-1)).toBe("restart 3: side killed: out of memory");
   });
 
-  test("an instance that stops unasked breaks its promise, one that was to stop is released", () => {
+  test("an unexpected stop breaks the promise, and a requested stop releases it", () => {
     const asked = new Log(founded(1)).steward(
       award([0, "a"]),
       { kind: "release", promises: ["g/1"], reason: "scaled" },
@@ -296,7 +296,7 @@ describe("promises", () => {
     expect(unasked.stages()).toEqual([]);
   });
 
-  test("of fewer replicas one goes first that was started again a moment ago", () => {
+  test("scaling down first removes a replica that restarted recently", () => {
     const closedAfter = (sinceMs: number): readonly number[] => {
       const log = new Log(founded(3)).steward(award([0, "a"], [1, "b"], [2, "c"]));
       const runs = { seq: 1, phase: "running" as const, ready: true, containers: [] };
@@ -335,8 +335,8 @@ describe("promises", () => {
   });
 });
 
-describe("stewards, voters, reasons", () => {
-  test("H4: a steward's entry of an older term changes nothing", () => {
+describe("leaders, voters and scheduling failures", () => {
+  test("H4: a leader entry with an older term changes nothing", () => {
     const log = new Log(founded(1)).steward(
       { kind: "steward", node: "b", term: 4 },
       { kind: "steward", node: "a", term: 3 },
@@ -345,13 +345,13 @@ describe("stewards, voters, reasons", () => {
     expect(log.lines).toEqual(["steward"]);
   });
 
-  test("changed voters raise the charter's version and are history", () => {
+  test("a voter change raises the directory record's version and adds history lines", () => {
     const log = new Log(founded(1)).steward({ kind: "voters-changed", voters: ["b", "c", "d"] });
     expect(log.state).toMatchObject({ voters: ["b", "c", "d"], charterVersion: 2 });
     expect(log.lines).toEqual(["voter-added", "voter-added", "voter-added", "voter-removed"]);
   });
 
-  test("the same reasons are said once", () => {
+  test("identical scheduling failures add one history line", () => {
     const full: StewardChange = {
       kind: "unplaceable",
       key: "memory:2",
@@ -447,8 +447,8 @@ const logs = fc.array(
   { maxLength: 60 },
 );
 
-describe("any log whatever", () => {
-  test("H1, H2: no slot is promised twice, no id is used twice, applying is deterministic, and the codec loses nothing", () => {
+describe("arbitrary logs", () => {
+  test("H1, H2: no slot is promised twice, no ID is reused, applying is deterministic, and the codec is lossless", () => {
     fc.assert(
       fc.property(logs, (log) => {
         let state = founded(3);
@@ -481,7 +481,7 @@ describe("any log whatever", () => {
     );
   });
 
-  test("the encoded state has nothing a plain codec loses", () => {
+  test("the encoded state survives a JSON round trip", () => {
     fc.assert(
       fc.property(logs, (log) => {
         const state = log.reduce(

@@ -1,4 +1,7 @@
-/** The one function that changes the replicated state: deterministic, total, never refusing an entry. */
+/**
+ * The cohort's Raft state machine. `applyCommand` is the only function that changes the replicated state. It
+ * is deterministic and accepts every entry.
+ */
 import { applyLocks } from "./locks/apply-locks.ts";
 import { helpsField } from "../../model/advice.ts";
 import { unreachable } from "../../model/assert.ts";
@@ -27,11 +30,13 @@ import { applySized } from "./load/apply-sized.ts";
 
 export interface Applied {
   readonly state: CohortState;
-  /** The lines this entry added. */
+  /** History lines added by this entry. */
   readonly history: readonly HistoryEvent[];
 }
 
-/** The state after `command` at `index`; an index that was applied already changes nothing. */
+/**
+ * Returns the state after applying `command` at `index`. An index that was already applied changes nothing.
+ */
 export function applyCommand(state: CohortState, command: CohortCommand, index: number): Applied {
   if (index <= state.index) return { state, history: [] };
   const draft = openDraft(state, index, command);
@@ -60,7 +65,7 @@ export function applyCommand(state: CohortState, command: CohortCommand, index: 
   return { state: closeDraft(draft), history: draft.history };
 }
 
-/** What the history says of a new steward. */
+/** Returns the history line for a new leader. */
 export function stewardEvent(
   node: NodeId,
   term: number,

@@ -12,7 +12,7 @@ import { withoutRotation } from "./lineages/rotated-copies.ts";
 import { hasUnknownEnd, type CohortState } from "./state.ts";
 import { declaredHash } from "./versions/running-version.ts";
 
-/** The changes that may put the next `specVersion` into a hash. */
+/** Kinds of change that may put the next `specVersion` into a template hash. */
 const hashingKinds: ReadonlySet<UserChange["kind"]> = new Set(["configs", "declare", "restart", "undo"]);
 
 /** Returns the change with its flags. A flag of a newer protocol version is added only when every node knows that version. */

@@ -1,18 +1,24 @@
-/** What a cohort has its guardians keep. */
+/** Builds the directory record (`Charter`) that a cohort stores on its directory nodes. */
 import { withoutOutput } from "../../model/jobs/job-state.ts";
 import type { Charter, CharterDeclaration, Fallback } from "../../model/charter.ts";
 import { pinsField } from "../../model/images/pin.ts";
 import type { CohortState } from "./state.ts";
 import { isReturn, lastThatRan } from "./versions/versions.ts";
 
-/** Characters of a declaration as JSON: a larger one only members of the cohort keep. */
+/**
+ * Maximum length of a declaration as JSON, in characters. A larger one is stored only by the cohort's
+ * members.
+ */
 const declarationMax = 128 * 1024;
 
 export function versionWithDeclaration({ charterVersion, specVersion }: CohortState): number {
   return charterVersion + specVersion;
 }
 
-/** The same, with what a cohort can be founded anew from. Its version counts what is declared as well. */
+/**
+ * Returns the directory record with the declaration, from which the cohort can be recovered after quorum
+ * loss. The record's version also counts spec changes.
+ */
 export function charterWithDeclaration(state: CohortState): Charter {
   const charter = charterOf(state);
   const { relations } = state;
@@ -26,7 +32,7 @@ export function charterWithDeclaration(state: CohortState): Charter {
   };
 }
 
-/** Undefined where it is too large. */
+/** Returns the declaration for the directory record, or undefined if it is too large. */
 export function declarationOf(state: CohortState): CharterDeclaration | undefined {
   const { job, ...rest } = state;
   const bare = declarationIn({ ...rest, pins: state.pins.get(state.templateHash) ?? [] });
@@ -38,8 +44,10 @@ export function declarationOf(state: CohortState): CharterDeclaration | undefine
 }
 
 /**
- * The charter changes when the declared version settles, so all voters have to know of fallbacks. They do where there are pins, which came
- * with the same version of the protocol.
+ * Returns the version to roll back to if the update in progress fails.
+ *
+ * A fallback changes the directory record when the update completes, so all voters must support fallbacks.
+ * Pins prove that they do, because both features came with the same protocol version.
  */
 export function fallbackOf({
   rollout,
@@ -59,7 +67,10 @@ export function fallbackOf({
   };
 }
 
-/** Of a cohort that has no state yet. Undefined where it is too large. */
+/**
+ * Builds a declaration from its fields, for a cohort that has no state yet. Returns undefined if it is too
+ * large.
+ */
 export function declarationIn({
   spec,
   templateHash,
@@ -71,7 +82,7 @@ export function declarationIn({
   return isSmall ? { spec, templateHash, ...pinsField(pins), specVersion, declaredMs } : undefined;
 }
 
-/** The record by which the fleet finds this cohort. */
+/** Returns the directory record through which the fleet finds this cohort. */
 export function charterOf(state: CohortState): Charter {
   return {
     deployment: state.deployment,

@@ -1,7 +1,8 @@
 /**
- * What stands in a cohort's log. Every change of the replicated state is one of these; each is
- * validated when it is applied, so a repeated, late or contradicting one changes nothing.
- * All are plain data without Maps, undefined values or class instances: any codec can carry them.
+ * The entries of a cohort's Raft log. Every change to the replicated state is one of these commands. Each is
+ * validated when it is applied, so a duplicate, late or conflicting command has no effect.
+ *
+ * Commands are plain data without Maps, undefined values or class instances, so any codec can encode them.
  */
 import type { RunChange } from "../../model/jobs/job.ts";
 import type { LocksChange } from "./locks/apply-locks.ts";
@@ -24,13 +25,16 @@ import type { DataMove } from "./places/moved-homes.ts";
 import type { StoreChange } from "./store/state.ts";
 import type { ConfigCopy } from "../../model/config.ts";
 
-/** On every command. */
+/** Fields that every command has. */
 export interface CommandStamp {
   /** Wall clock of the proposer, milliseconds since 1970. */
   readonly atMs: number;
-  /** Who wants it: the proposing steward, or "user" for what a user asked for. */
+  /** The proposing leader, or "user" for a user request. */
   readonly actor: NodeId | "user";
-  /** Counts the proposals of one steward in one term: how the proposer knows its own entry again. */
+  /**
+   * Sequence number among one leader's proposals in one term. The proposer uses it to recognize its own
+   * entry.
+   */
   readonly proposal: number;
 }
 
@@ -39,7 +43,7 @@ export type UserChange = AskedChange & Confinement;
 
 type AskedChange =
   | RunChange
-  /** Only in the cohort of a store. */
+  /** Valid only in the cohort of a store. */
   | { readonly kind: "store"; readonly change: StoreChange }
   | (DeclaredOrder & {
       readonly kind: "declare";
@@ -47,35 +51,43 @@ type AskedChange =
       readonly templateHash: string;
       /** Refuse with `already-exists` instead of updating. */
       readonly createOnly: boolean;
-      /** Refuse with `changed` when the deployment is declared otherwise by then. */
+      /**
+       * Refuse with `changed` if the deployment's spec differs from this version when the entry is applied.
+       */
       readonly basis?: SpecVersion;
-      /** The current digests of the tags. Another image for the same template is another version. */
+      /** Current digests of the image tags. The same template with a different digest is a new version. */
       readonly pins?: readonly Pin[];
       readonly keepsRunning?: true;
-      /** The steward's to add: what was declared before can come back. */
+      /** Added by the leader: keep the previous version for rollback. */
       readonly keepsVersion?: true;
-      /** The steward's to add: that a version was taken back is not told any more. */
+      /** Added by the leader: stop reporting the last rollback. */
       readonly endsFailure?: true;
     })
-  /** `keepsRunning` is the steward's to add: of fewer replicas those that do not run go first. */
+  /** The leader adds `keepsRunning`: when scaling down, remove replicas that are not running first. */
   | { readonly kind: "scale"; readonly replicas: number; readonly keepsRunning?: true }
-  /** New replicas of what is declared already, as an update would bring them. */
+  /** Replaces all replicas as in a rolling update, without changing the spec. */
   | { readonly kind: "restart"; readonly pins?: readonly Pin[] }
   /**
-   * The data on this node is given up: its slots may start elsewhere, with what is there.
+   * Abandons the data on this node. The affected slots may start on other nodes, with the data found there.
    */
   | { readonly kind: "forget-data"; readonly node: NodeId }
   | DataMove
-  /** Back to a former version, the last one that ran unless `to` names another. The leader adds `keepsCopies`: see `versions/undo.ts`. */
+  /**
+   * Rolls back to version `to`, by default the last one that ran. The leader adds `keepsCopies`: see
+   * `versions/undo.ts`.
+   */
   | { readonly kind: "undo"; readonly to?: number; readonly keepsCopies?: true }
-  /** The newest versions of configs: the deployment takes those that are news to it. Logged only for a spec that names some. */
+  /**
+   * The latest config versions. The deployment adopts those newer than its own. Logged only if the spec uses
+   * configs.
+   */
   | { readonly kind: "configs"; readonly copies: readonly ConfigCopy[] }
-  /** No further replica gets another version until `resume`. */
+  /** Pauses the rolling update until `resume`. */
   | { readonly kind: "pause" }
   | { readonly kind: "resume" }
   /**
-   * A node has something of another lineage that yields to this one: what was declared there, or what still runs.
-   * No user asks for this entry or the next.
+   * A node reports the spec or the running replicas of another lineage, which yields to this one. Neither
+   * this entry nor `hold` is requested by a user.
    */
   | {
       readonly kind: "met";
@@ -86,11 +98,14 @@ type AskedChange =
       /** Added by the leader: declarations also differ by `update`, `job`, `application` and `guarantee`. */
       readonly comparesSettings?: true;
     }
-  /** Others know another cohort of the deployment, or a later state of this one, that most of its voters do not: from this epoch on it holds. */
+  /**
+   * Makes this cohort authoritative from `epoch` on. Logged when other nodes know another cohort of the
+   * deployment, or a later state of this one, that a majority of its voters does not know.
+   */
   | { readonly kind: "hold"; readonly epoch: number }
   | { readonly kind: "delete" };
 
-/** The version of the protocol that all have to know before this may be logged. */
+/** Returns the protocol version that all nodes must support before this change may be logged. */
 export function protocolOfChange(change: UserChange): number {
   if (change.kind === "configs") return protocolOfCopies(change.copies);
   return change.kind === "declare" ? protocolOfSpec(change.spec) : oldestProtocol;
@@ -98,11 +113,11 @@ export function protocolOfChange(change: UserChange): number {
 
 export type StewardChange =
   | DueChange
-  /** The first entry of a new steward; it acts only once this is committed. */
+  /** The first entry of a new leader. The leader acts only after this entry is committed. */
   | { readonly kind: "steward"; readonly node: NodeId; readonly term: number }
   /**
-   * New promises; their ids are given when the entry is applied. Each is void when its slot is
-   * occupied, out of range, or the template is no longer the wanted one.
+   * New promises, which get their IDs when the entry is applied. An award is ignored if its slot is occupied
+   * or out of range, or if the template is outdated.
    */
   | {
       readonly kind: "award";
@@ -113,7 +128,7 @@ export type StewardChange =
       }[];
       readonly reason: string;
     }
-  /** What nodes said to awards. */
+  /** The nodes' responses to awards. */
   | {
       readonly kind: "answer";
       readonly promised: readonly PromiseId[];
@@ -122,7 +137,7 @@ export type StewardChange =
         readonly refusal: Refusal;
       }[];
     }
-  /** What holders said about their instances. */
+  /** Replica status reports from nodes. */
   | {
       readonly kind: "report";
       readonly batches: readonly {
@@ -130,35 +145,44 @@ export type StewardChange =
         readonly reports: readonly InstanceReport[];
       }[];
     }
-  /** These promises will not be kept: their slots are free at once. */
+  /** Marks these promises as broken, which frees their slots immediately. */
   | {
       readonly kind: "break";
       readonly promises: readonly PromiseId[];
       readonly reason: string;
-      /** When their dead node was last heard. */
+      /** Time of the last contact with the dead node. */
       readonly heardMs?: number;
     }
-  /** Their node is back with these broken promises, and nobody has taken their slots. */
+  /** Reinstates broken promises whose node is back and whose slots are still free. */
   | { readonly kind: "gone-on"; readonly node: NodeId; readonly reports: readonly InstanceReport[] }
-  /** These promises are no longer wanted: their slots stay occupied until nothing of them is left. */
+  /**
+   * Starts to release these promises. Their slots stay occupied until the replicas are removed from their
+   * nodes.
+   */
   | {
       readonly kind: "release";
       readonly promises: readonly PromiseId[];
       readonly reason: string;
     }
-  /** Their replicas are to go, and serve until others do in their place. */
+  /** Starts to replace these replicas. They keep serving until their replacements do. */
   | { readonly kind: "replace"; readonly replicas: readonly number[]; readonly reason: string }
-  /** The others serve: the old ones go. */
+  /** The replacements are serving, so the old replicas are released. */
   | { readonly kind: "replaced"; readonly replicas: readonly number[]; readonly reason: string }
-  /** They stay after all. */
+  /** Cancels the replacement of these replicas. */
   | { readonly kind: "kept"; readonly replicas: readonly number[]; readonly reason: string }
-  /** The wanted version does not come to run. Logged only where versions are kept, as the next one. */
+  /**
+   * The desired version has failed to run. Like `settled`, this is logged only if the deployment keeps a
+   * version history.
+   */
   | { readonly kind: "failed"; readonly templateHash: string; readonly cause: string }
-  /** It has run for a while in all replicas. */
+  /** The desired version has run in all replicas for a while. */
   | { readonly kind: "settled"; readonly templateHash: string }
-  /** Slots of a deployment that runs everywhere: one for each node that fits. */
+  /** The slots of a deployment that runs on every node: one for each eligible node. */
   | { readonly kind: "fitted"; readonly slots: readonly number[] }
-  /** A step by load, or news of being at `max`. Void unless `specVersion` and `from` still hold. Logged only for a spec with `scale`. */
+  /**
+   * An autoscaling step, or a change in whether the load exceeds `max`. Ignored unless `specVersion` and
+   * `from` are still current. Logged only for a spec with `scale`.
+   */
   | {
       readonly kind: "sized";
       readonly specVersion: number;
@@ -167,58 +191,67 @@ export type StewardChange =
       readonly loadPercent: number;
       readonly isOverloaded: boolean;
     }
-  /** Nothing of these is left on their nodes. */
+  /** These replicas have been removed from their nodes. */
   | {
       readonly kind: "released";
       readonly promises: readonly PromiseId[];
       readonly reason: string;
     }
-  /** Why slots stay empty; `key` names the set of reasons without their numbers. */
+  /** Reasons why slots cannot be scheduled. `key` identifies the set of reasons, ignoring their counts. */
   | {
       readonly kind: "unplaceable";
       readonly key: string;
       readonly reasons: readonly string[];
-      /** The same as data. */
+      /** The reasons in structured form. */
       readonly obstacles?: readonly Obstacle[];
-      /** The commands that the reasons name. Logged only beside `obstacles`. */
+      /** The commands that the reasons suggest. Logged only together with `obstacles`. */
       readonly helps?: readonly Advice[];
     }
   | { readonly kind: "placeable" }
   | LocksChange
-  /** Another voter is about to lead, and why. */
+  /** Records an upcoming leadership transfer and its reason. */
   | { readonly kind: "hand-over"; readonly to: NodeId; readonly reason: string }
-  /** Others have been seen there, as `after` wants it: that is not asked again. Void for what it wants no more. */
+  /**
+   * Dependencies that have met their `after` condition and are not checked again. Those that have been
+   * removed from `after` are ignored.
+   */
   | { readonly kind: "reached"; readonly seen: Prerequisites; readonly versions?: AwaitedVersions }
-  /** What has become of the `versions` that an update is held for; void when it is held for others by then. */
+  /**
+   * Progress of the dependency `versions` that a held update waits for. Ignored if the update waits for other
+   * versions when the entry is applied.
+   */
   | {
       readonly kind: "awaited";
       readonly versions: AwaitedVersions;
       readonly reached: readonly string[];
-      /** Why the rest is still waited for. */
+      /** Reasons why the remaining dependencies are still awaited. */
       readonly reasons: readonly string[];
-      /** Why the update is taken back. */
+      /** Reason why the update is cancelled. */
       readonly failure?: string;
     }
-  /** The consensus group has these voters now. */
+  /** The Raft group's new set of voters. */
   | { readonly kind: "voters-changed"; readonly voters: readonly NodeId[] };
 
-/** On what a user has asked for. */
+/** Fields that every user request has. */
 export interface RequestStamp {
   readonly requestId: string;
   /** The caller's name, for the history. */
   readonly by?: string;
-  /** The steward's to add: answer and history keep their advice as data, beside its words. */
+  /**
+   * Added by the leader: the response and the history keep their suggested commands as data as well as text.
+   */
   readonly keepsAdvice?: true;
   /** Added by the leader: a replica that ended without an exit code counts as failed. */
   readonly checksEnds?: true;
   /**
-   * Added by the leader: `specVersion` first rises to the number in the template's hash. That number is higher when the hash came
-   * from another lineage, and the next restart or secret would get the same hash again, and so replace nothing.
+   * Added by the leader: first raise `specVersion` to the number in the template hash. That number is higher
+   * if the hash came from another lineage. Without this flag, the next restart or secret rotation would
+   * produce the same hash and replace nothing.
    */
   readonly skipsUsedNumbers?: true;
 }
 
-/** What a steward proposes unasked. */
+/** A change that the leader proposes without a user request. */
 export type OwnChange =
   StewardChange | (Extract<UserChange, { kind: "forget-data" | "delete" }> & RequestStamp);
 

@@ -1,4 +1,7 @@
-/** The limits of a change that is no operator's (model/confinement.ts). They are applied with the entry, so no other change comes between. */
+/**
+ * Permission checks for changes by users who are not operators (model/confinement.ts). The checks run when
+ * the entry is applied, so no other change can come between check and use.
+ */
 import {
   declarationProblem,
   machineProblem,
@@ -22,7 +25,7 @@ export function confinedProblem(draft: Draft, change: UserChange): Problem | und
     specProblem(spec) ?? specProblem(waitingUpdate(draft)?.spec ?? spec) ?? lingeringProblem(draft);
   if (problem !== undefined) return problem;
   if (change.kind === "declare") return declarationProblem(change, change.spec, spec);
-  // It drops the held update, and goes back to no former version.
+  // This undo only drops the held update and restores no earlier version.
   if (change.kind === "undo" && change.to === undefined && waitingUpdate(draft) !== undefined)
     return undefined;
   const former = change.kind === "undo" ? formerVersion(draft, change.to) : undefined;
@@ -31,7 +34,10 @@ export function confinedProblem(draft: Draft, change: UserChange): Problem | und
   return versionProblem(draft, former.value) ?? privilegeProblem({ ...spec, template }, spec);
 }
 
-/** An editor can make a version fail, and must not get by its rollback what `undo` refuses. */
+/**
+ * Prevents an automatic rollback to a version that `undo` would refuse. Otherwise an editor could reach that
+ * version by making an update fail.
+ */
 export function confineFallback(draft: Draft): void {
   const { rollout, spec } = draft;
   const isBarred = (one: FormerVersion | undefined): boolean =>
@@ -44,7 +50,10 @@ export function confineFallback(draft: Draft): void {
   draft.rollout = { ...rollout, former };
 }
 
-/** Replicas of a former version share their volumes with those that follow. */
+/**
+ * Checks the earlier versions that still have replicas, because those replicas share volumes with their
+ * successors.
+ */
 function lingeringProblem(draft: Draft): Problem | undefined {
   const held = [...draft.promises.values()].filter(isOccupying);
   const hashes = new Set(held.map(({ templateHash }) => hashAlone(templateHash)));

@@ -1,4 +1,4 @@
-/** The next state while one command is applied to it. */
+/** A mutable copy of the cohort state, used while one command is applied. */
 import { numberInHash } from "../../model/spec-version.ts";
 import { helpsField, type Advice } from "../../model/advice.ts";
 import { byField, type HistoryEvent, type HistoryKind } from "../../model/event.ts";
@@ -18,7 +18,7 @@ import {
   type RequestAnswer,
 } from "./state.ts";
 
-/** Characters of a cause: what holders report is bounded in the log as well. */
+/** Maximum length of a cause, in characters. This also bounds text that nodes report. */
 const causeMax = 1_000;
 
 export interface Draft {
@@ -27,7 +27,7 @@ export interface Draft {
   readonly atMs: number;
   readonly actor: NodeId | "user";
   readonly by: string | undefined;
-  /** The entry has the flag of this name. */
+  /** Whether the entry has the `checksEnds` flag. */
   readonly checksEnds: boolean;
   epoch: number;
   status: CohortState["status"];
@@ -111,7 +111,13 @@ export function openDraft(
   };
 }
 
-/** Adds a line of history; `about` is the promise it tells of. */
+/**
+ * Adds a history line. `about` is the promise that the line concerns.
+ *
+ * History lines are replicated state: agents of different releases must compute the same bytes, so never
+ * reword an existing `cause`. Causes are reworded at display, by `formatCause` in src/format/event-cause.ts.
+ * Write new causes in plain English.
+ */
 export function note(
   draft: Draft,
   line: {
@@ -140,7 +146,7 @@ export function note(
   });
 }
 
-/** The finished state, with everything bounded cut to its bound. */
+/** Returns the finished state, with every bounded collection trimmed to its limit. */
 export function closeDraft(draft: Draft): CohortState {
   dropOldest(draft.requests, draft.requests.size - requestsMax);
   const broken = [...draft.promises.values()].filter((promise) => !isOccupying(promise));
@@ -188,7 +194,7 @@ export function closeDraft(draft: Draft): CohortState {
   };
 }
 
-/** How many of the wanted slots have no promise for which `counts` holds. */
+/** Returns the number of desired slots without a promise that satisfies `counts`. */
 export function slotsWithout(draft: Draft, counts: (promise: PromiseRecord) => boolean): number {
   const slots = new Set<number>();
   for (const promise of draft.promises.values())
@@ -197,7 +203,10 @@ export function slotsWithout(draft: Draft, counts: (promise: PromiseRecord) => b
   return wanted - slots.size;
 }
 
-/** `isAvailable` for applying an entry. An entry without `checksEnds` takes an unknown exit code for 0, as release 0.2.0 does. */
+/**
+ * Variant of `isAvailable` for applying an entry. An entry without `checksEnds` treats an unknown exit code
+ * as 0, as release 0.2.0 does.
+ */
 export function isAvailableIn({ checksEnds }: Draft, promise: PromiseRecord): boolean {
   return isAvailable(promise) || (!checksEnds && promise.stage === "promised" && hasUnknownEnd(promise));
 }
@@ -234,7 +243,7 @@ function neededTemplates(draft: Draft): CohortState["templates"] {
   return templates;
 }
 
-/** Of the versions that are wanted, run or kept. */
+/** Returns the pins of the desired version, of running versions and of versions kept for rollback. */
 function neededPins(draft: Draft, templates: CohortState["templates"]): CohortState["pins"] {
   const former = new Set(draft.rollout?.former.map(({ templateHash }) => templateHash));
   const needed = [...draft.pins].filter(([hash]) => templates.has(hash) || former.has(hash));

@@ -1,4 +1,7 @@
-/** What a cohort tells those who follow its deployment: where its replicas take connections. */
+/**
+ * The endpoint list that a cohort sends to subscribers of its deployment: the addresses at which its replicas
+ * accept connections.
+ */
 import { callersOf } from "../../model/programs.ts";
 import type { ContainerReport } from "../../model/promise.ts";
 import { replicasMax } from "../../model/spec.ts";
@@ -12,7 +15,10 @@ import { waitsInVain } from "./order.ts";
 import { portsClaimedField } from "./port-claims.ts";
 import { waitingUpdate } from "./versions/held-update.ts";
 
-/** Of what is being released or deleted, nothing is named: it leaves these lists before it is stopped. */
+/**
+ * Returns the endpoint list. Replicas that are being released or deleted are omitted, so that they leave the
+ * list before they stop.
+ */
 export function endpointsOf(state: CohortState): DeploymentEndpoints {
   const { deployment, group, epoch, index, declaredMs, spec, status } = state;
   const replicas: ReplicaEndpoint[] = [];
@@ -37,7 +43,10 @@ export function endpointsOf(state: CohortState): DeploymentEndpoints {
   };
 }
 
-/** Of what is declared now: an outdated replica that has ended says nothing of the next one. */
+/**
+ * Returns the progress of the current template only. An outdated replica that has exited says nothing about
+ * its successor.
+ */
 function progressOf({
   promises,
   spec,
@@ -70,7 +79,10 @@ function listedVersion(state: CohortState): ListedVersion {
   };
 }
 
-/** A version has got somewhere only when no other one serves: until then callers meet both, and it may fail its trial. */
+/**
+ * Returns the status of the current version. A version makes progress only once no other version serves:
+ * until then clients reach both, and the update may still fail.
+ */
 function standingOf(state: CohortState): ListedVersion["standing"] {
   const { spec, rollout, templateHash } = state;
   if (spec.replicas === 0) return "stopped";
@@ -102,7 +114,10 @@ function failureOf(state: CohortState, standing: ListedVersion["standing"]): Lis
   return { templateHash, cause: ended.lastEnd ?? how };
 }
 
-/** A container that ended without an exit code, as in a power cut, may have done only half of its work. */
+/**
+ * A container that ended without an exit code, as in a power cut, counts as failed because its work may be
+ * incomplete.
+ */
 function hasFailed({ phase, exitCode }: ContainerReport): boolean {
   return exitCode === undefined ? phase === "completed" : exitCode !== 0;
 }
@@ -129,6 +144,7 @@ function forPrograms(
 function endpointOf({ id, replica, node, network }: PromiseRecord, { spec }: CohortState): ReplicaEndpoint {
   const endpoint = network === undefined ? { replica, node } : { replica, node, network };
   if (spec.programs === undefined) return endpoint;
-  // The lineage that awarded the promise, and its number there.
+  // The instance name consists of the lineage that awarded the promise and the promise's number in that
+  // lineage.
   return { ...endpoint, instance: id.slice(id.lastIndexOf(".") + 1).replace("/", "-") };
 }

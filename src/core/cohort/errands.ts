@@ -1,7 +1,7 @@
 /**
- * What a steward must bring to other nodes until they answer: awards, releases and inquiries. What
- * there is to bring is read from the replicated state each time; only when it was last brought is
- * remembered here, so a new steward simply brings everything again.
+ * The calls that a leader retries until the node responds: awards, releases and inquiries (requests for all
+ * of a node's reports). The pending calls are derived from the replicated state on each pass. Only the send
+ * times are kept here, so a new leader simply resends everything.
  */
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import { pinsField } from "../../model/images/pin.ts";
@@ -24,7 +24,7 @@ interface Sent {
 interface Inquiry {
   readonly id: number;
   readonly dueAt: Instant;
-  /** What the node had promised when first asked: what of it is missing from the answer is gone. */
+  /** The node's promises when the inquiry was first sent. Any that are missing from the response are gone. */
   readonly expected: ReadonlySet<PromiseId>;
 }
 
@@ -36,7 +36,7 @@ export class Errands {
   #nextInquiry = 1;
   #deadline: Instant | undefined;
 
-  /** The node is to be asked for all it has; also tells it whom to report to. */
+  /** Schedules a request for all of the node's reports. The request also tells the node who the leader is. */
   inquire(node: NodeId): void {
     this.#toInquire.add(node);
     this.#inquiries.delete(node);
@@ -50,19 +50,28 @@ export class Errands {
     return this.#toInquire.size > 0 || this.#inquiries.size > 0;
   }
 
-  /** The node will stop it: from now on it is only looked after. */
+  /**
+   * Records that the node has accepted the release. From then on the release is resent only to check
+   * progress.
+   */
   releaseAccepted(promise: PromiseId, dueAt: Instant): void {
     const sent = this.#releases.get(promise);
     if (sent !== undefined) this.#releases.set(promise, { ...sent, dueAt });
   }
 
-  /** The node is making room for it: that takes as long as others take to stop. */
+  /**
+   * Restarts the award's timeout while the node preempts other replicas, which can take as long as they need
+   * to stop.
+   */
   roomIsMade(promise: PromiseId, now: Instant): void {
     const sent = this.#awards.get(promise);
     if (sent !== undefined) this.#awards.set(promise, { ...sent, firstAt: now });
   }
 
-  /** What a complete answer should have named; undefined when the inquiry is not the open one. */
+  /**
+   * Closes the inquiry and returns the promises that a complete response must list. Returns undefined if this
+   * is not the open inquiry.
+   */
   inquiryAnswered(node: NodeId, inquiry: number): ReadonlySet<PromiseId> | undefined {
     const open = this.#inquiries.get(node);
     if (open?.id !== inquiry) return undefined;
@@ -75,8 +84,9 @@ export class Errands {
   }
 
   /**
-   * Sends what is due. `isSettling`: what becomes of it is being decided, or on its way into the log. `makesRoom`: what is less important is to go for
-   * it.
+   * Sends the calls that are due.
+   * - `isSettling`: whether the promise's outcome is being decided or is not committed yet.
+   * - `makesRoom`: whether the award may preempt replicas of lower priority.
    */
   advance(
     step: StewardStep,
@@ -170,7 +180,7 @@ export class Errands {
     }
   }
 
-  /** Those to send now, marked as sent. */
+  /** Returns the promises to send now, and marks them as sent. */
   #due(
     step: StewardStep,
     book: Map<PromiseId, Sent>,
@@ -196,7 +206,10 @@ export class Errands {
 
 const mayBringCopies: ReadonlySet<string> = new Set(["configs", "declare", "awaited", "met", "answer"]);
 
-/** To be inquired after this entry: an inquiry brings the copies that are reloaded. An award that was on its way has older ones. */
+/**
+ * Returns the nodes to send an inquiry to after this entry, because an inquiry carries the config copies that
+ * are reloaded in place. An award that was in flight has older copies.
+ */
 export function holdersToReload({ spec, promises }: CohortState, command: CohortCommand): readonly NodeId[] {
   if (!mayBringCopies.has(command.kind) || reloadedCopies(spec.template).length === 0) return [];
   return [...promises.values()]
@@ -204,14 +217,17 @@ export function holdersToReload({ spec, promises }: CohortState, command: Cohort
     .map(({ node }) => node);
 }
 
-/** Its reports may be from a disk that the first release wrote, which knew no networks of replicas. */
+/**
+ * Returns whether the node's reports lack replica networks, as they do if the first release wrote its data
+ * directory.
+ */
 function lacksNetworks({ state }: StewardStep, node: NodeId): boolean {
   return [...state.promises.values()].some(
     (promise) => promise.node === node && promise.stage === "promised" && promise.network === undefined,
   );
 }
 
-/** The whole of what a node admits, from the record in the log. */
+/** Builds the full terms that a node admits from the promise's replicated record. */
 export function termsOf(state: CohortState, promise: PromiseRecord): PromiseTerms {
   const template = state.templates.get(promise.templateHash) ?? state.spec.template;
   const kept = keptImages(state, promise.templateHash);

@@ -1,4 +1,4 @@
-/** What a cohort knows of the fleet: its members as membership last told them, by their ids. */
+/** A cohort's view of the fleet: the members last reported by the membership protocol, by ID. */
 import { shortId, type NodeId } from "../../model/ids.ts";
 import type { Candidate, Members, NamedNode } from "./messages.ts";
 
@@ -20,17 +20,23 @@ function byId<T extends NamedNode>(nodes: readonly T[]): Map<NodeId, T> {
   return new Map(nodes.map((node) => [node.id, node] as const));
 }
 
-/** Neither alive, nor suspect, nor dead: membership has never heard of it, or has forgotten it. */
+/**
+ * Returns whether the node is neither alive, suspect nor dead: the membership protocol never knew it or has
+ * forgotten it.
+ */
 export function isUnknown(fleet: KnownFleet, node: NodeId): boolean {
   return !fleet.alive.has(node) && !fleet.suspect.has(node) && !fleet.dead.has(node);
 }
 
-/** Whether the node knows a version of the protocol. */
+/** Returns whether the node supports a protocol version. */
 export function knows({ protocol }: NamedNode, version: number): boolean {
   return protocol === undefined || protocol >= version;
 }
 
-/** Names of those that do not know a version and may still take part, dead ones too: they may come back. */
+/**
+ * Returns the names of members that do not support a protocol version. Dead nodes are included, because they
+ * may come back.
+ */
 export function namesBehind(fleet: KnownFleet, version: number): readonly string[] {
   return [...fleet.alive.values(), ...fleet.suspect.values(), ...fleet.dead.values()]
     .filter((node) => node.hasLeft !== true && !knows(node, version))
@@ -38,13 +44,13 @@ export function namesBehind(fleet: KnownFleet, version: number): readonly string
     .toSorted();
 }
 
-/** The node's name, or the start of its id when no name is known. */
+/** Returns the node's name, or the start of its ID if the name is unknown. */
 export function nodeName(fleet: KnownFleet, node: NodeId): string {
   const named = fleet.alive.get(node) ?? fleet.suspect.get(node) ?? fleet.dead.get(node);
   return named?.name ?? shortId(node);
 }
 
-/** Why the promises of a lost node break, as the log may have it. */
+/** Returns the fields of the `break` entry for the promises of a lost node. */
 export function lossOf(
   fleet: KnownFleet,
   node: NodeId,
@@ -55,8 +61,9 @@ export function lossOf(
 }
 
 /**
- * Whether what had no place may have one: some node came up, takes replicas again or has other labels, or has more free than before.
- * `isNear`: whom nodes run matters, too.
+ * Returns whether scheduling is worth a retry: "node" if a node came up, accepts replicas again or has new
+ * labels, and "free" if a node has more free capacity. With `isNear`, a change in the replicas that a node
+ * runs also counts.
  */
 export function hintsImproved(
   before: KnownFleet | undefined,

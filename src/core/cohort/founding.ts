@@ -1,4 +1,4 @@
-/** The first state of a cohort, which becomes its group's bootstrap snapshot. */
+/** Builds the initial state of a cohort, which becomes the bootstrap snapshot of its Raft group. */
 import type { Run } from "../../model/jobs/job.ts";
 import { assert } from "../../model/assert.ts";
 import { byField } from "../../model/event.ts";
@@ -29,26 +29,26 @@ export interface Founding {
   readonly templateHash: string;
   readonly pins?: readonly Pin[];
   readonly voters: readonly NodeId[];
-  /** Steward of the founding term: its state holds all there is, so that it may act before it has written anything. */
+  /** Leader of the first term. Its state is complete, so it may act before it has written an entry. */
   readonly lead?: NodeId;
   /**
-   * Nodes that offered to take the first replicas, in their order; the steward begins with these awards,
-   * and finds places for the rest.
+   * Nodes that offered to run the first replicas, in slot order. The leader starts with these awards and
+   * schedules the rest.
    */
   readonly places?: readonly NodeId[];
   /** Nodes that have data from an earlier deployment of this name, by slot. */
   readonly homes?: Homes;
-  /** It had begun before it was lost: it waits for nobody. */
+  /** The deployment had already started before it was lost, so it does not wait for its dependencies. */
   readonly hasBegun?: true;
-  /** Of a job that a backup has. */
+  /** A job's last run, when restoring from a backup. */
   readonly lastRun?: Run;
-  /** Of a store that a backup has. */
+  /** A store's contents, when restoring from a backup. */
   readonly store?: StoreState;
-  /** The versions of others that it begins after. Only where all know them. */
+  /** Versions of the dependencies that the deployment waits for. Set only if all nodes support this field. */
   readonly afterVersions?: AwaitedVersions;
-  /** The declaration that founds the cohort; repeating it is answered from the state. */
+  /** ID of the create request. A retry gets its response from the state. */
   readonly requestId: string;
-  /** The caller's name, for the history. Only where all know it. */
+  /** The caller's name, for the history. Set only if all nodes support this field. */
   readonly by?: string;
   /** Wall clock, milliseconds since 1970. */
   readonly atMs: number;
@@ -56,15 +56,15 @@ export interface Founding {
 
 /** Index of the bootstrap snapshot: the log's first entry follows it. */
 export const foundingIndex = 1;
-/** The term that the bootstrap snapshot is of. */
+/** Raft term of the bootstrap snapshot. */
 export const foundingTerm = 1;
 
-/** The state as if the declaration, and what is to follow from it at once, had been applied at `foundingIndex`. */
+/** Returns the state as if the create request and the first awards had been applied at `foundingIndex`. */
 export function foundingState(founding: Founding): CohortState {
   const state = declaredState(founding);
   const { places = [], templateHash, atMs, founder: actor } = founding;
   if (state.spec.job !== undefined) {
-    // The steward places the tries: there may be no run yet.
+    // A job gets no initial awards, because it may have no run yet. The leader schedules its tries.
     const draft = openDraft(state, foundingIndex, { atMs, actor });
     settleJob(draft);
     return closeDraft(draft);
@@ -76,7 +76,7 @@ export function foundingState(founding: Founding): CohortState {
   return applyCommand({ ...state, index: foundingIndex - 1 }, command, foundingIndex).state;
 }
 
-/** What each node was awarded when the cohort was founded. */
+/** Returns each node's initial awards. */
 export function firstAwards(state: CohortState): ReadonlyMap<NodeId, readonly PromiseTerms[]> {
   const awards = new Map<NodeId, PromiseTerms[]>();
   for (const promise of state.promises.values()) {

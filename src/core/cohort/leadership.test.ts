@@ -4,7 +4,7 @@ import { running } from "./testing/bench.ts";
 
 const longestMs = 5 * options.balanceMs;
 
-/** Free shares of CPU by node, and how large each is. */
+/** Builds a fleet from each node's free share of CPU and its relative size. */
 function withRoom(shares: Readonly<Record<string, number>>, sizes: Readonly<Record<string, number>> = {}) {
   const alive = Object.entries(shares).map(([id, share]) => {
     const cpuMillis = 1000 * (sizes[id] ?? 1);
@@ -14,7 +14,7 @@ function withRoom(shares: Readonly<Record<string, number>>, sizes: Readonly<Reco
   return { kind: "members", alive, suspect: [], dead: [] } as const;
 }
 
-test("a steward on a machine that is nearly full has a voter with room succeed it, and says why before", () => {
+test("a leader on a nearly full machine logs the reason, then transfers leadership to a voter with free capacity", () => {
   const bench = running().feed(withRoom({ a: 0.05, b: 0.2, c: 0.5 }));
   expect(bench.pass(options.balanceMs / 2).took("transfer-leadership")).toEqual([]);
   expect(bench.pass(longestMs).took("transfer-leadership")[0]).toEqual({
@@ -25,7 +25,7 @@ test("a steward on a machine that is nearly full has a voter with room succeed i
   expect(told).toMatchObject({ kind: "handing-over", node: "c", cause: "a is nearly full, and c has room" });
 });
 
-test("it goes on leading where that passes, and where nobody has so much more room", () => {
+test("the leader stays if the shortage is brief, or if no voter has enough free capacity", () => {
   const passing = running()
     .feed(withRoom({ a: 0.05, b: 0.5, c: 0.5 }))
     .pass(options.balanceMs / 2);
@@ -35,7 +35,7 @@ test("it goes on leading where that passes, and where nobody has so much more ro
   expect(crowded.pass(longestMs).took("transfer-leadership")).toEqual([]);
 });
 
-test("a weak machine leaves it to a much greater one, which never gives it back for that", () => {
+test("a small machine transfers leadership to a much larger one, but not the reverse", () => {
   const weak = running().feed(withRoom({ a: 1, b: 0.5, c: 1 }, { b: 4 }));
   expect(weak.pass(longestMs).took("transfer-leadership")[0]?.voter).toBe("b");
   const great = running().feed(withRoom({ a: 1, b: 1, c: 1 }, { a: 4 }));

@@ -1,6 +1,7 @@
 /**
- * Leading costs little, and a full machine has nothing to spare: a steward on one has a voter with room succeed it. Who takes over has three
- * times as much free as would make it give up in its turn, and waits as long before it does, so that nothing goes back and forth.
+ * Transfers leadership away from a nearly full or much smaller machine. Leading is cheap, but a full machine
+ * has nothing to spare. To prevent flapping, the successor must have three times the free share that triggers
+ * a transfer, and every transfer is delayed.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Resources } from "../../model/spec.ts";
@@ -9,10 +10,10 @@ import type { Candidate } from "./messages.ts";
 import { turnOf } from "./places/balance.ts";
 import type { StewardStep } from "./steward-step.ts";
 
-/** With less of its CPU or memory free a machine is nearly full. */
+/** A machine is nearly full if less than this share of its CPU or memory is free. */
 const crampedShare = 0.1;
 const roomyShare = 0.3;
-/** So many times smaller than another one a machine is weak. */
+/** A machine counts as weak if another one is this many times larger. */
 const weakFactor = 4;
 
 export interface Succession {
@@ -28,12 +29,14 @@ export class Leadership {
     return this.#deadline;
   }
 
-  /** How much is free where matters now. */
+  /** Whether a transfer is pending, so that changes in free capacity matter. */
   get isWatching(): boolean {
     return this.#since !== undefined;
   }
 
-  /** Who is to lead in place of this node, once that has been so for a while. */
+  /**
+   * Returns the voter that should take over as leader, once a better voter has been available for a while.
+   */
   look(step: StewardStep, self: NodeId, voters: readonly NodeId[]): Succession | undefined {
     const { state, now, options } = step;
     this.#deadline = undefined;
@@ -43,7 +46,7 @@ export class Leadership {
       return undefined;
     }
     this.#since ??= now;
-    // Those that this node leads go one by one, as with replicas that move.
+    // Stagger the transfers of this node's deployments, as replica moves are staggered.
     const dueAt = this.#since + options.balanceMs * (1 + turnOf(state.deployment));
     if (now < dueAt) {
       this.#deadline = dueAt;
@@ -68,7 +71,7 @@ function betterSteward(
     .toSorted((a, b) => (a.id < b.id ? -1 : 1));
   const isFull = isNearlyFull(own);
   const able = isFull ? roomy : roomy.filter((one) => isWeak(own.capacity, one.capacity));
-  // Many deployments that one machine leads do not all go to the same one.
+  // Spread the deployments that one machine leads over several successors.
   const next = able[Math.floor((turnOf(deployment) * able.length) / 4) % able.length];
   if (next === undefined) return undefined;
   const why = isFull ? "is nearly full" : "is much smaller";
@@ -79,14 +82,17 @@ export function isNearlyFull(node: Candidate): boolean {
   return freeShare(node) < crampedShare;
 }
 
-/** The smaller of the shares of CPU and memory. */
+/** Returns the smaller of the free shares of CPU and memory. */
 function freeShare({ free, capacity }: Candidate): number {
   const share = (of: keyof Resources): number =>
     capacity === undefined || capacity[of] === 0 ? 1 : free[of] / capacity[of];
   return Math.min(share("cpuMillis"), share("memoryBytes"));
 }
 
-/** Much smaller in one respect and greater in none: so never each of two. */
+/**
+ * Returns whether `own` is much smaller in one resource and larger in none, so two machines are never both
+ * weak relative to each other.
+ */
 function isWeak(own: Resources | undefined, other: Resources | undefined): boolean {
   if (own === undefined || other === undefined) return false;
   const [cpu, memory] = [other.cpuMillis / own.cpuMillis, other.memoryBytes / own.memoryBytes];

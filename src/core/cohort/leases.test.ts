@@ -7,7 +7,7 @@ import { Bench, running, specOf } from "./testing/bench.ts";
 
 const exclusive = { ...specOf(2), guarantee: "exclusive" } as const;
 
-/** Which of these the steward lets their node run on. */
+/** Requests leases for the node's promises and returns those that the leader grants. */
 function granted(bench: Bench, node: NodeId, promises: readonly PromiseId[]): readonly PromiseId[] {
   bench.effects = [];
   bench.feed({ kind: "lease-asked", ask: 1, node, promises });
@@ -15,7 +15,7 @@ function granted(bench: Bench, node: NodeId, promises: readonly PromiseId[]): re
 }
 
 describe("H27: the slot of an exclusive deployment", () => {
-  test("is given away when the lease of a lost node is over, and not before", () => {
+  test("is reassigned when the lease of a lost node expires, and not before", () => {
     const bench = running(exclusive);
     bench.pass(60_000);
     expect(granted(bench, "c", ["g/2", "g/1", "g/9"])).toEqual(["g/2"]);
@@ -28,13 +28,13 @@ describe("H27: the slot of an exclusive deployment", () => {
     expect(bench.took("call").length).toBeGreaterThan(0);
   });
 
-  test("is not renewed for a node that counts as dead, nor for what is on its way out", () => {
+  test("gets no lease renewal on a dead node, or while its promise is being broken", () => {
     const bench = running(exclusive);
     bench.pass(60_000);
     bench.holdsLog = true;
     bench.members({ dead: ["c"] });
     expect(granted(bench, "c", ["g/2"])).toEqual([]);
-    // Its break has been proposed: the node is back before that is committed.
+    // The break has been proposed, and the node returns before it is committed.
     bench.members({ alive: ["c"] });
     expect(granted(bench, "c", ["g/2"])).toEqual([]);
     bench.commit();
@@ -42,7 +42,7 @@ describe("H27: the slot of an exclusive deployment", () => {
     expect(granted(bench, "b", ["g/1"])).toEqual(["g/1"]);
   });
 
-  test("a new steward waits out what the one before it may have granted", () => {
+  test("is not reassigned by a new leader until the previous leader's leases have expired", () => {
     const bench = running(exclusive);
     bench
       .pass(60_000)
@@ -54,7 +54,7 @@ describe("H27: the slot of an exclusive deployment", () => {
     expect(bench.places()).toContain("g/2 1@c broken");
   });
 
-  test("the word of a node that it has nothing of it counts once the lease is over", () => {
+  test("is freed after its lease expires if the node does not report the promise", () => {
     const bench = running(exclusive);
     bench.lead();
     for (const { to, inquiry } of bench.took("inquire"))
@@ -66,7 +66,7 @@ describe("H27: the slot of an exclusive deployment", () => {
     expect(bench.places()).toEqual(["g/1 0@b broken", "g/2 1@c broken"]);
   });
 
-  test("is not free because a book that was set back does not know its promise, and free when that has stopped", () => {
+  test("stays occupied if a rolled-back promise table lacks the promise, and is freed when the replica stops", () => {
     const bench = running({ ...exclusive, replicas: 1 });
     expect(granted(bench, "b", ["g/1"])).toEqual(["g/1"]);
     bench.report("b", "g/1", absentSeq, "stopped");
@@ -75,7 +75,7 @@ describe("H27: the slot of an exclusive deployment", () => {
     expect(bench.places()).toEqual(["g/2 0@c awarded"]);
   });
 
-  test("is empty before another instance begins when its node gives its replicas away, or for an update", () => {
+  test("is emptied before the next replica starts, in a drain and in an update", () => {
     const bench = running({ ...exclusive, replicas: 1 });
     bench.pass(60_000).members({ leaving: ["b"] });
     expect(bench.places()).toEqual(["g/1 0@b releasing"]);
@@ -92,14 +92,14 @@ describe("H27: the slot of an exclusive deployment", () => {
   });
 });
 
-test("what is deleted gets no more leases", () => {
+test("a deleted deployment gets no more leases", () => {
   const bench = running(exclusive);
   expect(granted(bench, "c", ["g/2"])).toEqual(["g/2"]);
   bench.feed({ kind: "request", requestId: "gone", change: { kind: "delete" } });
   expect(granted(bench, "c", ["g/2"])).toEqual([]);
 });
 
-test("a cohort that follows another one grants nothing until the leases of that are over", () => {
+test("a successor cohort grants no lease until the previous cohort's leases have expired", () => {
   const bench = new Bench(["a", "b"], { ...exclusive, replicas: 1 }, ["a"], 2).lead();
   bench
     .offers({ a: 0, b: 1 })
@@ -110,7 +110,7 @@ test("a cohort that follows another one grants nothing until the leases of that 
   expect(granted(bench, "b", ["g/1"])).toEqual(["g/1"]);
 });
 
-test("what was begun without a lease does not become exclusive while it may run", () => {
+test("a deployment cannot become exclusive while replicas without a lease may still run", () => {
   const bench = running();
   const ask = (requestId: string, spec = exclusive): unknown => {
     bench.effects = [];

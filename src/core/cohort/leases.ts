@@ -1,7 +1,10 @@
 /**
- * By which right the instances of an exclusive deployment run. Their nodes ask for it again and again; the steward grants it after a
- * majority has said that it leads, and gives a slot away only when all leases are over that it, or a steward before it, may have granted
- * there. Both sides count by their own clocks, and the node from before its question left: no clock is compared with another one.
+ * The leases under which the replicas of an exclusive deployment run. Nodes renew them periodically. The
+ * leader grants a lease only after a quorum has confirmed its leadership. It reassigns a slot only after
+ * every lease that it or an earlier leader may have granted for that slot has expired.
+ *
+ * Each side measures time on its own clock, and the node starts counting before it sends its request, so
+ * clocks are never compared.
  */
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import { leaseWaitMs } from "../../model/lease.ts";
@@ -12,12 +15,18 @@ import { isOccupying, type CohortState } from "./state.ts";
 import { earlier, type StewardStep } from "./steward-step.ts";
 
 export class Leases {
-  /** When a lease was last granted, or may have been: those of earlier stewards by the time when this one knew that they had lost their majority. */
+  /**
+   * The latest time at which each lease may have been granted. For the leases of earlier leaders, this is
+   * when this leader knew that they had lost their quorum.
+   */
   readonly #grantedAt = new Map<PromiseId, Instant>();
-  /** Their nodes say that they have nothing of them. */
+  /** Promises that their nodes no longer report. */
   readonly #missing = new Set<PromiseId>();
   #hasBegun = false;
-  /** Nothing is granted before: instances of a cohort before this one may run on by their last lease. */
+  /**
+   * No lease is granted before this time, because replicas of a previous cohort may still run on their last
+   * lease.
+   */
   #opensAt: Instant | undefined;
   #deadline: Instant | undefined;
 
@@ -25,25 +34,26 @@ export class Leases {
     return this.#deadline;
   }
 
-  /** This steward may act: from here on nobody else grants. */
+  /** Called once this leader may act. From then on no other node grants leases. */
   begin({ state, now }: Pick<StewardStep, "state" | "now">, term: number): void {
     if (this.#hasBegun) return;
     this.#hasBegun = true;
     if (state.spec.guarantee === undefined) return;
     const isNew = [...state.promises.values()].every(({ phase }) => !hasRun(phase));
     if (state.epoch > 1 && isNew) this.#opensAt = now + leaseWaitMs;
-    // Before the first steward nobody could grant anything.
+    // No lease can have been granted before the first leader's term.
     for (const { id, stage } of state.promises.values())
       if (term > foundingTerm || stage !== "awarded") this.#grantedAt.set(id, now);
   }
 
-  /** Which of these its node may run on; of a node that counts as lost none. */
+  /** Grants leases and returns the promises that got one. A lost node gets none. */
   grant(
     { state, now, isLost }: StewardStep,
     { node, promises }: { readonly node: NodeId; readonly promises: readonly PromiseId[] },
     isGivenUp: (promise: PromiseId) => boolean,
   ): readonly PromiseId[] {
-    // What is being deleted has the time of its last lease: whoever declares it anew waits for no more.
+    // A deployment that is being deleted gets no renewals, so a new deployment with its name waits for at
+    // most one lease period.
     const isOpen = state.status === "active" && now >= (this.#opensAt ?? now);
     if (!this.#hasBegun || !isOpen || isLost(node)) return [];
     const granted = promises.filter((id) => {
@@ -60,12 +70,15 @@ export class Leases {
     return !this.#hasBegun || (grantedAt !== undefined && now < grantedAt + leaseWaitMs);
   }
 
-  /** Its node has forgotten it, and may yet have to find out what it runs. */
+  /**
+   * Records that the node has forgotten the promise. The node may not have discovered its running containers
+   * yet.
+   */
   missing(promise: PromiseId): void {
     this.#missing.add(promise);
   }
 
-  /** Those of `missing` whose lease is over; knows afterwards when to look again. */
+  /** Returns the missing promises whose lease has expired, and sets the deadline for the next check. */
   advance({ state, now, isLost, isLeased }: StewardStep): readonly PromiseId[] {
     this.#deadline = undefined;
     for (const id of this.#grantedAt.keys()) if (!state.promises.has(id)) this.#grantedAt.delete(id);

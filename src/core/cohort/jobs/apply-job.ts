@@ -1,4 +1,7 @@
-/** The entries about runs, and what follows for a job from any other entry. No calendar and no clock is asked here (J2). */
+/**
+ * Applies the log entries about runs, and updates a job after any other entry. This code reads neither the
+ * calendar nor a clock (J2).
+ */
 import type { RunChange } from "../../../model/jobs/job.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";
@@ -25,7 +28,7 @@ import {
 } from "./runs.ts";
 import { followTries } from "./tries.ts";
 
-/** After each entry. */
+/** Brings the job in line with the rest of the state. Called after every entry. */
 export function settleJob(draft: Draft, reports: readonly InstanceReport[] = []): void {
   if (draft.spec.job === undefined && draft.job === undefined) return;
   draft.job = jobOf(draft);
@@ -41,7 +44,7 @@ export function settleJob(draft: Draft, reports: readonly InstanceReport[] = [])
   else if (draft.rollout?.isUnderWay === true) draft.rollout = { ...draft.rollout, isUnderWay: false };
 }
 
-/** Why no run may be at work; undefined: one may. */
+/** Returns the reason why no run may be active, or undefined if one may. */
 function whyIdle(draft: Draft): string | undefined {
   if (draft.status !== "active") return "the job is deleted";
   if (draft.spec.job === undefined) return "it is no job any more";
@@ -49,7 +52,10 @@ function whyIdle(draft: Draft): string | undefined {
   return isWaiting(draft) ? "the job waits for other deployments" : undefined;
 }
 
-/** A declared run that a stop has ended is owed when the job is started again. Due times in between are not. */
+/**
+ * Ends all open runs. If that ends the run that applying the spec started, the job runs again when it is
+ * restarted. Scheduled times that pass in between are not made up.
+ */
 function rest(draft: Draft, why: string): void {
   const open = jobOf(draft).runs.filter(isOpen);
   for (const { number } of open) closeRun(draft, number, "ended", why);
@@ -69,7 +75,7 @@ function followDeclaration(draft: Draft): void {
   const job = jobOf(draft);
   const next = runThatIs(job, "waiting");
   if (job.work === undefined || next?.cause !== "declared") return;
-  // The new template may mend what fails: only a try that has begun is waited for.
+  // The new template may fix the failure, so wait only for a try that has already started.
   const isBusy = job.work.tasks.some(({ isBegun }) => isBegun === true);
   if (!isBusy || settings.overlap === "replace")
     closeRun(draft, job.work.number, "ended", `run ${next.number} took its place`);
@@ -129,7 +135,7 @@ function runOrSkip(draft: Draft, dueMs: number): void {
   queueRun(draft, "schedule", dueMs);
 }
 
-/** The number of the run that a person begins or ends. */
+/** Starts or ends a run at a user's request, and returns its number. */
 export function applyRunChange(draft: Draft, change: RunChange): Outcome<number, Problem> {
   const name = deploymentName(draft.spec);
   if (draft.spec.job === undefined) return refused(noJobProblem(name));

@@ -1,16 +1,19 @@
-/** The log entries of a job. They are logged only where the spec has a job, so all members know them. */
+/** The log entries of a job. They are logged only if the spec has a job, so all members support them. */
 
 export type DueChange =
-  /** Void unless `wasMs` is still the next due time of this schedule; without it, unless the schedule has none yet. */
+  /**
+   * Ignored unless `wasMs` is still this schedule's next due time. Without `wasMs`, ignored unless the
+   * schedule has no due time yet.
+   */
   | {
       readonly kind: "due";
       readonly schedule: string;
       readonly wasMs?: number;
-      /** The newest time that has come; absent where only the next one is set. */
+      /** The latest due time that has passed. Absent if the entry only sets the next one. */
       readonly runMs?: number;
       readonly nextMs?: number;
-      /** By the voters' clocks. */
+      /** The current time according to the voters' clocks. */
       readonly nowMs: number;
     }
-  /** `startWithin` is over. Void when the run has begun. */
+  /** `startWithin` has expired. Ignored if the run has started. */
   | { readonly kind: "too-late"; readonly run: number };

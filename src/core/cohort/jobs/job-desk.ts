@@ -1,4 +1,6 @@
-/** The steward of a job: it says when a run is due, and finds places for the tries of the run at work. */
+/**
+ * The leader's job controller. It proposes runs when they are due and schedules the tries of the active run.
+ */
 import type { Calendar, JobSpec } from "../../../model/jobs/job.ts";
 import type { JobState, Task, Work } from "../../../model/jobs/job-state.ts";
 import type { Instant } from "../../machine.ts";
@@ -11,15 +13,18 @@ import type { DueChange } from "./commands.ts";
 import { isOpen, isUnbegun, scheduleKey } from "./runs.ts";
 import { VotersClock } from "./voters-clock.ts";
 
-/** Clocks are set, so no wait for a due time is longer than this. */
+/** Longest wait before the time is read again, because wall clocks can be adjusted. */
 const lookMs = 60_000;
-/** Clocks that go back by more were wrong before, and the schedule goes on from the present. After less no due time comes twice. */
+/**
+ * If the clocks go back by more than this, they were wrong before and the schedule continues from the
+ * present. After a smaller step back, no due time repeats.
+ */
 const correctionMs = 7 * 24 * 3_600_000;
 
 export class JobDesk {
   readonly clock = new VotersClock();
   readonly #calendar: Calendar;
-  /** When the pause before a try is over. A new steward begins it anew. */
+  /** End of each try's backoff. A new leader restarts the backoff. */
   #pauses = new Map<string, Instant>();
   #deadline: Instant | undefined;
 
@@ -57,7 +62,7 @@ export class JobDesk {
     for (const until of this.#pauses.values())
       if (until > now) this.#deadline = earlier(this.#deadline, until);
     const held = [...state.promises.values()].filter(isOccupying);
-    // The run before may still be at work in any slot.
+    // The previous run may still be running in any slot.
     if (held.some(({ stage, phase }) => stage === "releasing" && phase !== "completed")) return [];
     return idle
       .filter((task) => (this.#pauses.get(keyOf(task)) ?? now) <= now)
@@ -107,12 +112,14 @@ export class JobDesk {
   }
 }
 
-/** A schedule that is never due has nothing to doubt. */
+/**
+ * Returns whether the previous cohort may have run the next due time. False for a schedule that is never due.
+ */
 function isInDoubt(job: JobState): boolean {
   return job.isInDoubt === true && job.plan?.nextMs !== undefined;
 }
 
-/** When it is too late for the scheduled runs that have not begun. */
+/** Returns the start deadline of each scheduled run that has not started. */
 function lastChances(
   job: JobState,
   { startWithinMs }: JobSpec,
@@ -123,7 +130,9 @@ function lastChances(
     .map(({ number, dueMs }) => ({ run: number, atMs: dueMs + startWithinMs + 1 }));
 }
 
-/** The try of an exclusive job counts as lost only when its lease is over. */
+/**
+ * Breaks the promises of lost nodes. The try of an exclusive job counts as lost only after its lease expires.
+ */
 function breakLost(step: StewardStep, leases: Leases): void {
   const forgotten = leases.advance(step);
   if (step.isInFlight("break")) return;

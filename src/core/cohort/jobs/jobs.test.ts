@@ -1,4 +1,4 @@
-/** The runs of a job, entry by entry. */
+/** Test harness that applies a job's log entries one at a time. */
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
 import { jobDefaults, type JobSpec } from "../../../model/jobs/job.ts";
@@ -45,7 +45,7 @@ class Log {
     this.write({ kind: "award", templateHash, awards: [{ replica, node: "b" }], reason: "" });
   }
 
-  /** Without an exit code it runs. */
+  /** Reports that the try has exited or, without an exit code, that it is running. */
   report(exitCode?: number, lastEnd = `exited with ${exitCode}`): void {
     const { id: promise, seq } = defined(this.serving[0], "a try");
     const end = exitCode === undefined ? {} : { exitCode, lastEnd };
@@ -87,7 +87,7 @@ function scheduled(settings: Partial<JobSpec> = {}): Log {
 
 const anew = { group: "g2", epoch: 2, founder: "a", voters: ["a"], lead: "a", atMs: 150, cause: "" };
 
-test("a job runs once for each template, and only the wanted one's run says how far it is", () => {
+test("a job runs once per template, and only the current template's run determines its progress", () => {
   const log = new Log({});
   log.attempt(0);
   log.declare("h1");
@@ -96,7 +96,7 @@ test("a job runs once for each template, and only the wanted one's run says how 
   expect([log.results, endpointsOf(log.state).progress]).toEqual([["ok", "working"], undefined]);
 });
 
-test("a new template waits for a try that has begun, and for no further one", () => {
+test("a new template waits for a started try, but not for its retries", () => {
   const log = new Log({});
   log.attempt();
   log.declare("h2");
@@ -105,7 +105,7 @@ test("a new template waits for a try that has begun, and for no further one", ()
   expect(log.results).toEqual(["ended", "working"]);
 });
 
-test("tries pause longer each time, and a lost machine counts as one", () => {
+test("the backoff between tries grows, and a lost machine counts as a try", () => {
   const log = new Log({ tries: 4 });
   const pauses = [7, 7].map((code) => (log.attempt(code), log.state.job?.work?.tasks[0]?.pauseMs));
   expect(pauses).toEqual([10_000, 60_000]);
@@ -116,14 +116,14 @@ test("tries pause longer each time, and a lost machine counts as one", () => {
   expect(endpointsOf(log.state).progress).toBe("failed");
 });
 
-test("a try that its node has ended has failed, also with exit code 0", () => {
+test("a try that its node stopped counts as failed, even with exit code 0", () => {
   const log = new Log({ tries: 1 });
   log.award();
   log.report(0, "reached its time limit of 1 s");
   expect(log.results).toEqual(["failed"]);
 });
 
-test("each completion is awarded once, and learns its index", () => {
+test("each completion is awarded once and receives its index", () => {
   const log = new Log({ completions: 5, parallel: 2 });
   const told: unknown[] = [];
   while (log.state.job?.work !== undefined) {
@@ -140,7 +140,7 @@ test.each([
   ["skip", ["working", "skipped"]],
   ["wait", ["working", "waiting", "skipped"]],
   ["replace", ["ended", "missed", "working"]],
-] as const)("overlap %s; an entry that is proposed twice is void", (overlap, results) => {
+] as const)("overlap %s: a duplicate entry is ignored", (overlap, results) => {
   const log = scheduled({ overlap });
   log.due(100);
   log.attempt();
@@ -148,7 +148,7 @@ test.each([
   expect(log.results).toEqual([...results]);
 });
 
-test("only the newest missed time is made up, and only within startWithin", () => {
+test("only the latest missed time is made up, and only within startWithin", () => {
   const [late, tooLate] = [scheduled(), scheduled({ startWithinMs: 10 })];
   for (const log of [late, tooLate]) log.due(100, 900);
   expect(late.state.job?.runs).toMatchObject([
@@ -158,7 +158,7 @@ test("only the newest missed time is made up, and only within startWithin", () =
   expect(tooLate.state.job?.runs).toMatchObject([{ result: "missed", dueMs: 100, untilMs: 900 }]);
 });
 
-test("ten runs are kept, and the last good one", () => {
+test("the last ten runs and the last successful run are kept", () => {
   const log = scheduled({ tries: 1 });
   for (let run = 1; run <= 20; run++) {
     log.due(100 * run);
@@ -169,7 +169,7 @@ test("ten runs are kept, and the last good one", () => {
   ]);
 });
 
-test("a person begins and ends runs, and a stop suspends the schedule", () => {
+test("a user can start and end runs, and stopping the job suspends the schedule", () => {
   const log = scheduled();
   for (const kind of ["begin-run", "begin-run", "end-run", "begin-run"] as const) log.write({ kind });
   log.write({ kind: "scale", replicas: 0 });
@@ -177,7 +177,7 @@ test("a person begins and ends runs, and a stop suspends the schedule", () => {
   expect([log.results, log.state.job?.plan]).toEqual([["ended", "ended"], undefined]);
 });
 
-test("founded anew from its charter, a finished job stays so, and a doubtful time of one try has no run", () => {
+test("after recovery from the directory record, a finished job stays finished, and a single-try job skips a time that may have run", () => {
   const [once, timed] = [new Log({}), scheduled({ tries: 1 })];
   once.attempt(0);
   for (const log of [once, timed]) {
@@ -187,7 +187,7 @@ test("founded anew from its charter, a finished job stays so, and a doubtful tim
   expect([once.results, timed.results]).toEqual([["ok"], ["missed"]]);
 });
 
-test("the runs of both sides of a cut are listed once after they meet", () => {
+test("the runs of both sides of a partition are listed once after the merge", () => {
   const [one, other] = [scheduled(), scheduled()];
   one.state = foundedAnew(one.state, anew);
   for (const log of [one, other]) log.due(100);
@@ -200,7 +200,7 @@ test("the runs of both sides of a cut are listed once after they meet", () => {
 });
 
 test.each([0, 86_400_000])(
-  "J3: the clock of who founds anew (%d) does not say which times are in doubt",
+  "J3: the recovering node's clock (%d) does not decide which times may have run",
   (atMs) => {
     const log = scheduled({ tries: 1 });
     log.state = foundedAnew(log.state, { ...anew, atMs });
@@ -209,7 +209,7 @@ test.each([0, 86_400_000])(
   },
 );
 
-test("J3: a yielding side whose clock was ahead does not put off the schedule", () => {
+test("J3: a yielding side whose clock was ahead does not delay the schedule", () => {
   const [one, other] = [scheduled(), scheduled()];
   other.state = foundedAnew(other.state, anew);
   other.due(100, 86_400_000);
@@ -230,7 +230,7 @@ test("a due time that ran on three sides is listed three times", () => {
   expect(one.results).toEqual(["ok", "ok", "ok"]);
 });
 
-test("a try that the yielding side has awarded is listed, also where neither side has heard of a start", () => {
+test("a try that the yielding side awarded is listed, even if neither side saw it start", () => {
   const [one, other] = [scheduled(), scheduled()];
   other.state = foundedAnew(other.state, anew);
   for (const log of [one, other]) log.due(100);
@@ -242,17 +242,20 @@ test("a try that the yielding side has awarded is listed, also where neither sid
 test.each([
   [false, ["working"]],
   [true, ["lost", "working"]],
-])("a run from before the cut is listed twice where the other side tried again: %p", (hasTried, results) => {
-  const [one, other] = [scheduled(), scheduled()];
-  for (const log of [one, other]) {
-    log.due(100);
-    log.attempt();
-  }
-  other.state = foundedAnew(other.state, anew);
-  for (const log of hasTried ? [one, other] : [one]) {
-    log.report(1);
-    log.attempt();
-  }
-  one.meet(other);
-  expect(one.results).toEqual(results);
-});
+])(
+  "a run from before the partition is listed twice only if the other side retried: %p",
+  (hasTried, results) => {
+    const [one, other] = [scheduled(), scheduled()];
+    for (const log of [one, other]) {
+      log.due(100);
+      log.attempt();
+    }
+    other.state = foundedAnew(other.state, anew);
+    for (const log of hasTried ? [one, other] : [one]) {
+      log.report(1);
+      log.attempt();
+    }
+    one.meet(other);
+    expect(one.results).toEqual(results);
+  },
+);

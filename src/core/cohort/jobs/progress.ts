@@ -1,9 +1,9 @@
-/** How far a job is, for those who wait for it. */
+/** A job's progress, for the deployments and clients that wait for it. */
 import type { JobState, KeptRun } from "../../../model/jobs/job-state.ts";
 import type { Progress } from "../../../model/order.ts";
 import { isLine, runThatIs } from "./runs.ts";
 
-/** The newest run of this template: one of an earlier template says nothing of it. */
+/** Returns the latest run of this template. Runs of earlier templates are irrelevant. */
 export function runOfTemplate({ runs }: JobState, templateHash: string): KeptRun | undefined {
   return runs.findLast((run) => run.templateHash === templateHash && !isLine(run));
 }
@@ -15,7 +15,10 @@ export function progressOfJob(job: JobState, templateHash: string): { readonly p
   return { progress: run.result === "ok" ? "ended" : "failed" };
 }
 
-/** Only the reason of a failed run reads well alone: that of an ended one is `by a user`. */
+/**
+ * Describes how a run ended. Only a failed run's reason is clear without a prefix: the reason of an ended run
+ * can be just `by a user`.
+ */
 export function causeOfRun({ number, result, reason }: KeptRun): string {
   if (result === "failed" && reason !== undefined) return reason;
   return `run ${number} ${result}${reason === undefined ? "" : `: ${reason}`}`;

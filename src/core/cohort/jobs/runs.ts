@@ -1,11 +1,11 @@
-/** The list of a job's runs: how one comes, begins and ends, and which are kept. */
+/** A job's list of runs: how runs are queued, started and ended, and which ones are kept. */
 import { defined } from "../../../model/assert.ts";
 import { byField } from "../../../model/event.ts";
 import { runsKept, type JobSpec, type Run, type RunCause, type RunResult } from "../../../model/jobs/job.ts";
 import { noRuns, type JobState, type KeptRun } from "../../../model/jobs/job-state.ts";
 import { note, type Draft } from "../draft.ts";
 
-/** Characters of a reason: the charter carries all kept runs. */
+/** Maximum length of a reason, in characters. The directory record carries all kept runs. */
 const reasonMax = 300;
 
 export function jobOf(draft: Draft): JobState {
@@ -16,7 +16,7 @@ export function settingsOf(draft: Draft): JobSpec {
   return defined(draft.spec.job, "the settings of a job");
 }
 
-/** Names the due times of these settings; undefined without a schedule. */
+/** Returns a key that identifies the due times of these settings, or undefined without a schedule. */
 export function scheduleKey({ schedule, timeZone }: JobSpec): string | undefined {
   return schedule === undefined ? undefined : `${schedule} ${timeZone}`;
 }
@@ -25,7 +25,7 @@ export function isOpen({ result }: Run): boolean {
   return result === "waiting" || result === "working";
 }
 
-/** It stands for due times without a run. */
+/** Returns whether the entry is a placeholder for due times that had no run. */
 export function isLine({ result }: Run): boolean {
   return result === "skipped" || result === "missed";
 }
@@ -34,7 +34,9 @@ export function runThatIs({ runs }: JobState, result: "waiting" | "working"): Ke
   return runs.find((run) => run.result === result);
 }
 
-/** A change that the guardians are to know of. */
+/**
+ * Updates the job and raises the directory record's version, so that the directory nodes receive the change.
+ */
 export function revise(draft: Draft, job: JobState): void {
   draft.job = { ...job, revision: job.revision + 1 };
   draft.charterVersion += 1;
@@ -55,7 +57,7 @@ function addRun(draft: Draft, run: Pick<Run, "cause" | "dueMs" | "result"> & Par
   return number;
 }
 
-/** Each side of a cut keeps its own newest runs. */
+/** Trims the list of runs. Each side of a partition keeps its own latest runs. */
 export function bounded(runs: readonly KeptRun[]): readonly KeptRun[] {
   const own = runs.filter((run) => run.isOfOtherSide !== true);
   const kept = new Set([
@@ -69,7 +71,10 @@ export function bounded(runs: readonly KeptRun[]): readonly KeptRun[] {
   return runs.filter((run) => kept.has(run));
 }
 
-/** Due times in a row that had no run for one reason share a line, so that they push no runs out of the list. */
+/**
+ * Records due times that had no run. Consecutive times with the same reason share one entry, so that they do
+ * not push real runs out of the list.
+ */
 export function addLine(
   draft: Draft,
   line: {
@@ -90,7 +95,9 @@ export function addLine(
   }
 }
 
-/** It waits until `promote` finds no other one at work, and takes the place of one that waited. */
+/**
+ * Queues a run, replacing any run that was already queued. `promote` starts it once no other run is active.
+ */
 export function queueRun(draft: Draft, cause: RunCause, dueMs: number): number {
   const waiting = runThatIs(jobOf(draft), "waiting");
   if (waiting !== undefined)
@@ -117,7 +124,7 @@ export function promote(draft: Draft): void {
   note(draft, { kind: "run", cause: `run ${number} begins` });
 }
 
-/** Its tries that are under way belong to no run from here on, and are released. */
+/** Ends a run. Its active tries then belong to no run and are released. */
 export function closeRun(draft: Draft, number: number, result: RunResult, why?: string): void {
   const reason = why === undefined ? {} : { reason: why.slice(0, reasonMax).toWellFormed() };
   amendRun(draft, number, ({ reason: _reason, ...run }) => ({
@@ -135,7 +142,7 @@ export function closeRun(draft: Draft, number: number, result: RunResult, why?: 
   note(draft, { kind: "run", cause: `run ${number} ${result}${why === undefined ? "" : `: ${why}`}` });
 }
 
-/** Nothing of it has been given to a node. */
+/** Returns whether no try of the run has been awarded to a node. */
 export function isUnbegun({ work }: JobState, { number, tries }: Run): boolean {
   return tries === 0 && (work?.number !== number || work.tasks.every(({ promise }) => promise === undefined));
 }

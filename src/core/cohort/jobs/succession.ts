@@ -1,4 +1,7 @@
-/** A job beyond one cohort: founded anew, restored from a backup, or meeting the other side of a cut. */
+/**
+ * Carries a job across cohorts: after quorum loss, after a restore from backup, and when the two sides of a
+ * partition merge.
+ */
 import type { Branch } from "../../../model/ancestry.ts";
 import type { Run } from "../../../model/jobs/job.ts";
 import { noRuns, type JobState, type KeptRun, type Task } from "../../../model/jobs/job-state.ts";
@@ -7,7 +10,9 @@ import type { Draft } from "../draft.ts";
 import type { CohortState } from "../state.ts";
 import { bounded, isLine, isOpen, revise } from "./runs.ts";
 
-/** A side whose newest due time lies further ahead of this side's clock had a wrong one. */
+/**
+ * If the other side's latest due time is further ahead of this side's clock than this, its clock was wrong.
+ */
 const aheadMaxMs = 60_000;
 
 function lost(run: KeptRun, reason: string, atMs: number): KeptRun {
@@ -16,7 +21,10 @@ function lost(run: KeptRun, reason: string, atMs: number): KeptRun {
     : run;
 }
 
-/** What is left of a cohort may lack its last entries. A job that must not run twice begins nothing that those may have begun. */
+/**
+ * Returns the job's state after recovery from quorum loss. The surviving state may lack the last entries, so
+ * a job that must not run twice starts nothing that those entries may have started.
+ */
 export function jobFoundedAnew({ job, spec, promises }: CohortState, atMs: number): JobState | undefined {
   if (job === undefined) return undefined;
   const sharedBelow = job.runs.find(isOpen)?.number ?? job.nextNumber;
@@ -31,7 +39,10 @@ export function jobFoundedAnew({ job, spec, promises }: CohortState, atMs: numbe
   return { ...rest, ...(isFollowed ? { work } : {}), runs, sharedBelow, isInDoubt: true };
 }
 
-/** `last`: the newest run that a backup has. Due times since the backup may have run, so the schedule goes on from the present. */
+/**
+ * Returns the job's state after a restore. `last` is the latest run in the backup. Due times since the backup
+ * may have run, so the schedule continues from the present.
+ */
 export function jobRestored(last: Run, templateHash: string, atMs: number): JobState {
   const isServed = last.templateHash !== undefined && hashAlone(last.templateHash) === templateHash;
   const run = lost(isServed ? { ...last, templateHash } : last, "the fleet was restored from a backup", atMs);
@@ -43,7 +54,7 @@ export function jobRestored(last: Run, templateHash: string, atMs: number): JobS
   };
 }
 
-/** The runs of a lineage that yields come into the list. What it has done is not made up here. */
+/** Merges the runs of a yielding lineage into the list. Work that it has done is not repeated here. */
 export function meetJob(draft: Draft, from: Branch, other: JobState | undefined): void {
   const { job } = draft;
   if (job === undefined || other === undefined) return;
@@ -52,13 +63,13 @@ export function meetJob(draft: Draft, from: Branch, other: JobState | undefined)
   const [own, its] = [job.sharedBelow ?? 0, other.sharedBelow ?? 0];
   const sharedBelow = isOlder ? own : isYounger ? its : Math.min(own, its);
   const isSame = (a: Run, b: Run): boolean => a.number === b.number && a.dueMs === b.dueMs;
-  // A third side may have the same number for the same time.
+  // A third side of the partition may have used the same number for the same time.
   const isSameOfOther = (one: Run, run: Run): boolean =>
     isSame(one, run) &&
     (one.begunMs === run.begunMs ||
       (one.begunMs === undefined && !isLine(one)) ||
       (run.begunMs === undefined && isOpen(run)));
-  // An award may have begun, whether or not its steward has heard so.
+  // An awarded try may have started, even if its leader never received a report.
   const isForeign = ({ promise }: Task): boolean =>
     promise !== undefined &&
     !draft.promises.has(promise) &&

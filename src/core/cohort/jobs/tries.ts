@@ -1,6 +1,6 @@
 /**
- * One promise is one try of one completion. The entries about promises know nothing of runs: after each of them the run at work is
- * brought in line with what became of its promises.
+ * Tracks the tries of a run. Each promise is one try of one completion. Log entries about promises do not
+ * mention runs, so after each entry the active run is updated from the state of its promises.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { pauseAfterMs, runVariables } from "../../../model/jobs/job.ts";
@@ -16,14 +16,14 @@ import type { Draft } from "../draft.ts";
 import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import { amendRun, closeRun, jobOf, runThatIs } from "./runs.ts";
 
-/** Of one run; the newest stay. */
+/** Maximum number of nodes recorded for a run. The most recent ones are kept. */
 const nodesMax = 32;
 
 type TryEnd =
   | { readonly result: "ok" | "refused" }
   | { readonly result: "failed" | "lost"; readonly reason: string; readonly isFinal?: true };
 
-/** `reports`: those of the entry that was just applied. */
+/** Updates the active run from its promises. `reports` are the reports in the entry that was just applied. */
 export function followTries(draft: Draft, reports: readonly InstanceReport[]): void {
   for (const task of jobOf(draft).work?.tasks ?? []) {
     const { work } = jobOf(draft);
@@ -60,7 +60,10 @@ function follow(draft: Draft, work: Work, before: Task, reports: readonly Instan
   putTask(draft, slot, { slot, completion, failed: failed + 1, ...pause });
 }
 
-/** A new award; or a replica of the service that this job was until now, which need not do its work again. */
+/**
+ * Returns the promise for this task: a new award or, if a service has just become a job, one of its replicas,
+ * whose work need not be repeated.
+ */
 function awardedTo({ promises, base }: Draft, work: Work, { slot }: Task): PromiseRecord | undefined {
   return promises
     .values()
@@ -73,7 +76,10 @@ function awardedTo({ promises, base }: Draft, work: Work, { slot }: Task): Promi
     );
 }
 
-/** Undefined while the try goes on. An award without an answer may have begun, so it counts like any other. */
+/**
+ * Returns how the try ended, or undefined while it is active. An unacknowledged award may have started, so it
+ * counts as a try too.
+ */
 function endOf({ promises, history }: Draft, id: string): TryEnd | undefined {
   const promise = promises.get(id);
   if (promise === undefined || !isServing(promise)) {
@@ -93,7 +99,10 @@ function endOf({ promises, history }: Draft, id: string): TryEnd | undefined {
   return { result: "failed", reason: containers.length === 1 ? reason : `${bad.name}: ${reason}` };
 }
 
-/** What its node has ended is not done, whatever it exits with. A sidecar is the exception. */
+/**
+ * Returns whether the container succeeded. A container that its node stopped has not, whatever its exit code,
+ * unless it is a sidecar.
+ */
 function hasEndedWell({ exitCode, lastEnd = "exited with 0" }: ContainerReport): boolean {
   return exitCode === 0 && (lastEnd === "exited with 0" || lastEnd === sidecarStopCause);
 }
@@ -124,7 +133,10 @@ function putTask(draft: Draft, slot: number, task: Task | undefined): void {
   draft.job = { ...job, work: { ...job.work, tasks } };
 }
 
-/** What the award of a try has beside that of a replica. Its node starts nothing again: the next try is the steward's. */
+/**
+ * Returns the extra terms in the award of a try. The node never restarts a try, because the leader schedules
+ * retries.
+ */
 export function termsOfTry(
   { job }: Pick<CohortState, "job">,
   { id }: PromiseRecord,

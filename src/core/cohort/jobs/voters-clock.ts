@@ -1,28 +1,31 @@
-/** The time by which runs are due: the middle one of the voters' clocks, so that one wrong clock moves nothing (J3). */
+/**
+ * The clock for job schedules: the median of the voters' wall clocks, so that one wrong clock has no effect
+ * (J3).
+ */
 import type { NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import type { StewardStep } from "../steward-step.ts";
 
-/** So long voters that seem alive are waited for, and a reading counts as the present. */
+/** Timeout for responses from live voters, and also the time for which a reading stays valid. */
 const answerMs = 1_000;
 
 export class VotersClock {
-  /** `offsets`: added to an Instant they give each voter's wall clock. */
+  /** Adding one of the `offsets` to an Instant gives that voter's wall clock. */
   #round: { readonly id: number; readonly until: Instant; readonly offsets: Map<NodeId, number> } | undefined;
   #nextId = 1;
   #reading: { readonly at: Instant; readonly offsetMs: number } | undefined;
 
-  /** The last one. */
+  /** The latest reading. */
   get reading(): { readonly at: Instant; readonly offsetMs: number } | undefined {
     return this.#reading;
   }
 
-  /** When the open question is given up. */
+  /** Returns the time at which the current round of queries times out. */
   deadline(): Instant | undefined {
     return this.#round?.until;
   }
 
-  /** The answer has taken some time, so the clock is rather read behind than ahead. */
+  /** Records a voter's time. Network delay makes the reading slightly late, never early. */
   heard(ask: number, node: NodeId, wallMs: number, now: Instant): void {
     if (this.#round?.id === ask) this.#round.offsets.set(node, wallMs - now);
   }
@@ -31,13 +34,14 @@ export class VotersClock {
     this.#round = undefined;
   }
 
-  /** The time now; undefined while the voters are being asked. */
+  /** Returns the current time, or undefined while the voters are being queried. */
   read({ now, cohort: { voters }, fleet, emit }: StewardStep): number | undefined {
     const round = this.#round;
     if (round !== undefined) {
       const offsets = voters.flatMap((voter) => round.offsets.get(voter) ?? []).toSorted((a, b) => a - b);
       const isWhole = voters.every((voter) => round.offsets.has(voter) || !fleet.alive.has(voter));
-      // Of two middle ones the earlier: a late run is made up, an early one cannot be taken back.
+      // With two middle values, use the earlier one: a late run can be made up, but an early run cannot be
+      // undone.
       const offsetMs = 2 * offsets.length > voters.length ? offsets[(offsets.length - 1) >> 1] : undefined;
       if (now < round.until && (!isWhole || offsetMs === undefined)) return undefined;
       this.#round = undefined;

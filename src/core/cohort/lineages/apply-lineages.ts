@@ -1,6 +1,4 @@
-/**
- * Two lineages of one deployment meet, and this one holds: what was declared in the other one, and what still runs of it, comes here.
- */
+/** Merges a yielding lineage of the deployment into this one: its spec changes and its running replicas. */
 import type { JobState } from "../../../model/jobs/job-state.ts";
 import { commandOf } from "../../../model/advice-words.ts";
 import type { Advice } from "../../../model/advice.ts";
@@ -26,7 +24,7 @@ import { followsLoad, scaleWords } from "../../../model/scale.ts";
 
 type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly kind: Kind }>;
 
-/** What a member of another lineage knows to be declared. */
+/** The spec according to a member of another lineage. */
 export interface OtherDeclaration {
   readonly spec: DeploymentSpec;
   readonly templateHash: string;
@@ -47,7 +45,7 @@ export function applyMet(
   if (declared !== undefined && isNews) {
     const isOnlyThere = draft.specVersion <= common;
     const isForgotten = from.group === draft.base.group;
-    // Numbers go on from those that were forgotten.
+    // Continue from the version number that this cohort had forgotten.
     if (isForgotten) draft.specVersion = from.specVersion;
     const where = isForgotten ? "last, as its guardians know" : "where this cohort was not heard";
     const settings = comparesSettings === true ? changesBeside(draft.spec, declared.spec) : [];
@@ -60,11 +58,14 @@ export function applyMet(
   };
   if (from.group !== draft.base.group) draft.relations = hasMet(draft.relations, known);
   meetJob(draft, from, declared?.job);
-  // A try belongs to a run of its own lineage.
+  // A job's tries are not adopted, because each belongs to a run of its own lineage.
   if (draft.spec.job === undefined) for (const one of held) takeOver(draft, node, one);
 }
 
-/** Others know another cohort, or more than most voters here remember: what these say holds. */
+/**
+ * Makes this cohort authoritative from `epoch` on. Other nodes know another cohort, or a later state than a
+ * majority of the voters remembers, and the voters' state wins.
+ */
 export function applyHeld(draft: Draft, { epoch }: Change<"hold">): boolean {
   if (epoch <= draft.epoch) return false;
   const { line = [], met = [] } = draft.relations ?? {};
@@ -86,7 +87,10 @@ interface Meeting {
   readonly settings: readonly string[];
 }
 
-/** Nothing is lost without a word: what was declared on both sides is kept as a version to go back to. */
+/**
+ * Adopts the other lineage's spec. If both sides changed the spec, records a conflict and keeps the other
+ * spec as a version to roll back to, so that no change is lost silently.
+ */
 function takeIn(
   draft: Draft,
   declared: OtherDeclaration,
@@ -124,7 +128,10 @@ function takeIn(
   note(draft, { kind, node, cause: `it was ${words} ${where}` });
 }
 
-/** What brings the other declaration back. */
+/**
+ * Returns the commands that restore the other lineage's spec. Adds its template to the version history if
+ * necessary.
+ */
 function waysBack(
   draft: Draft,
   { spec, templateHash, isDeleted }: OtherDeclaration,
@@ -153,7 +160,10 @@ function waysBack(
   return ways.length > 0 ? ways : [{ kind: "apply", deployment }];
 }
 
-/** In place, when it is as it should be and no older one has its slot; what is not taken over its node lets go of. */
+/**
+ * Adopts a running replica of the other lineage if it matches the spec and no older replica has its slot. The
+ * node removes any replica that is not adopted.
+ */
 function takeOver(draft: Draft, node: NodeId, { replica, templateHash, report }: HeldInstance): void {
   const known = draft.promises.get(report.promise);
   if (draft.status !== "active" || (known !== undefined && isOccupying(known))) return;
@@ -165,12 +175,12 @@ function takeOver(draft: Draft, node: NodeId, { replica, templateHash, report }:
   const rival = [...draft.promises.values()].find((one) => one.replica === replica && isOccupying(one));
   if (rival !== undefined) {
     if (!givesWay(draft, rival, report)) return;
-    // Moved to the end, as any that is broken.
+    // Reinsert the promise at the end of the map, like every broken promise.
     draft.promises.delete(rival.id);
     draft.promises.set(rival.id, { ...rival, stage: "broken", sinceMs: draft.atMs });
     note(draft, { kind: "broken", cause: "another replica has run in its place for longer" }, rival);
   }
-  // Its node tells the rest, by the next report.
+  // The node's next report fills in the remaining fields.
   const taken: PromiseRecord = {
     ...{ id, replica, node, templateHash, stage: "promised", phase, ready, seq: 0 },
     ...{ restarts, sinceMs, containers },
@@ -182,9 +192,12 @@ function takeOver(draft: Draft, node: NodeId, { replica, templateHash, report }:
   settlePins(draft, id);
 }
 
-/** To one that has served for longer: most often it is where it was before the lineages parted, and the other one took its place. */
+/**
+ * Returns whether `rival` yields its slot to the reported replica, which wins if it has served longer.
+ * Usually the older replica predates the partition and the newer one replaced it.
+ */
 function givesWay({ spec }: Draft, rival: PromiseRecord, { phase, ready, sinceMs }: InstanceReport): boolean {
-  // Who has the newer token may have written since.
+  // An exclusive replica never yields: it may have written data with its newer fencing token.
   if (spec.guarantee === "exclusive" || phase !== "running" || !ready) return false;
   return !isRunning(rival) || sinceMs < rival.sinceMs;
 }

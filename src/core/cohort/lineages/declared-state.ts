@@ -1,4 +1,4 @@
-/** What the guardians of a cohort know to be declared, where its members have forgotten it or are lost. */
+/** Rebuilds a cohort's spec from its directory record, when the members have forgotten it or are lost. */
 import { defined } from "../../../model/assert.ts";
 import type { Charter, Fallback } from "../../../model/charter.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -7,7 +7,7 @@ import type { UserChange } from "../commands.ts";
 import { foundingState } from "../founding.ts";
 import type { CohortState } from "../state.ts";
 
-/** All that is left of a cohort without members. Undefined where the guardians do not keep it. */
+/** Returns the state that the directory record preserves, or undefined if the record has no declaration. */
 export function declaredState(charter: Charter): CohortState | undefined {
   const { group, deployment, epoch, founder, voters, declaration, ancestry } = charter;
   if (declaration === undefined) return undefined;
@@ -26,7 +26,7 @@ export function declaredState(charter: Charter): CohortState | undefined {
   };
 }
 
-/** The declared version goes back to the fallback when it fails. */
+/** Returns the rollout state in which the declared version rolls back to `fallback` if it fails. */
 function onTrial(state: CohortState, fallback: Fallback): Pick<CohortState, "rollout" | "pins"> {
   const { successor, pins, ...ran } = fallback;
   return {
@@ -35,7 +35,9 @@ function onTrial(state: CohortState, fallback: Fallback): Pick<CohortState, "rol
   };
 }
 
-/** The change that declares again what a state `lacksDeclared`. */
+/**
+ * Returns the change that restores the directory record's spec to a state for which `lacksDeclared` is true.
+ */
 export function reminderOf(charter: Charter, node: NodeId): UserChange {
   const { group, deleted } = charter;
   if (deleted) return { kind: "delete" };

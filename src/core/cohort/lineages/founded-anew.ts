@@ -1,6 +1,7 @@
 /**
- * The first state of a cohort that is founded anew: the newest that is left of the one before, as if it had gone on.
- * Promises stay with their nodes; those of nodes that are lost the new steward breaks, as any would.
+ * Builds the initial state of a cohort that is recovered after quorum loss. It continues the newest surviving
+ * state of the previous cohort. Promises stay on their nodes, and the new leader breaks those of lost nodes
+ * as usual.
  */
 import type { Ancestry } from "../../../model/charter.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
@@ -18,11 +19,11 @@ export interface FoundingAnew {
   readonly lead: NodeId;
   /** Wall clock, milliseconds since 1970. */
   readonly atMs: number;
-  /** Which voters were lost, and by what the state is known, in words for people. */
+  /** Text for the history: which voters were lost, and where the state came from. */
   readonly cause: string;
 }
 
-/** Of the cohort that follows this one. */
+/** Returns the ancestry of the cohort that succeeds `left`. */
 export function ancestryAfter(left: CohortState): Required<Ancestry> {
   const { relations, group, epoch, founder, specVersion } = left;
   return {
@@ -45,7 +46,7 @@ export function foundedAnew(left: CohortState, founding: FoundingAnew): CohortSt
     nextOrdinal: 1,
     job: jobFoundedAnew(left, atMs),
     relations: { ...ancestryAfter(left), met: left.relations?.met ?? [] },
-    // Indexes count the entries of one log, and this one begins.
+    // Indexes refer to one Raft log, and the new cohort starts a new log.
     history: [...left.history.map((event) => ({ ...event, index: foundingIndex })), founded],
     historyCount: left.historyCount + 1,
   };

@@ -46,7 +46,7 @@ function fleetWith(protocol: number): KnownFleet {
   return fleetOf({ alive: [], suspect: [{ id: "b", name: "b", protocol }], dead: [] });
 }
 
-/** What a member of `other` tells the cohort that holds. */
+/** Applies the `met` entry that a member of `other` sends to the winning cohort. */
 function met(
   holding: CohortState,
   other: CohortState,
@@ -74,7 +74,7 @@ function met(
 const conflicts = ({ history }: CohortState): readonly string[] =>
   history.filter(({ kind }) => kind === "conflict").map(({ cause }) => cause);
 
-test("one that is founded anew goes on with what was left, promises and answers included", () => {
+test("a recovered cohort continues from the surviving state, including promises and responses", () => {
   const left = scaled(state(), 3);
   const next = anew(left);
   expect(next).toMatchObject({ group: "new", epoch: 2, index: 1, specVersion: 2, spec: { replicas: 3 } });
@@ -88,7 +88,7 @@ test("one that is founded anew goes on with what was left, promises and answers 
   expect(decodeState(encodeState(next))).toEqual(next);
 });
 
-test("two lineages have in common what the newest one before both knew", () => {
+test("the common version of two lineages is the version of their latest common ancestor", () => {
   const line = [{ group: "old", specVersion: 3 }];
   const [old, one] = [
     { group: "old", specVersion: 5, line: [] },
@@ -99,7 +99,7 @@ test("two lineages have in common what the newest one before both knew", () => {
   expect(commonVersion(one, { group: "other", specVersion: 8, line: [] })).toBe(0);
 });
 
-test("what was declared on one side alone is declared on both, once", () => {
+test("a change made on only one side is adopted exactly once", () => {
   const kept = state();
   const other = scaled(anew(kept), 5);
   const joined = met(kept, other);
@@ -121,7 +121,7 @@ test.each<[string, Partial<DeploymentSpec>, Partial<DeploymentSpec>]>([
   ["update", {}, { update: { onFailure: "pause" } }],
   ["application", {}, { application: "shop" }],
   ["job", { replicas: 1, job: yearly }, { job: { ...yearly, schedule: "0 4 * * *" } }],
-])("a change of only `%s` on the side that yields is taken over or reported", (_field, common, settings) => {
+])("a change of only `%s` on the yielding side is adopted or reported", (_field, common, settings) => {
   const kept = withSettings(state(), common);
   const other = withSettings(anew(kept), settings);
   const joined = met(kept, other);
@@ -139,14 +139,14 @@ test.each<[string, Partial<DeploymentSpec>, Partial<DeploymentSpec>]>([
   expect(conflicts(besideOlderRelease)).toEqual([]);
 });
 
-test("a conflict advises the manifest when scaling would not bring the other settings back", () => {
+test("a conflict suggests applying the manifest if scaling would not restore the other settings", () => {
   const other = withSettings(anew(state()), { replicas: 5, application: "shop" });
   const [conflict] = conflicts(met(scaled(state(), 3), other));
   expect(conflict).toContain("application shop");
   expect(conflict).toContain("with its manifest");
 });
 
-test("another guarantee alone is reported and not taken over, because replicas here run without a lease", () => {
+test("a change of only the guarantee is reported and not adopted, because replicas here run without a lease", () => {
   const other = anew(state());
   const exclusive = { ...other, specVersion: 4, spec: { ...other.spec, guarantee: "exclusive" } } as const;
   const joined = met(state(), exclusive);
@@ -154,7 +154,7 @@ test("another guarantee alone is reported and not taken over, because replicas h
   expect(conflicts(joined)).toEqual([expect.stringContaining("guarantee exclusive")]);
 });
 
-test("a secret that was rotated on both sides is no conflict, but another change beside it is", () => {
+test("a secret rotated on both sides is not a conflict, but an additional change is", () => {
   const copy = (version: number) => ({ name: "word", version, setMs: version, content: `v${version}` });
   const rotated = (before: CohortState, ...versions: readonly number[]): CohortState =>
     versions.reduce((one, version) => after(one, { kind: "configs", copies: [copy(version)] }), before);
@@ -183,14 +183,14 @@ test("a secret that was rotated on both sides is no conflict, but another change
   expect(conflicts(met(scaled(scaled(kept, 3), 2), restarted))).toHaveLength(1);
 });
 
-test("a voter that returns brings what its successors did not know", () => {
+test("a returning voter contributes changes that the recovered cohort lacked", () => {
   const known = state();
   const newer = scaled(known, 4);
   expect(met(anew(known), newer).spec.replicas).toBe(4);
   expect(met(anew(newer), newer).history.at(-1)?.kind).toBe("founded");
 });
 
-test("of two declarations the holding one stays, and the other is a version to go back to", () => {
+test("if both sides changed the spec, the winner's stays and the other is kept for rollback", () => {
   const left = state();
   const spec = { ...specOf(3), template: singleContainer({ image: "web:2" }) };
   const other = after(anew(left), { kind: "declare", spec, templateHash: "web:2", createOnly: false });
@@ -203,7 +203,7 @@ test("of two declarations the holding one stays, and the other is a version to g
   expect(back.templateHash).toBe("web:2");
 });
 
-test("a state keeps advice as data only by an entry that says so, and has the same words either way", () => {
+test("suggested commands are stored as data only with `keepsAdvice`, and the text is the same either way", () => {
   const left = state();
   const other = scaled(anew(left), 3);
   const declared = { spec: other.spec, templateHash: other.templateHash, isDeleted: false };
@@ -227,7 +227,7 @@ test("a state keeps advice as data only by an entry that says so, and has the sa
   });
 });
 
-test("a deletion is taken over when nothing else was declared since, and told when something was", () => {
+test("a deletion is adopted if the spec has not changed since, and reported as a conflict otherwise", () => {
   const left = state();
   const other = after(anew(left), { kind: "delete" });
   expect(met(left, other).status).toBe("deleting");
@@ -236,7 +236,7 @@ test("a deletion is taken over when nothing else was declared since, and told wh
   expect(conflicts(changed)[0]).toContain("muster delete web -n shop");
 });
 
-test("what runs already is taken over in place when its slot is free", () => {
+test("a running replica is adopted in place if its slot is free", () => {
   const left = state();
   const stamp = { atMs: 3, actor: "a", proposal: 1 } as const;
   const lost = applyCommand(
@@ -256,7 +256,7 @@ test("what runs already is taken over in place when its slot is free", () => {
   } as const;
   const replaced = applyCommand(lost, { ...award, ...stamp }, 3).state;
   const stages = (after: CohortState) => [...after.promises.values()].map(({ id, stage }) => [id, stage]);
-  // It has run since 1 ms.
+  // This replica has been running since time 1 ms.
   const older = ["old/2", "promised"];
   const [first, newer] = [["old/1", "awarded"], "old/3"];
   expect(stages(met(replaced, other, ["old/2"]))).toEqual([first, [newer, "broken"], older]);
@@ -269,7 +269,7 @@ test("what runs already is taken over in place when its slot is free", () => {
   expect(stages(met(runs(0), other, ["old/2"]))).toEqual([first, ["old/2", "broken"], [newer, "promised"]]);
 });
 
-test("the side whose voters stayed together holds from the next epoch on", () => {
+test("the side that kept its quorum wins from the next epoch on", () => {
   const holding = after(state(), { kind: "hold", epoch: 3 });
   expect(holding).toMatchObject({ epoch: 3, charterVersion: 2, relations: { line: [], met: [] } });
   expect(after(holding, { kind: "hold", epoch: 3 }).charterVersion).toBe(2);
@@ -285,7 +285,7 @@ function pinned(build: string): CohortState {
   return { ...state(), pins: new Map([["web:1", [pinOf(build)]]]) };
 }
 
-test("the image that only the other lineage has brought comes with its declaration", () => {
+test("the other lineage's image pin is adopted together with its spec", () => {
   const other = after(pinned("1"), { kind: "restart", pins: [pinOf("2")] });
   const next = met(anew(pinned("1")), other);
   expect([...next.pins]).toEqual([
@@ -296,7 +296,7 @@ test("the image that only the other lineage has brought comes with its declarati
   expect(decodeState(encodeState(next))).toEqual(next);
 });
 
-test("of two pins of one version that of the lineage that holds stays, and what runs the other is outdated", () => {
+test("if both lineages pinned one version, the winner's pin stays and replicas with the other pin are outdated", () => {
   const holding = anew({ ...pinned("1"), promises: new Map() });
   const next = met(holding, pinned("2"), ["old/2"]);
   expect(next.pins.get("web:1")).toEqual([pinOf("1")]);

@@ -1,6 +1,7 @@
 /**
- * Two lineages that have only taken new versions of secrets or configs are in no conflict: the store says which version counts.
- * Their hashes still differ when they took the versions in different steps, because each update puts its number into the hash.
+ * Avoids a conflict between two lineages that have only adopted new versions of secrets or configs, since the
+ * store decides which version is current. Their hashes can still differ, because each update puts its number
+ * into the hash and they may have updated in different steps.
  */
 import { commonVersion } from "../../../model/ancestry.ts";
 import { newsFor } from "../../../model/config.ts";
@@ -21,7 +22,7 @@ export function withoutRotation(met: Met, state: CohortState): Met {
   const { spec, templateHash, specVersion, group, relations } = state;
   if (declared === undefined || declared.isDeleted || spec.template.configs === undefined) return met;
   const common = commonVersion({ group, specVersion, line: relations?.line ?? [] }, from);
-  // A change on the other side alone is taken over.
+  // A change made only on the other side is adopted.
   if (specVersion <= common) return met;
   const { pins = [], ...other } = declared;
   const ownPins = state.pins.get(templateHash) ?? [];
@@ -32,7 +33,7 @@ export function withoutRotation(met: Met, state: CohortState): Met {
     ) &&
     changesBeside(spec, other.spec).length === 0 &&
     pins.every(({ image, digest }) => (pinFor(ownPins, image)?.digest ?? digest) === digest);
-  // Otherwise the other hash is that of a restart, which this side would miss without a trace.
+  // Otherwise the other hash comes from a restart, which this side would silently miss.
   const isReplacedHere =
     numberInHash(templateHash) > common ||
     newsFor(spec.template, other.spec.template.configs ?? []).length > 0;

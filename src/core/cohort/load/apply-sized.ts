@@ -1,4 +1,4 @@
-/** A step by load, applied to the replicated state. */
+/** Applies an autoscaling step to the replicated state. */
 import { counted } from "../../../format/counting.ts";
 import { followsLoad, withinRange } from "../../../model/scale.ts";
 import type { StewardChange } from "../commands.ts";
@@ -15,7 +15,8 @@ export function applySized(
   if (to === from && isOverloaded === draft.isOverloaded) return;
   if (to !== from) {
     changeSpec(draft, { ...spec, replicas: to }, draft.templateHash, { keepsRunning: to < from });
-    // A step is no declaration: it numbers no version, and lineages that meet do not quarrel over it. The guardians learn of it.
+    // An autoscaling step is not a spec change: it uses no version number and causes no conflict when
+    // lineages merge. The directory nodes still receive it.
     draft.specVersion = specVersion;
     draft.charterVersion += 1;
   }

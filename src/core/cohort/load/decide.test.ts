@@ -5,7 +5,7 @@ import { calmMs, decide, type Look, type Wishes } from "./decide.ts";
 
 const scale = { min: 2, max: 10, cpuPercent: 60 };
 
-/** The number after each look, 10 s apart. */
+/** Returns the replica count after each poll. Polls are 10 s apart. */
 function numbers(first: number, looks: number, see: (replicas: number, at: number) => Partial<Look>) {
   let [replicas, wishes]: [number, Wishes] = [first, []];
   return Array.from({ length: looks }, (_, at) => {
@@ -35,17 +35,17 @@ test.each<[string, number, Partial<Look>, number, number]>([
   expect([all[0], all[29], all[31]]).toEqual([atOnce, atOnce, later]);
 });
 
-test("goes down to the highest number of five minutes", () => {
+test("scales down to the highest recommendation of the last five minutes", () => {
   const all = numbers(10, 50, (replicas, at) => spread(at === 10 ? 300 : 10, replicas));
   expect([all[29], all[30], all[39], all[40]]).toEqual([10, 5, 5, 2]);
 });
 
-test("a steward that has not looked for long waits anew", () => {
+test("a leader that has not polled for a long time restarts the stabilization window", () => {
   const look = { scale, replicas: 6, ...spread(6, 6), unmeasured: 0, isUpdating: false };
   expect(decide(look, [{ at: 0, replicas: 2 }], calmMs).replicas).toBe(6);
 });
 
-test("a constant load takes one step at most, to a number that carries it", () => {
+test("a constant load causes at most one step, to a count that can handle it", () => {
   const whole = (max: number) => fc.integer({ min: 1, max });
   fc.assert(
     fc.property(whole(40), whole(200), whole(9_000), (first, cpuPercent, load) => {

@@ -1,40 +1,46 @@
 /**
- * How many replicas a load asks for (docs/internals/protocols/cohort.md, L1 to L3). The rule works with the sum of all replicas, which more replicas do not change:
- * so figures from before a step ask for the same number again, and never for a second step.
+ * The autoscaling rule (docs/internals/protocols/cohort.md, L1 to L3). It uses the total load of all
+ * replicas, which does not depend on their number. Samples from before a step therefore recommend the same
+ * count again and never cause a second step.
  */
 import { withinRange, type Scale } from "../../../model/scale.ts";
 import type { Instant } from "../../machine.ts";
 
-/** A load within so many hundredths of the wanted one changes nothing. */
+/** A load within this percentage of the target changes nothing. */
 const tolerancePercent = 10;
-/** The number goes down to the highest one that was wanted for so long. */
+/** Stabilization window: scaling down goes to the highest count recommended within this time. */
 export const calmMs = 5 * 60_000;
-/** Nothing is known of a pause between two looks that is longer than the minute which a look covers. */
+/** A poll covers one minute, so a longer gap between polls leaves a period of unknown load. */
 const gapMs = 60_000;
 
-/** What the steward sees at one look. */
+/** The leader's observations in one poll. */
 export interface Look {
   readonly scale: Scale;
-  /** The number that is wanted now. */
+  /** The current desired replica count. */
   readonly replicas: number;
-  /** Of each replica that is or was ready, and has figures: its mean over the last minute, in percent of the reserved CPU. */
+  /**
+   * Mean CPU usage over the last minute, in percent of the reserved CPU, for each replica that is or was
+   * ready and has samples.
+   */
   readonly percents: readonly number[];
-  /** Such replicas without figures: they have just started, or their machine does not answer. */
+  /**
+   * Number of such replicas without samples, because they have just started or their machine is unresponsive.
+   */
   readonly unmeasured: number;
-  /** An update is at work. */
+  /** Whether a rolling update is in progress. */
   readonly isUpdating: boolean;
 }
 
-/** What the looks of the last `calmMs` asked for, oldest first. Empty for a steward that has not looked yet. */
+/** The recommendations of the last `calmMs`, oldest first. Empty until the leader has polled. */
 export type Wishes = readonly { readonly at: Instant; readonly replicas: number }[];
 
 export interface Decision {
   readonly replicas: number;
-  /** The mean; undefined without figures. */
+  /** Mean load, or undefined without samples. */
   readonly loadPercent: number | undefined;
-  /** Undefined: as before. */
+  /** Undefined means unchanged. */
   readonly isOverloaded: boolean | undefined;
-  /** For the next look. */
+  /** Input for the next poll. */
   readonly wishes: Wishes;
 }
 
@@ -55,7 +61,10 @@ export function decide(look: Look, before: Wishes, now: Instant): Decision {
   };
 }
 
-/** Whatever the range. What is not known counts against a change: as idle on the way up, and as busy on the way down. */
+/**
+ * Returns the recommended count, ignoring `min` and `max`. Unmeasured replicas count against a change: as
+ * idle when scaling up, and as busy when scaling down.
+ */
 function askedBy({ scale: { cpuPercent }, replicas, percents, unmeasured, isUpdating }: Look): number {
   if (percents.length === 0) return replicas;
   const room = replicas * cpuPercent;

@@ -1,4 +1,7 @@
-/** The steward of a deployment with `scale` asks the holders for their last minute, and proposes what `decide` makes of it. */
+/**
+ * The autoscaler. The leader of a deployment with `scale` polls the replicas' nodes for the last minute of
+ * CPU usage and proposes the result of `decide`.
+ */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { pastStepMs, type ContainerPast } from "../../../model/usage/past-usage.ts";
 import { followsLoad, reservedCpuOf, type Scale } from "../../../model/scale.ts";
@@ -7,16 +10,19 @@ import { isRunning, isServing, type CohortState, type PromiseRecord } from "../s
 import type { StewardStep } from "../steward-step.ts";
 import { decide, type Wishes } from "./decide.ts";
 
-/** A minute. */
+/** Number of samples in one minute. */
 const steps = 6;
-/** A late reading on a busy machine costs two figures. */
+/** Minimum number of samples. One late reading on a busy machine loses two. */
 const figuresMin = steps - 2;
 
 export class LoadDesk {
   #nextAt: Instant | undefined;
-  /** Of the look that is under way, by the nodes that were asked. */
+  /** Responses to the current poll, by queried node. */
   #answers: Map<NodeId, readonly ContainerPast[] | undefined> | undefined;
-  /** Since when a replica has been ready in its present run. What a program uses to start is no load. */
+  /**
+   * The time since which each replica has been ready in its current run. CPU usage during startup does not
+   * count as load.
+   */
   #ready = new Map<PromiseId, { readonly since: Instant; readonly restarts: number }>();
   #wishes: Wishes = [];
   #specVersion = 0;
@@ -51,7 +57,8 @@ export class LoadDesk {
   }
 
   #ask({ state, now, emit }: StewardStep): void {
-    // Of replicas that are ready before the first look, only their machines' figures say how long they have run.
+    // For replicas that were ready before the first poll, only their nodes' samples show how long they have
+    // run.
     const since = this.#nextAt === undefined ? -Infinity : now;
     const promises = [...state.promises.values()];
     this.#ready = new Map(
@@ -82,7 +89,7 @@ export class LoadDesk {
   ): void {
     const { state, now } = step;
     const { replicas, template } = state.spec;
-    // A rollback may bring a version that reserves nothing.
+    // A rollback may restore a version that reserves no CPU.
     const reserved = reservedCpuOf(template);
     const counted = [...state.promises.values()].filter((one) => isRunning(one) || this.#isMeasured(one));
     const percents = counted.flatMap((promise) => {
@@ -92,7 +99,7 @@ export class LoadDesk {
       return millis === undefined || reserved === 0 ? [] : [(100 * millis) / reserved];
     });
     const unmeasured = counted.length - percents.length;
-    // What was wanted under another declaration says nothing of this one.
+    // Recommendations for another spec version do not apply to this one.
     const wishes = state.specVersion === this.#specVersion ? this.#wishes : [];
     const decision = decide(
       { scale, replicas, percents, unmeasured, isUpdating: isUpdating(state) },
@@ -134,7 +141,10 @@ function hasServed({ history }: CohortState, promise: PromiseRecord): boolean {
   return wasReadyAtStart || since.some(({ kind }) => kind === "ready");
 }
 
-/** Thousandths of a core, of all its containers; undefined where one of them has too few figures. */
+/**
+ * Returns the CPU usage of all the replica's containers in millicores, or undefined if any container has too
+ * few samples.
+ */
 function usedBy(
   { templates }: CohortState,
   { replica, templateHash }: PromiseRecord,
@@ -152,7 +162,10 @@ function usedBy(
   return millis;
 }
 
-/** An update that is paused or lacks a place may last for ever, and fewer replicas may be what it needs. */
+/**
+ * Returns whether an update is progressing. A paused or unschedulable update does not count: it may last
+ * forever, and scaling down may be what unblocks it.
+ */
 function isUpdating({ promises, templateHash, rollout, unplaced }: CohortState): boolean {
   const hasOutdated = promises.values().some((one) => isServing(one) && one.templateHash !== templateHash);
   return hasOutdated && rollout?.isPaused !== true && unplaced.key === "";

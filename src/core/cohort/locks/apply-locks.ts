@@ -1,4 +1,4 @@
-/** The entry by which locks change hands. Renewals are in no log. */
+/** The log entry that acquires and releases locks. Renewals are not logged. */
 import type { Claim, Holding, Locks } from "../../../model/lock.ts";
 
 export interface LocksChange {
@@ -7,13 +7,17 @@ export interface LocksChange {
   readonly taken: readonly Claim[];
 }
 
-/** A recovered cohort may lack the last entries of the one before it, and so their fences. */
+/**
+ * Gap in fencing tokens after a recovery. A recovered cohort may lack its predecessor's last entries and the
+ * tokens issued in them.
+ */
 const recoveryGap = 1_000_000;
 const fencesPerMs = 1_000;
 
 /**
- * Fences count up. The first one of a cohort is at least the wall clock in microseconds: a store that was deleted, or comes
- * from a backup, has no other way to know what was given before.
+ * Returns the locks after the entry. Fencing tokens only increase. A cohort's first token is at least the
+ * wall clock in microseconds, because a store that was deleted or restored from a backup cannot otherwise
+ * know which tokens were issued.
  */
 export function applyLocks(
   before: Locks | undefined,
