@@ -10,8 +10,8 @@ import { defaultCohortOptions as options } from "./options.ts";
 import { Bench, running, specOf } from "./testing/bench.ts";
 import { nextVersion, simulateNewHostnameField } from "./testing/next-version.ts";
 
-describe("becoming steward", () => {
-  test("H4: it acts only when its own entry is committed", () => {
+describe("a new leader", () => {
+  test("H4: acts only after its own entry is committed", () => {
     const bench = new Bench(["a", "b"], specOf(1));
     bench.holdsLog = true;
     bench.lead().pass(5_000);
@@ -25,7 +25,7 @@ describe("becoming steward", () => {
     ).toEqual(["a", "b"]);
   });
 
-  test("H4: until then it judges no report: what it does not know yet may well be its own", () => {
+  test("H4: ignores reports until then, because an unknown promise may be in an unapplied entry", () => {
     const bench = running();
     bench.holdsLog = true;
     bench.lead().report("b", "g/99", 1, "running");
@@ -34,7 +34,7 @@ describe("becoming steward", () => {
     expect(bench.took("ack-report")).toMatchObject([{ to: "b", unknown: ["g/99"] }]);
   });
 
-  test("asks every holder for what it has, sends unanswered awards again, and shows the charter", () => {
+  test("queries every replica's node, resends unacknowledged awards and publishes the directory record", () => {
     const bench = new Bench(["a", "b", "c"], specOf(2), ["a", "b", "c"]).lead().offers({ a: 0, b: 1, c: 1 });
     bench.effects = [];
     bench.lead();
@@ -42,17 +42,17 @@ describe("becoming steward", () => {
     expect(kinds).toEqual(["propose", "inquire", "inquire", "award", "award", "publish-charter"]);
   });
 
-  test("H17: a voter that forgot before this member was let in as steward learns anew all the same", () => {
+  test("H17: demotes a voter that lost its log before this member took over", () => {
     const bench = new Bench(["a", "b", "c"], specOf(1), ["a", "b", "c"]);
     bench.feed({ kind: "peer-forgot", node: "c" }).lead();
     expect(bench.took("propose-conf-change").map(({ change }) => change.addLearners)).toEqual([["c"]]);
-    // It has learned since, and another steward may have made it a voter again.
+    // The node has caught up since, and another leader may have promoted it again.
     const later = new Bench(["a", "b", "c"], specOf(1), ["a", "b", "c"]);
     later.feed({ kind: "peer-forgot", node: "c" }).feed({ kind: "role", role: "follower", term: 2 }).lead();
     expect(later.took("propose-conf-change")).toEqual([]);
   });
 
-  test("what a complete answer lacks is broken, or released when it was to go", () => {
+  test("breaks a promise that a complete response lacks, or releases it if it was releasing", () => {
     const bench = running();
     bench.feed({ kind: "request", requestId: "s", change: { kind: "scale", replicas: 1 } });
     bench.lead();
@@ -61,7 +61,7 @@ describe("becoming steward", () => {
     expect(bench.places()).toEqual(["g/1 0@b broken"]);
   });
 
-  test("a steady deployment causes nothing and needs no timer", () => {
+  test("emits nothing and sets no timer for a steady deployment", () => {
     const bench = running();
     bench.pass(3_600_000).members();
     expect(bench.effects).toEqual([]);
@@ -69,8 +69,8 @@ describe("becoming steward", () => {
   });
 });
 
-describe("calling and awarding", () => {
-  test("closes as soon as there are slots enough and two more than needed have answered", () => {
+describe("offers and awards", () => {
+  test("a round closes once there are enough slots and two more responses than needed", () => {
     const bench = new Bench(["a", "b", "c", "e"], specOf(1)).lead();
     bench.offers({ a: 1 });
     expect(bench.places()).toEqual([]);
@@ -79,14 +79,14 @@ describe("calling and awarding", () => {
     expect(again.places()).toEqual(["g/1 0@a awarded"]);
   });
 
-  test("with slots enough, silent nodes are waited for no longer than the timeout", () => {
+  test("with enough slots, a round waits for unresponsive nodes only until the timeout", () => {
     const bench = new Bench(["a", "b", "c", "e"], specOf(1)).lead().offers({ b: 1 });
     bench.pass(options.callTimeoutMs - 1);
     expect(bench.places()).toEqual([]);
     expect(bench.pass(1).places()).toEqual(["g/1 0@b awarded"]);
   });
 
-  test("asks the rest of the fleet when the first do not suffice", () => {
+  test("the rest of the fleet is queried if the first sample is not enough", () => {
     const nodes = ["a", "b", "c", "d", "e", "f", "h"];
     const bench = new Bench(nodes, specOf(1)).lead();
     const first = bench.effects.filter((effect) => effect.kind === "call").length;
@@ -95,7 +95,7 @@ describe("calling and awarding", () => {
     expect(bench.effects.filter((effect) => effect.kind === "call").length).toBe(2);
   });
 
-  test("an award is in the log before it is sent, and carries everything the node needs", () => {
+  test("an award is logged before it is sent, and carries everything the node needs", () => {
     const bench = new Bench(["a", "b"], specOf(1)).lead();
     bench.holdsLog = true;
     bench.offers({ a: 0, b: 1 });
@@ -117,7 +117,7 @@ describe("calling and awarding", () => {
     });
   });
 
-  test("an unanswered award is sent again, and broken after a long silence", () => {
+  test("an unacknowledged award is resent, and broken after the timeout", () => {
     const bench = new Bench(["a", "b"], specOf(1)).lead().offers({ a: 0, b: 1 });
     expect(bench.took("award").length).toBe(1);
     bench.pass(options.resendMs);
@@ -126,7 +126,7 @@ describe("calling and awarding", () => {
     expect(bench.places()).toContain("g/1 0@b broken");
   });
 
-  test("a refused award goes to the next best offer of the same call", () => {
+  test("a refused award goes to the next best offer of the same round", () => {
     const bench = new Bench(["a", "b", "c"], specOf(1)).lead().offers({ a: 0, b: 1, c: 1 });
     const refusal: Refusal = { node: "b", reason: "memory", detail: "full" };
     bench.effects = [];
@@ -135,7 +135,7 @@ describe("calling and awarding", () => {
     expect(bench.took("call")).toEqual([]);
   });
 
-  test("a node that refused is left alone for a while", () => {
+  test("a node that refused is not queried during its backoff", () => {
     const bench = new Bench(["a", "b"], specOf(1)).lead().offers({ a: 0, b: 1 });
     const refusal: Refusal = { node: "b", reason: "memory", detail: "full" };
     bench.effects = [];
@@ -145,7 +145,7 @@ describe("calling and awarding", () => {
     expect(bench.took("call").map((call) => call.to)).not.toEqual([]);
   });
 
-  test("unplaceable is said once with its reasons, tried again with growing pauses, and said to be over", () => {
+  test("a scheduling failure is logged once, retried with backoff and cleared on success", () => {
     const bench = new Bench(["a", "b"], specOf(1)).lead().offers({ a: 0, b: 0 });
     const state = () => defined(bench.machine.state, "a state");
     expect(state().unplaced.reasons).toEqual(["2 nodes: port 80/tcp is taken by nginx"]);
@@ -162,7 +162,7 @@ describe("calling and awarding", () => {
     expect(state().unplaced.reasons).toEqual([]);
   });
 
-  test("machines that take nothing new are not asked, and named as the reason", () => {
+  test("cordoned and leaving nodes are not queried, and are listed as the reason", () => {
     const bench = new Bench(["a", "b", "c"], specOf(1)).members({ closed: ["a", "b"], leaving: ["b", "c"] });
     bench.lead().pass(options.callTimeoutMs);
     expect(bench.took("call")).toEqual([]);
@@ -171,13 +171,13 @@ describe("calling and awarding", () => {
     ]);
   });
 
-  test("what has a place is awarded though not all have one", () => {
+  test("two of three replicas are awarded when only two fit", () => {
     const bench = new Bench(["a", "b"], specOf(3)).lead().offers({ a: 1, b: 1 });
     expect(bench.places()).toEqual(["g/1 0@a awarded", "g/2 1@b awarded"]);
     expect(defined(bench.machine.state, "a state").unplaced.reasons.length).toBe(1);
   });
 
-  test("after a dropped proposal it pauses and starts anew", () => {
+  test("after a dropped proposal, the leader pauses and starts a new round", () => {
     const bench = new Bench(["a", "b"], specOf(1)).lead();
     bench.holdsLog = true;
     bench.offers({ a: 0, b: 1 }).drop();
@@ -189,8 +189,8 @@ describe("calling and awarding", () => {
   });
 });
 
-describe("losing nodes", () => {
-  test("H5: a suspect's promises stay, a dead node's are broken and called for at once", () => {
+describe("node loss", () => {
+  test("H5: a suspect node keeps its promises, and a dead node's are broken and rescheduled immediately", () => {
     const bench = running();
     expect(bench.members({ suspect: ["c"] }).effects).toEqual([]);
     bench.holdsLog = true;
@@ -203,7 +203,7 @@ describe("losing nodes", () => {
     expect(causes).toContain("node node-c is dead");
   });
 
-  test("H6: a node that returns is told to release what was broken, until nothing of it is left", () => {
+  test("H6: a returning node is told to release its broken promises until they are removed", () => {
     const bench = running()
       .members({ dead: ["c"] })
       .offers({ a: 1, b: 0 })
@@ -220,7 +220,7 @@ describe("losing nodes", () => {
     expect(bench.places()).toEqual(["g/1 0@b promised", "g/3 1@a promised"]);
   });
 
-  test("H6: a node with something broken left to stop is not asked to volunteer", () => {
+  test("H6: a node that still has to stop a broken promise is not asked for offers", () => {
     const bench = running()
       .members({ dead: ["c"] })
       .offers({ a: 0, b: 0 });
@@ -232,7 +232,7 @@ describe("losing nodes", () => {
     expect(bench.took("call").map((call) => call.to)).toContain("c");
   });
 
-  test("a holder that membership has never heard of is held for dead after the grace", () => {
+  test("a node unknown to the membership protocol counts as dead after the grace period", () => {
     const bench = running();
     bench.feed({
       kind: "members",
@@ -245,8 +245,8 @@ describe("losing nodes", () => {
   });
 });
 
-describe("leaving", () => {
-  test("H14: a steward that leaves has the other voters succeed it, one after the other, and changes no voters", () => {
+describe("a leaving leader", () => {
+  test("H14: tries to transfer leadership to each voter in turn, and changes no voters", () => {
     const bench = running().members({ leaving: ["a"] });
     expect(bench.took("transfer-leadership")).toEqual([{ kind: "transfer-leadership", voter: "b" }]);
     expect(bench.pass(options.transferTimeoutMs - 1).effects).toEqual([]);
@@ -256,7 +256,7 @@ describe("leaving", () => {
     ]);
   });
 
-  test("a steward that leaves during a change of voters keeps no deadline that has passed", () => {
+  test("keeps no expired deadline during a voter change", () => {
     const joint = running().members({ leaving: ["a"] });
     joint.feed({ kind: "config", voters: ["a", "b", "c"], learners: [], joint: true });
     const proposed = running().feed({ kind: "peer-forgot", node: "c" });
@@ -268,7 +268,7 @@ describe("leaving", () => {
     }
   });
 
-  test("H14: where no other voter is up, it takes itself out of the group", () => {
+  test("H14: removes itself from the group if no other voter is up", () => {
     const bench = new Bench(["a", "b"], specOf(1)).lead();
     bench.feed({ kind: "config", voters: ["a"], learners: ["b"], joint: false });
     bench.feed({ kind: "peer-progress", node: "b", caughtUp: true });
@@ -280,7 +280,7 @@ describe("leaving", () => {
 });
 
 describe("reports", () => {
-  test("a report is acknowledged when it is in the log, and what comes meanwhile goes in one batch", () => {
+  test("a report is acknowledged once it is logged, and reports that arrive meanwhile form one batch", () => {
     const bench = running();
     bench.holdsLog = true;
     bench.report("b", "g/1", 2, "backoff").report("b", "g/1", 3, "starting").report("c", "g/2", 2, "backoff");
@@ -296,7 +296,7 @@ describe("reports", () => {
     expect(bench.machine.state?.promises.get("g/1")).toMatchObject({ phase: "running", seq: 4 });
   });
 
-  test("what tells the log nothing is acknowledged at once; what is not ours is to be released", () => {
+  test("a report with nothing to log is acknowledged immediately, and an unknown promise is to be released", () => {
     const bench = running().report("b", "g/1", 9, "running").report("b", "g/77", 1, "running");
     bench.report("b", "g/78", 1, "stopped");
     expect(bench.took("ack-report")).toMatchObject([
@@ -310,7 +310,7 @@ describe("reports", () => {
 describe("requests", () => {
   const scale = (replicas: number) => ({ kind: "scale", replicas }) as const;
 
-  test("which container of a running replica is not ready, and that it says why, goes into the log", () => {
+  test("the log records which container of a running replica is unready, and its first reason", () => {
     const bench = running();
     const told = (seq: number, wellness: readonly [boolean, string?][]): readonly boolean[] => {
       const containers = wellness.map(([ready, message], index) => ({
@@ -330,7 +330,7 @@ describe("requests", () => {
     expect(bench.machine.state?.index).toBe(defined(index, "an index"));
   });
 
-  test("only the steward takes them; the others say who it is", () => {
+  test("only the leader accepts requests, and followers name the leader", () => {
     const bench = new Bench(["a", "b"], specOf(1));
     bench.feed({ kind: "role", role: "follower", steward: "b", term: 1 });
     bench.feed({ kind: "request", requestId: "r", change: scale(2) });
@@ -341,7 +341,7 @@ describe("requests", () => {
     ]);
   });
 
-  test("a refusal keeps its advice as data", () => {
+  test("a refusal keeps its suggested commands as data", () => {
     const bench = running();
     bench.feed({ kind: "request", requestId: "r", change: { kind: "undo", to: 9 } });
     const helps = [{ kind: "list-versions", deployment: "shop/web" }];
@@ -356,7 +356,7 @@ describe("requests", () => {
     expect(history.find(({ kind }) => kind === "scaled")).toMatchObject({ actor: "user", by: "ann" });
   });
 
-  test("what a machine of the fleet does not know is not logged, and that machine is named", () => {
+  test("a change that a machine does not support is refused, and the error names the machine", () => {
     using _field = simulateNewHostnameField();
     const bench = running();
     const { spec: before } = defined(bench.machine.state, "a state");
@@ -385,7 +385,7 @@ describe("requests", () => {
     expect(told(nextVersion)?.ok).toBe(true);
   });
 
-  test("H3: a repeated request is answered again and applied once", () => {
+  test("H3: a repeated request gets the same response and is applied once", () => {
     const bench = running();
     bench.feed({ kind: "request", requestId: "r", change: scale(3) });
     bench.feed({ kind: "request", requestId: "r", change: scale(3) });
@@ -395,7 +395,7 @@ describe("requests", () => {
     expect(bench.machine.state?.specVersion).toBe(2);
   });
 
-  test("a steward that is deposed says so to whoever waits", () => {
+  test("a deposed leader fails its pending requests", () => {
     const bench = running();
     bench.holdsLog = true;
     bench.feed({ kind: "request", requestId: "r", change: scale(3) });
@@ -405,7 +405,7 @@ describe("requests", () => {
     ]);
   });
 
-  test("the answer says which loss is not tolerated", () => {
+  test("the response notes which node losses are not tolerated", () => {
     const notes = (nodes: NodeId[], voters: NodeId[]): unknown => {
       const bench = new Bench(nodes, specOf(0), voters).lead();
       bench.feed({ kind: "request", requestId: "founding", change: scale(0) });
@@ -420,7 +420,7 @@ describe("requests", () => {
     ]);
   });
 
-  test("H7: delete shows its tombstone at once, releases everything and retires after the linger", () => {
+  test("H7: delete publishes a tombstone immediately, releases all replicas and retires after `lingerMs`", () => {
     const bench = running();
     bench.feed({ kind: "request", requestId: "del", change: { kind: "delete" } });
     const kinds = bench.effects
@@ -437,7 +437,7 @@ describe("requests", () => {
 });
 
 describe("a new member", () => {
-  test("has no state until it is sent one, and refuses requests meanwhile", () => {
+  test("refuses requests until it receives a snapshot", () => {
     const machine = new CohortMachine(
       { self: "z", policy: createSpreadPolicy(createRng(1)), wallOffsetMs: 0 },
       options,

@@ -1,7 +1,7 @@
 /**
- * One deployment on one member of its cohort. Consensus is another core: its committed entries come
- * in as inputs, and what is to be written goes out as proposals. Every member applies; only the
- * steward acts. The invariants H1.. are in docs/internals/protocols/cohort.md.
+ * The state machine of one deployment on one member of its cohort. Raft is a separate core: committed entries
+ * arrive as inputs, and new entries leave as proposals. Every member applies entries, but only the leader
+ * (`Steward`) acts on them. The invariants H1.. are in docs/internals/protocols/cohort.md.
  */
 import { noCalendar, type Calendar } from "../../model/jobs/job.ts";
 import { helpsField } from "../../model/advice.ts";
@@ -33,13 +33,13 @@ import { toleranceNotes } from "./voters.ts";
 export interface CohortSetup {
   readonly self: NodeId;
   readonly policy: PlacementPolicy;
-  /** Without one no schedule is ever due. */
+  /** Without a calendar, no schedule is ever due. */
   readonly calendar?: Calendar;
-  /** Added to an Instant it gives the wall clock, milliseconds since 1970. */
+  /** Adding this to an Instant gives the wall clock, in milliseconds since 1970. */
   readonly wallOffsetMs: number;
 }
 
-/** User requests that may wait for their entry at the same time. */
+/** Maximum number of user requests that may wait for their entries to commit. */
 export const waitingRequestsMax = 1_000;
 
 const nobody: KnownFleet = fleetOf({ alive: [], suspect: [], dead: [] });
@@ -57,13 +57,19 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   #config: GroupConfig | undefined;
   #steward: Steward | undefined;
   #leader: NodeId | undefined;
-  /** Said once by consensus, which may lead before the steward is let in (H13). */
+  /**
+   * Voters that lost part of their log. Raft reports each only once, possibly before this member may act as
+   * leader (H13).
+   */
   readonly #forgetful = new Set<NodeId>();
   #retireAt: Instant | undefined;
   #isRetired = false;
   #effects: CohortEffect[] = [];
 
-  /** `state` is from `foundingState` or a decoded snapshot; undefined until a new member is sent one. */
+  /**
+   * `state` comes from `foundingState` or a decoded snapshot. A new member has none until it receives a
+   * snapshot.
+   */
   constructor(setup: CohortSetup, options: CohortOptions, state: CohortState | undefined) {
     this.#self = setup.self;
     this.#state = state;
@@ -73,12 +79,12 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     this.#options = options;
   }
 
-  /** Immutable: may be kept, encoded and shown at any time. */
+  /** The state is immutable, so callers may keep, encode and display it at any time. */
   get state(): CohortState | undefined {
     return this.#state;
   }
 
-  /** This member leads and all earlier entries are in its state. */
+  /** Whether this member is the leader and has applied all earlier entries. */
   get isActiveSteward(): boolean {
     return this.#state !== undefined && (this.#steward?.isActive(this.#state) ?? false);
   }
@@ -87,12 +93,18 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     return this.#steward?.isBeingBriefed(now) ?? false;
   }
 
-  /** This member leads, and some replica has no place yet: it matters what is free elsewhere. */
+  /**
+   * Whether this member is the leader and has an unscheduled replica, so that other nodes' free capacity
+   * matters.
+   */
   get isSearching(): boolean {
     return this.#steward?.isSearching ?? false;
   }
 
-  /** The last minute's mean, where this member leads a deployment with `scale` and has figures. */
+  /**
+   * Mean CPU load over the last minute. Defined only on the leader of a deployment with `scale`, once it has
+   * samples.
+   */
   get loadPercent(): number | undefined {
     return this.#steward?.load.loadPercent;
   }
@@ -269,7 +281,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     now: Instant,
   ): void {
     const steward = this.#steward;
-    // A holder repeats what nobody acknowledged; only one that knows all may judge it.
+    // Only a leader with the complete state may handle this message. Dropping it is safe, because nodes
+    // resend unacknowledged messages.
     if (steward === undefined || !this.isActiveSteward) return;
     const step = this.#stepOf(now, steward);
     switch (input.kind) {
@@ -325,7 +338,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     };
   }
 
-  /** Whole: programs read it as an integer. */
+  /** Returns the wall clock, rounded because API clients read it as an integer. */
   #wallMs(now: Instant): number {
     return Math.round(now + this.#wallOffsetMs);
   }
@@ -347,7 +360,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     return proposal;
   }
 
-  /** Replies to a waiting request from the state, with what only this member knows added. */
+  /** Replies to a pending request with the stored response, plus notes that only this member can add. */
   #answer(requestId: string): void {
     const answer = this.#state?.requests.get(requestId);
     if (answer === undefined || !this.#waiting.delete(requestId)) return;

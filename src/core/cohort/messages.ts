@@ -1,4 +1,4 @@
-/** What goes into a cohort machine and what comes out of it. */
+/** The inputs and effects of a cohort's state machine. */
 import type { Claim, ClaimAnswer, Leaving } from "../../model/lock.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { HistoryEvent } from "../../model/event.ts";
@@ -19,50 +19,55 @@ import type { HeardVersion } from "../../model/version-order.ts";
 import type { ContainerPast } from "../../model/usage/past-usage.ts";
 import type { ConfigCopy } from "../../model/config.ts";
 
-/** A member as reasons name it. */
+/** A fleet member, with the name to use in messages. */
 export interface NamedNode {
   readonly id: NodeId;
   readonly name: string;
-  /** The newest version of the protocol that it knows; undefined: all that this node knows. */
+  /** The newest protocol version that the node supports. Undefined means the same as this node. */
   readonly protocol?: number;
   readonly zone?: string;
-  /** It said goodbye: nobody waits for it to return. */
+  /** The node left gracefully and is not expected to return. */
   readonly hasLeft?: boolean;
-  /** The fleet has shut it out for good: nobody waits for its data either. */
+  /** The node was permanently removed from the fleet, so no slot waits for its data. */
   readonly isForgotten?: boolean;
-  /** Of a dead one: when this node last heard it, by the wall clock. */
+  /** For a dead node, the wall-clock time of this node's last contact with it. */
   readonly heardMs?: number;
-  /** It answers, and its store takes no writes: it cannot lead. */
+  /** The node responds but cannot write to its store, so it cannot be leader. */
   readonly isStalled?: boolean;
 }
 
-/** A member that may be asked to volunteer. */
+/** A member that may be asked for offers. */
 export interface Candidate extends NamedNode {
-  /** As last gossiped: a hint, never the truth. */
+  /** Free resources as last gossiped. This is only a hint. */
   readonly free: Resources;
-  /** Of which that is a part; undefined while it is not known. */
+  /** Total resources, or undefined while unknown. */
   readonly capacity?: Resources;
-  /** How many replicas it has promised, as last gossiped; undefined while that is not told. */
+  /** Number of promised replicas as last gossiped, or undefined while unknown. */
   readonly promises?: number;
   readonly architecture?: string;
-  /** Undefined while they are not known. */
+  /** Labels and taints, or undefined while unknown. */
   readonly marks?: NodeMarks;
-  /** It is about to leave the fleet, or to be repaired: its place in a cohort and its replicas go to other nodes. */
+  /**
+   * The node is leaving the fleet or being drained. Its cohort memberships and replicas move to other nodes.
+   */
   readonly isLeaving?: boolean;
-  /** It takes nothing new until somebody says otherwise. */
+  /** The node is cordoned and accepts no new replicas. */
   readonly isClosed?: boolean;
-  /** Another one with each start of its agent; undefined while that is not told. */
+  /** Boot ID, which changes each time the agent starts. Undefined while unknown. */
   readonly life?: number;
 }
 
-/** What one node said to one award. */
+/** One node's response to one award. */
 export interface AwardResult {
   readonly promise: PromiseId;
-  /** Undefined: promised, durable in the node's book. */
+  /** Undefined if the node accepted the award and stored it durably in its promise table. */
   readonly refusal?: Refusal;
 }
 
-/** The whole fleet by what membership believes of each. Left members count as dead. This node itself is among the alive. */
+/**
+ * All fleet members, grouped by membership status. Members that left count as dead, and this node counts as
+ * alive.
+ */
 export interface Members {
   readonly alive: readonly Candidate[];
   readonly suspect: readonly NamedNode[];
@@ -70,8 +75,8 @@ export interface Members {
 }
 
 /**
- * What a node says that was asked to prepare for a replica: all is there, or on its way, or it has no place. A `fault` is the
- * declaration's own: the images cannot be had.
+ * A node's response to `prepare`: it is ready, is pulling images, or refuses the replica. `fault` is a
+ * problem with the spec itself: its images cannot be pulled.
  */
 export type PreparationAnswer =
   | { readonly kind: "ready" }
@@ -80,7 +85,7 @@ export type PreparationAnswer =
   | { readonly kind: "fault"; readonly detail: string; readonly image?: string };
 
 export type CohortInput =
-  /** From consensus: who leads in this term. `steward` is this node or another or not known. */
+  /** Raft reports the leader of this term. `steward` is this node, another node, or absent if unknown. */
   | {
       readonly kind: "role";
       readonly role: "steward" | "follower";
@@ -96,7 +101,7 @@ export type CohortInput =
     }
   /** A snapshot replaced the state. */
   | { readonly kind: "restored"; readonly state: CohortState }
-  /** The consensus group's membership as applied; `joint` while a change is half done. */
+  /** The Raft group's applied configuration. `joint` is true during joint consensus. */
   | {
       readonly kind: "config";
       readonly voters: readonly NodeId[];
@@ -104,8 +109,8 @@ export type CohortInput =
       readonly joint: boolean;
     }
   /**
-   * Answered by exactly one `reply` effect with this request id, unless the same id is asked again meanwhile:
-   * then one for both.
+   * A user request. It gets exactly one `reply` effect, which it shares with any retry that arrives while it
+   * is pending.
    */
   | {
       readonly kind: "request";
@@ -114,7 +119,10 @@ export type CohortInput =
       /** The caller's name, for the history. */
       readonly by?: string;
     }
-  /** Every call is answered: the driver makes a refusal `unreachable` of a failed connection. */
+  /**
+   * Every request for offers gets a response: the driver turns a failed connection into an `unreachable`
+   * refusal.
+   */
   | {
       readonly kind: "call-answer";
       readonly callId: number;
@@ -127,31 +135,40 @@ export type CohortInput =
       readonly replaces: PromiseId;
       readonly answer: PreparationAnswer;
     }
-  /** How far a deployment is that `after` names, and each change of it, while this member is the steward of one that waits. */
+  /**
+   * The status of a dependency in `after`. Sent initially and on each change, while this member leads a
+   * waiting deployment.
+   */
   | {
       readonly kind: "other";
       readonly deployment: DeploymentName;
       readonly standing: Standing;
       readonly heard?: HeardVersion;
     }
-  /** The answer to `ask-unnamed-data`; a failed call has none. */
+  /** The response to `ask-unnamed-data`. A failed call produces no input. */
   | { readonly kind: "unnamed-data-answer"; readonly promise: PromiseId; readonly hasData: boolean }
-  /** The answer to `ask-load`; of a failed connection nothing is said. */
+  /** The response to `ask-load`. A failed call produces no input. */
   | { readonly kind: "load-answer"; readonly node: NodeId; readonly containers: readonly ContainerPast[] }
-  /** Only real answers; of a failed connection nothing is said and the award is sent again. */
+  /** The response to `award`. A failed call produces no input, and the award is resent. */
   | {
       readonly kind: "award-answer";
       readonly node: NodeId;
       readonly results: readonly AwardResult[];
     }
-  /** From a holder; `inquiry` when this is its complete answer to that inquiry: all it has in its book for this group. */
+  /**
+   * Replica reports from a node. With `inquiry`, they are the complete response to that inquiry: every
+   * promise of this group in the node's promise table.
+   */
   | {
       readonly kind: "report";
       readonly node: NodeId;
       readonly reports: readonly InstanceReport[];
       readonly inquiry?: number;
     }
-  /** `accepted` will be stopped (a report `stopped` follows); of `unknown` the node has nothing. */
+  /**
+   * The node will stop the `accepted` promises and then report them as `stopped`. It has no record of the
+   * `unknown` ones.
+   */
   | {
       readonly kind: "release-answer";
       readonly node: NodeId;
@@ -159,8 +176,9 @@ export type CohortInput =
       readonly unknown: readonly PromiseId[];
     }
   /**
-   * A holder wants to run these on. `ask` is the driver's, which asks consensus between the node's word and this one whether this member
-   * still leads. Answered by `leases-granted`, unless this member is no steward that may act.
+   * A node requests lease renewals. `ask` is the driver's request ID. The driver confirms leadership with
+   * Raft after the request arrives and before it sends this input. The response is `leases-granted`, unless
+   * this member is not an active leader.
    */
   | {
       readonly kind: "lease-asked";
@@ -168,32 +186,32 @@ export type CohortInput =
       readonly node: NodeId;
       readonly promises: readonly PromiseId[];
     }
-  /** The same for a lock of a store; answered by `lock-answered`. */
+  /** Like `lease-asked`, for a lock of a store. The response is `lock-answered`. */
   | { readonly kind: "lock-claimed"; readonly ask: number; readonly claim: Claim }
   | { readonly kind: "lock-left"; readonly leaving: Leaving }
-  /** A voter's wall clock, for `ask-clock`. Of a failed connection nothing is said. */
+  /** A voter's wall clock, in response to `ask-clock`. A failed call produces no input. */
   | { readonly kind: "clock-answer"; readonly ask: number; readonly node: NodeId; readonly wallMs: number }
-  /** Whenever membership believes something else. */
+  /** Sent whenever the membership changes. */
   | ({ readonly kind: "members" } & Members)
-  /** Whether a learner's log is close enough to the leader's to make it a voter; when it changes. */
+  /** Whether a learner's log is close enough to the leader's to promote it. Sent when this changes. */
   | {
       readonly kind: "peer-progress";
       readonly node: NodeId;
       readonly caughtUp: boolean;
     }
-  /** A voter has less of the log than it has acknowledged; it may have forgotten votes as well. */
+  /** A voter has lost log entries that it had acknowledged, and may have lost its votes too. */
   | { readonly kind: "peer-forgot"; readonly node: NodeId }
-  /** A proposal or configuration change that consensus did not take. */
+  /** Raft dropped this proposal or configuration change. */
   | {
       readonly kind: "dropped";
       readonly proposal: number;
       readonly reason: string;
     }
-  /** Milliseconds to add to an Instant to get the wall clock; when it changed by more than a little. */
+  /** Milliseconds to add to an Instant to get the wall clock. Sent when the offset changes significantly. */
   | { readonly kind: "wall-clock"; readonly offsetMs: number }
   | { readonly kind: "timeout" };
 
-/** One change of the consensus group, done jointly when it has more than one part. */
+/** One Raft configuration change. A change with several parts uses joint consensus. */
 export interface VoterChange {
   readonly addLearners: readonly NodeId[];
   /** Learners that become voters. */
@@ -213,7 +231,10 @@ export type CohortEffect =
       readonly proposal: number;
       readonly change: VoterChange;
     }
-  /** This steward is about to leave the fleet: consensus makes another voter the leader, without an election timeout. */
+  /**
+   * Asks Raft to transfer leadership to this voter without an election timeout, for example because this node
+   * is leaving the fleet.
+   */
   | { readonly kind: "transfer-leadership"; readonly voter: NodeId }
   | {
       readonly kind: "call";
@@ -221,13 +242,16 @@ export type CohortEffect =
       readonly to: NodeId;
       readonly request: PlacementRequest;
     }
-  /** All awards of one node together. Sent again until answered; admitting is idempotent by promise id. */
+  /**
+   * All pending awards for one node. They are resent until the node responds, and admission is idempotent by
+   * promise ID.
+   */
   | {
       readonly kind: "award";
       readonly to: NodeId;
       readonly promises: readonly PromiseTerms[];
       readonly cohort: CohortRef;
-      /** There is no room elsewhere: what is less important is to go. */
+      /** No other node has capacity, so this node should preempt replicas of lower priority. */
       readonly makesRoom?: true;
     }
   | {
@@ -237,7 +261,10 @@ export type CohortEffect =
       readonly reason: string;
       readonly cohort: CohortRef;
     }
-  /** Asked again until it is ready. `replaces`: the promise whose place counts as free. */
+  /**
+   * Asks a node to prepare for a replica, repeatedly until it is ready. The resources of the promise
+   * `replaces` count as free.
+   */
   | {
       readonly kind: "prepare";
       readonly to: NodeId;
@@ -245,14 +272,16 @@ export type CohortEffect =
       readonly deployment: DeploymentId;
       readonly template: ReplicaTemplate;
       readonly pins?: readonly Pin[];
-      /** Those that it shares; undefined: none. */
+      /** The replica's shared volumes, if any. */
       readonly volumes?: readonly SharedVolume[];
       readonly name: DeploymentName;
       readonly place?: Place;
     }
-  /** Asks a holder whether the replica has files that a move would destroy (`model/unnamed-data.ts`). */
+  /**
+   * Asks a replica's node whether the replica has files that a move would destroy (`model/unnamed-data.ts`).
+   */
   | { readonly kind: "ask-unnamed-data"; readonly to: NodeId; readonly promise: PromiseId }
-  /** Ask a holder what the deployment's containers have used in its last `steps`. */
+  /** Asks a node for the CPU usage of the deployment's containers in the last `steps` samples. */
   | {
       readonly kind: "ask-load";
       readonly to: NodeId;
@@ -260,20 +289,23 @@ export type CohortEffect =
       readonly name: string;
       readonly steps: number;
     }
-  /** Ask a holder for all it has for this group; it keeps `cohort` as whom to report to. */
+  /** Asks a node for all its reports for this group. The node sends future reports to `cohort`. */
   | {
       readonly kind: "inquire";
       readonly to: NodeId;
       readonly inquiry: number;
-      /** Under greater numbers: the log lacks something of what it has of them. */
+      /**
+       * Asks the node to resend the reports with higher sequence numbers, because the logged ones lack some
+       * fields.
+       */
       readonly isAnew?: true;
-      /** Those that are reloaded, where there are any. */
+      /** Config copies to reload in place, if any. */
       readonly copies?: readonly ConfigCopy[];
       readonly cohort: CohortRef;
     }
   /**
-   * `acked` reports are in the log and need not be repeated. `unknown` promises are not this
-   * cohort's any more: the holder releases them.
+   * `acked` reports are logged and need not be resent. `unknown` promises do not belong to this cohort, so
+   * the node releases them.
    */
   | {
       readonly kind: "ack-report";
@@ -285,21 +317,24 @@ export type CohortEffect =
       readonly unknown: readonly PromiseId[];
       readonly cohort: CohortRef;
     }
-  /** The steward of a job asks each voter, itself too, what time it is. */
+  /** The leader of a job asks each voter, including itself, for the time. */
   | { readonly kind: "ask-clock"; readonly to: NodeId; readonly ask: number }
   | { readonly kind: "lock-answered"; readonly ask: number; readonly answer: ClaimAnswer }
-  /** These may run for a lease from when their node asked. */
+  /** These promises may run for one lease period, counted from when their node sent the request. */
   | { readonly kind: "leases-granted"; readonly ask: number; readonly promises: readonly PromiseId[] }
   | {
       readonly kind: "reply";
       readonly requestId: string;
       readonly outcome: Outcome<WriteReceipt, Problem>;
     }
-  /** Steward only; to be put at the guardians, and kept at until it is there. */
+  /**
+   * Emitted by the leader only. The driver writes the record to the directory nodes and retries until it
+   * succeeds.
+   */
   | { readonly kind: "publish-charter"; readonly charter: Charter }
-  /** On every member, once for each line of history, as entries are applied. */
+  /** Emitted on every member, once for each history line, as entries are applied. */
   | { readonly kind: "event"; readonly event: HistoryEvent }
-  /** The deployment is deleted and nobody needs this group any more: drop it. */
+  /** The deployment is deleted, so the driver should drop this Raft group. */
   | { readonly kind: "retire" };
 
 export type { WriteReceipt } from "./state.ts";

@@ -1,17 +1,20 @@
 /**
- * `restart: never` means once. What has ended well stays so when its machine dies, and what may have run is not begun anew elsewhere: half
- * of its work may be done. Its slot stays taken, and a user who wants it again says so by a restart.
- * `restart: on-failure` means until it has ended well: from then on the same holds.
+ * Run-once semantics. With `restart: never`, a replica that has finished or may have started is not
+ * rescheduled when its machine dies, because part of its work may be done. Its slot stays occupied until a
+ * user restarts the deployment. With `restart: on-failure`, the same applies once the replica has succeeded.
  */
 import type { CohortState, PromiseRecord } from "./state.ts";
 
-/** As far as the log tells its program has done its work, or may have begun and is to run once. */
+/**
+ * Returns whether the log shows that the replica has finished its work, or may have started and must run only
+ * once.
+ */
 export function isSpent(
   { templates, job }: Pick<CohortState, "templates"> & Partial<Pick<CohortState, "job">>,
   promise: PromiseRecord,
 ): boolean {
   const { stage, phase, templateHash } = promise;
-  // The run of a job counts its lost tries.
+  // A job's run accounts for its lost tries separately.
   if (stage !== "promised" || job !== undefined) return false;
   const restart = templates.get(templateHash)?.restart;
   return restart === "never" ? phase !== "admitted" : restart === "on-failure" && phase === "completed";

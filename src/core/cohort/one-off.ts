@@ -1,11 +1,14 @@
-/** A one-off is deleted by its caller. Where the caller has died, the steward does it after an hour in which no program of it ran. */
+/**
+ * A one-off is normally deleted by its caller. If the caller has died, the leader deletes it after an hour
+ * without a running replica.
+ */
 import type { Instant } from "../machine.ts";
 import type { StewardStep } from "./steward-step.ts";
 
 export const oneOffKeptMs = 3_600_000;
 const againMs = 5_000;
 
-/** The hour is counted by this steward's own clock, so a new steward begins it anew. */
+/** Deletes an idle one-off. The hour is measured on this leader's clock, so it restarts with a new leader. */
 export class OneOffExpiry {
   #dueAt: Instant | undefined;
 

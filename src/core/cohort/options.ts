@@ -1,44 +1,46 @@
-/** A cohort machine's times, all in milliseconds. */
+/** Timeouts and delays of a cohort's state machine, in milliseconds. */
 export interface CohortOptions {
-  /**
-   * A call is closed after this long even when asked nodes are silent;
-   * doubles with each call in vain up to `callTimeoutMaxMs`.
-   */
+  /** Timeout for a round of offers. It doubles after each failed round, up to `callTimeoutMaxMs`. */
   readonly callTimeoutMs: number;
   readonly callTimeoutMaxMs: number;
-  /** Pause after the first call in vain when some node was silent: nothing is said to be unplaceable yet. */
+  /**
+   * Delay before the retry if a node did not respond in the first failed round. No scheduling failure is
+   * logged yet.
+   */
   readonly silenceRetryMs: number;
-  /** Offers not taken serve as the next best for this long. */
+  /** Time for which unused offers remain valid as fallbacks. */
   readonly offerFreshMs: number;
-  /** An award or release without an answer is sent again. */
+  /** Interval for resending an unacknowledged award or release. */
   readonly resendMs: number;
-  /** A release that was accepted is looked after this often until its promise is stopped. */
+  /** Interval for checking an accepted release until its replica has stopped. */
   readonly releaseCheckMs: number;
   readonly inquiryResendMs: number;
-  /** So long at most a view waits for the answers to a new steward's inquiries. */
+  /** Longest time that a status read waits for the responses to a new leader's inquiries. */
   readonly briefingMs: number;
-  /** An award that stays unanswered this long by a live node is broken. */
+  /** An award is broken if a live node does not respond to it within this time. */
   readonly awardTimeoutMs: number;
-  /** First pause after a refused award or an unplaceable call; doubles to `backoffMaxMs`. */
+  /** Initial backoff after a refused award or a failed round. It doubles up to `backoffMaxMs`. */
   readonly backoffMinMs: number;
   readonly backoffMaxMs: number;
-  /** Least time between calls that only changed hints cause. */
+  /** Minimum time between rounds that are triggered only by changes in gossiped capacity. */
   readonly hintPauseMs: number;
-  /** A holder that membership does not know at all is held for dead after this long. */
+  /** A replica's node that is unknown to the membership protocol counts as dead after this time. */
   readonly unknownGraceMs: number;
-  /** So long a replica stays on a node whose labels seem to have changed. */
+  /** Time for which a replica stays on a node whose labels appear to have stopped matching. */
   readonly unfitGraceMs: number;
-  /** So long the first replica of a new template has to run before an update takes the next one, unless probes tell. */
+  /**
+   * Time that the first replica of a new template must run before the update continues, unless it has probes.
+   */
   readonly trialMs: number;
-  /** So long at least nodes have to be uneven before a replica moves; at most five times as long. */
+  /** Minimum time that nodes must be unbalanced before a replica moves. The maximum is five times this. */
   readonly balanceMs: number;
-  /** A configuration change that shows no effect is proposed again. */
+  /** A configuration change that has no effect within this time is proposed again. */
   readonly confChangeTimeoutMs: number;
-  /** So long a voter may take to succeed a steward that leaves, before the next one is told to. */
+  /** Timeout for a leadership transfer, after which a leaving leader tries the next voter. */
   readonly transferTimeoutMs: number;
-  /** Pause after consensus refused a proposal. */
+  /** Delay after Raft drops a proposal. */
   readonly proposePauseMs: number;
-  /** A deleted group stays this long, so that its members learn that it is deleted. */
+  /** Time for which a deleted group is kept, so that all its members learn of the deletion. */
   readonly lingerMs: number;
 }
 

@@ -15,7 +15,7 @@ function waiting(order: Prerequisites = after): Bench {
 const stateOf = ({ machine }: Bench) => defined(machine.state, "a state");
 const reasonsOf = (bench: Bench) => stateOf(bench).unplaced.reasons;
 
-test("H21: nobody is called before each condition was seen once, whatever became of the others since", () => {
+test("H21: no offers are requested until each condition has been met once, even if it stops being met", () => {
   const bench = waiting();
   expect(reasonsOf(bench)).toEqual(["waits for shop/db to be ready", "waits for shop/migrate to end well"]);
   expect(bench.took("call")).toEqual([]);
@@ -30,12 +30,12 @@ test("H21: nobody is called before each condition was seen once, whatever became
   expect(stateOf(bench)).toMatchObject({ awaits: {}, unplaced: { reasons: [] } });
   bench.offers({ a: 0, b: 1, c: 0 });
   expect(bench.places()).toEqual(["g/1 0@b awarded"]);
-  // Its node dies while the database is gone: the next one is called for at once.
+  // The replica's node dies while the database is gone, and the replacement is scheduled immediately.
   bench.promiseAll().members({ dead: ["b"] });
   expect(bench.took("call").length).toBeGreaterThan(0);
 });
 
-test("H21: what was seen is in the log, so that the next steward asks only for the rest", () => {
+test("H21: met conditions are logged, so the next leader waits only for the rest", () => {
   const bench = waiting();
   bench.feed({ kind: "other", deployment: "shop/db", standing: "ready" }).lead();
   expect(reasonsOf(bench)).toEqual(["waits for shop/migrate to end well"]);
@@ -44,11 +44,11 @@ test("H21: what was seen is in the log, so that the next steward asks only for t
   expect(bench.took("call").length).toBeGreaterThan(0);
 });
 
-test("what keeps the others from getting there is said, once, and taken back", () => {
+test("a problem with a dependency is reported once, and cleared when it ends", () => {
   const bench = waiting();
   bench.feed({ kind: "other", deployment: "shop/db", standing: "missing" });
   bench.feed({ kind: "other", deployment: "shop/migrate", standing: "failed" });
-  // It may have been declared a moment ago.
+  // The dependency may have been created a moment ago.
   expect(reasonsOf(bench)[0]).toBe("waits for shop/db to be ready");
   bench.pass(1_000);
   expect(reasonsOf(bench)).toEqual([
@@ -62,7 +62,7 @@ test("what keeps the others from getting there is said, once, and taken back", (
   expect(reasonsOf(bench)[0]).toBe("waits for shop/db to be ready");
 });
 
-test("declared anew while it waits it waits for what is asked for now", () => {
+test("a waiting deployment that is applied again waits for its new dependencies", () => {
   const bench = waiting().feed({ kind: "other", deployment: "shop/db", standing: "ready" });
   let requests = 0;
   const declare = (order: Prerequisites | undefined, image = "web:1") =>
@@ -78,7 +78,7 @@ test("declared anew while it waits it waits for what is asked for now", () => {
     });
   declare({ ...after, "shop/cache": "running" }, "web:2");
   expect(stateOf(bench).awaits).toEqual({ "shop/migrate": "ended", "shop/cache": "running" });
-  // What somebody saw of another order comes too late.
+  // A status that was observed for the old condition arrives too late.
   bench.holdsLog = true;
   declare({ ...after, "shop/cache": "ready" }, "web:2");
   bench.feed({ kind: "other", deployment: "shop/cache", standing: "started" });
@@ -95,7 +95,7 @@ test("declared anew while it waits it waits for what is asked for now", () => {
   expect(stateOf(bench)).toMatchObject({ awaits: {}, spec: { after } });
 });
 
-test("one that runs is not touched by a new order, and one that waits can be deleted", () => {
+test("new dependencies do not affect a running deployment, and a waiting deployment can be deleted", () => {
   const begun = running();
   const spec = { ...specOf(2), after };
   const change = { kind: "declare", spec, templateHash: "web:1", createOnly: false } as const;
@@ -113,7 +113,7 @@ function end(bench: Bench, promise: string, node: string, exitCode?: number): vo
   bench.feed({ kind: "report", node, reports: [{ ...how, promise, seq: 9, sinceMs: 1, containers }] });
 }
 
-test("endpoints say how far a deployment is in which nothing is ready", () => {
+test("endpoints report the progress of a deployment that has no ready replica", () => {
   const bench = new Bench(nodes, specOf(2), nodes).lead();
   const progress = () => endpointsOf(stateOf(bench)).progress;
   bench.offers({ a: 0, b: 1, c: 1 }).promiseAll().report("b", "g/1", 1, "starting");
@@ -128,13 +128,13 @@ test("endpoints say how far a deployment is in which nothing is ready", () => {
   expect(progress()).toBeUndefined();
 });
 
-test("endpoints tell a program that failed for good from one that has ended well", () => {
+test("endpoints distinguish a permanent failure from a successful exit", () => {
   const bench = new Bench(nodes, specOf(1), nodes).lead().offers({ a: 0, b: 1, c: 0 }).promiseAll();
   end(bench, "g/1", "b", 1);
   expect(endpointsOf(stateOf(bench)).progress).toBe("failed");
 });
 
-test("a program that ended without an exit code, as in a power cut, has failed for those that wait for it", () => {
+test("a replica that ended without an exit code, as in a power cut, counts as failed for its dependents", () => {
   const bench = new Bench(nodes, specOf(1), nodes).lead().offers({ a: 0, b: 1, c: 0 }).promiseAll();
   end(bench, "g/1", "b");
   expect(endpointsOf(stateOf(bench))).toMatchObject({

@@ -1,6 +1,6 @@
 /**
- * Whom a new deployment waits for before its first replica (H21). The state keeps what has yet to be seen; each condition leaves it
- * when it was seen once, and is never asked for again.
+ * Start order: the dependencies that a new deployment waits for before its first replica (H21). The state
+ * holds the unmet conditions. A condition is removed once it has been met and is never checked again.
  */
 import type { DeploymentName } from "../../model/ids.ts";
 import {
@@ -25,12 +25,15 @@ import {
 } from "../../model/version-order.ts";
 import type { CohortInput } from "./messages.ts";
 
-/** Nothing of it has ever had a place: what `after` asks for has not been seen yet. */
+/**
+ * Returns whether the deployment still waits for a condition in `after`, and so has never scheduled a
+ * replica.
+ */
 export function isWaiting({ awaits }: Pick<CohortState, "awaits">): boolean {
   return Object.keys(awaits).length > 0;
 }
 
-/** Why nothing is placed; the key tells apart what the others are at. */
+/** Returns the reasons why nothing is scheduled. The key changes with the dependencies' problems. */
 export function waitingFor(
   awaits: Prerequisites,
   standings: ReadonlyMap<DeploymentName, Standing> = new Map(),
@@ -45,12 +48,15 @@ export function waitingFor(
   };
 }
 
-/** One of the others has come to its end, and not to where it is wanted: somebody has to see to it. */
+/** Returns whether a dependency has ended without meeting its condition, so that a user must intervene. */
 export function waitsInVain(state: Pick<CohortState, "awaits" | "unplaced">): boolean {
   return isWaiting(state) && /\b(?:ended|failed|taken-back)\b/.test(state.unplaced.key);
 }
 
-/** Declared anew while it waits it waits for what is asked for now, but for what was seen already. One that has begun goes on. */
+/**
+ * Updates the dependencies of a waiting deployment from a new spec, skipping conditions that were already
+ * met. A deployment that has started is not affected.
+ */
 export function applyOrder(draft: Draft, { after = {} }: DeploymentSpec): void {
   const { spec, awaits } = draft;
   if (!isWaiting(draft) || areSamePrerequisites(after, spec.after)) return;
@@ -59,12 +65,15 @@ export function applyOrder(draft: Draft, { after = {} }: DeploymentSpec): void {
   waitFor(draft, Object.fromEntries(Object.entries(after).filter((one) => !isSeen(...one))));
 }
 
-/** Those that `after` names. */
+/** Returns the versions of the dependencies that `after` names. */
 export function versionsAmong(versions: AwaitedVersions = {}, after: Prerequisites = {}): AwaitedVersions {
   return Object.fromEntries(Object.entries(versions).filter(([name]) => Object.hasOwn(after, name)));
 }
 
-/** Declared anew before it has begun, it waits for these versions, whatever was seen of earlier ones. */
+/**
+ * Makes a deployment that has not started wait for these versions, even if earlier versions met the
+ * conditions.
+ */
 export function beginAfter(draft: Draft, versions: AwaitedVersions): void {
   if (Object.keys({ ...versions, ...draft.awaitedVersions }).length === 0) return;
   const after = Object.entries(draft.spec.after ?? {});
@@ -93,14 +102,17 @@ function waitFor(draft: Draft, awaits: Prerequisites): void {
   draft.unplaced = waitingFor(awaits);
 }
 
-/** What was declared a moment before may not be found yet: that there is no such deployment is said after this. */
+/**
+ * Delay before a dependency is reported as missing, because a deployment that was just created may not be
+ * found yet.
+ */
 export const missingMs = 1_000;
 
-/** The steward's side: what it was told of the others in its term. */
+/** The leader's tracker for the dependencies' status during its term. */
 export class OrderDesk {
   readonly #standings = new Map<DeploymentName, Standing>();
   readonly #missingSince = new Map<DeploymentName, Instant>();
-  /** What listings say of versions; a held update goes by it, too. */
+  /** The dependencies' versions according to their endpoint lists. Held updates use this too. */
   readonly versions = new Map<DeploymentName, HeardVersion | "missing">();
 
   heard(
@@ -114,7 +126,10 @@ export class OrderDesk {
     else if (!this.#missingSince.has(deployment)) this.#missingSince.set(deployment, now);
   }
 
-  /** Writes down what has been reached, or what keeps it; says when to look again. */
+  /**
+   * Proposes the conditions that have been met, or the reasons for waiting. Returns the time of the next
+   * check.
+   */
   advance(step: StewardStep): Instant | undefined {
     const { awaits, awaitedVersions, unplaced } = step.state;
     const told = new Map(this.#standings);

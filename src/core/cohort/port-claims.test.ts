@@ -31,7 +31,7 @@ test("a port that every version has published is claimed with the deployment", (
   expect(claimedMsAfter({ 1: true, 5: true })).toBeUndefined();
 });
 
-test("a claim begins after the last version without the port, so a rollback claims the port anew", () => {
+test("a claim begins after the last version without the port, so a rollback claims the port again", () => {
   expect(claimedMsAfter({ 1: false, 5: true })).toBe(5_000);
   expect(claimedMsAfter({ 1: true, 5: false })).toBe(9_000);
 });

@@ -16,12 +16,12 @@ export function portsClaimedField(state: Versions): Pick<DeploymentEndpoints, "p
   return times.every((ms) => ms === state.declaredMs) ? {} : { portsClaimedMs: times };
 }
 
-/** Returns since when every version has published the port. */
+/** Returns the time since which every version has published the port. */
 function claimedMs({ declaredMs, rollout, promises, templates }: Versions, place: PortPlace): number {
   if (rollout === undefined) return declaredMs;
   const publishes = (template: ReplicaTemplate | undefined): boolean =>
     template !== undefined && isCovered(claimedPlaces(portsOf(template)), place);
-  // A held update that was taken back has a later number, and was never in force.
+  // A cancelled held update has a higher number, and never took effect.
   const earlier = rollout.former.filter(({ version }) => version < rollout.version);
   let first: { readonly version: number; readonly declaredMs: number } = rollout;
   for (const version of earlier.toSorted((a, b) => b.version - a.version)) {

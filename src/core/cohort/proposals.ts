@@ -1,4 +1,4 @@
-/** What this steward has proposed in its term and not seen committed or dropped. */
+/** The leader's proposals in this term that are not yet committed or dropped. */
 import type { PromiseId } from "../../model/ids.ts";
 import type { CohortCommand } from "./commands.ts";
 
@@ -6,7 +6,7 @@ export class Proposals {
   readonly #open = new Map<number, CohortCommand>();
   #next = 1;
 
-  /** A number for one proposal; never given twice by this machine. */
+  /** Returns a proposal number that is unique for this state machine. */
   number(): number {
     const number = this.#next;
     this.#next += 1;
@@ -17,7 +17,7 @@ export class Proposals {
     this.#open.set(command.proposal, command);
   }
 
-  /** The proposal with this number, which is open no more. */
+  /** Removes and returns the proposal with this number. */
   take(proposal: number): CohortCommand | undefined {
     const command = this.#open.get(proposal);
     this.#open.delete(proposal);
@@ -29,7 +29,7 @@ export class Proposals {
     return false;
   }
 
-  /** It is on its way out of its slot. */
+  /** Returns whether a pending proposal removes the promise from its slot. */
   isGivenUp(promise: PromiseId): boolean {
     return this.#open.values().some((command) => {
       if (command.kind === "break" || command.kind === "released") return command.promises.includes(promise);
@@ -37,7 +37,7 @@ export class Proposals {
     });
   }
 
-  /** Promises whose answer is known and on its way into the log. */
+  /** Returns the promises whose outcome is known but not committed yet. */
   settling(): ReadonlySet<PromiseId> {
     const ids = new Set<PromiseId>();
     for (const command of this.#open.values()) {

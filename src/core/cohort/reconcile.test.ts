@@ -8,7 +8,7 @@ import { singleContainer } from "../../model/template.ts";
 
 type Shape = [replica: number, version: "old" | "new", how: InstancePhase | PromiseStage, node?: string];
 
-/** `replicas` slots wanted with template "new"; promise ids are `p<slot><version>`. */
+/** Builds a state that wants `replicas` slots with the template "new". Promise IDs are `p<slot><version>`. */
 function stateOf(
   replicas: number,
   shapes: readonly Shape[],
@@ -62,7 +62,7 @@ function wantedOf(state: CohortState, lost: readonly string[] = [], isTried = tr
 const nothing = { breaks: [], released: [], missing: [] };
 
 describe("slots", () => {
-  test("whole is whole, in whatever phase its promises are", () => {
+  test("a deployment with all its promises needs nothing, whatever their phases", () => {
     expect(
       wantedOf(
         stateOf(4, [
@@ -75,7 +75,7 @@ describe("slots", () => {
     ).toEqual(nothing);
   });
 
-  test("a slot without a promise is missing, one that is releasing is not yet, one that is broken is", () => {
+  test("an empty or broken slot is missing, but a releasing slot is not", () => {
     const state = stateOf(4, [
       [1, "new", "running"],
       [2, "new", "releasing"],
@@ -84,7 +84,7 @@ describe("slots", () => {
     expect(wantedOf(state)).toEqual({ ...nothing, missing: [0, 3] });
   });
 
-  test("lost nodes' promises are broken and missing in one pass, those being released too", () => {
+  test("one pass breaks a lost node's promises, including releasing ones, and reports their slots as missing", () => {
     const state = stateOf(2, [
       [0, "new", "running", "x"],
       [1, "new", "running"],
@@ -107,14 +107,14 @@ describe("slots", () => {
     expect(wantedOf(state)).toEqual({ ...nothing, released: ["p1new", "p3new"] });
   });
 
-  test("a deployment that is deleted releases all and misses nothing", () => {
+  test("a deleted deployment releases all replicas and has no missing slots", () => {
     const state = stateOf(2, [[0, "old", "running"]], "deleting");
     expect(wantedOf(state)).toEqual({ ...nothing, released: ["p0old"] });
   });
 });
 
-describe("H8: an update takes one slot at a time, or as many as it may", () => {
-  test("the highest running one goes when all others run", () => {
+describe("H8: a rolling update", () => {
+  test("replaces the highest outdated slot when all others run", () => {
     const state = stateOf(3, [
       [0, "old", "running"],
       [1, "old", "running"],
@@ -123,7 +123,7 @@ describe("H8: an update takes one slot at a time, or as many as it may", () => {
     expect(wantedOf(state).released).toEqual(["p1old"]);
   });
 
-  test("as many are under way as may be", () => {
+  test("replaces at most `parallel` slots at a time", () => {
     const state = stateOf(5, [
       [0, "old", "running"],
       [1, "old", "running"],
@@ -134,7 +134,7 @@ describe("H8: an update takes one slot at a time, or as many as it may", () => {
     expect(wantedOf(state, [], true, 3).released).toEqual(["p2old"]);
   });
 
-  test("one that serves nobody goes first", () => {
+  test("first replaces a replica that is not serving", () => {
     const state = stateOf(3, [
       [0, "old", "awarded"],
       [1, "old", "backoff"],
@@ -148,11 +148,11 @@ describe("H8: an update takes one slot at a time, or as many as it may", () => {
     ["the old one still stops", [[1, "old", "releasing"]]],
     ["the new one starts", [[1, "new", "starting"]]],
     ["the new one does not come up", [[1, "new", "backoff"]]],
-  ])("it waits while %s", (_why, shapes) => {
+  ])("waits while %s", (_why, shapes) => {
     expect(wantedOf(stateOf(2, [[0, "old", "running"], ...shapes])).released).toEqual([]);
   });
 
-  test("it does not wait for slots that have no place for another reason", () => {
+  test("does not wait for slots that are unschedulable for another reason", () => {
     const unplaced = { key: "memory:2", reasons: ["2 nodes: not enough memory"] };
     const lacking = {
       ...stateOf(3, [
@@ -167,7 +167,7 @@ describe("H8: an update takes one slot at a time, or as many as it may", () => {
     expect(wantedOf(next).released).toEqual([]);
   });
 
-  test("a newer declaration replaces what does not come up before anything that runs", () => {
+  test("replaces a failing replica before a running one", () => {
     const state = stateOf(2, [
       [0, "old", "running"],
       [1, "old", "backoff"],
@@ -175,7 +175,7 @@ describe("H8: an update takes one slot at a time, or as many as it may", () => {
     expect(wantedOf(state).released).toEqual(["p1old"]);
   });
 
-  test("a replica that runs and is not ready is waited for", () => {
+  test("waits for a replica that is running but not ready", () => {
     const state = stateOf(2, [
       [0, "new", "running"],
       [1, "old", "running"],
@@ -186,14 +186,14 @@ describe("H8: an update takes one slot at a time, or as many as it may", () => {
     expect(wantedOf({ ...state, promises }).released).toEqual([]);
   });
 
-  test("what runs stays until the new template is tried, what does not run need not", () => {
+  test("keeps running replicas until the new template has proved itself, but replaces others", () => {
     const running: Shape = [1, "old", "running"];
     expect(wantedOf(stateOf(2, [[0, "new", "running"], running]), [], false).released).toEqual([]);
     const idle = stateOf(3, [[0, "new", "running"], running, [2, "old", "backoff"]]);
     expect(wantedOf(idle, [], false).released).toEqual(["p2old"]);
   });
 
-  test("it waits for what ended badly, and not for what has done its work", () => {
+  test("waits for a replica that failed, but not for one that completed", () => {
     const state = stateOf(2, [
       [0, "new", "completed"],
       [1, "old", "running"],
@@ -206,7 +206,7 @@ describe("H8: an update takes one slot at a time, or as many as it may", () => {
     expect(wantedOf({ ...state, promises }).released).toEqual([]);
   });
 
-  test("it goes together with scaling down", () => {
+  test("proceeds together with scaling down", () => {
     const state = stateOf(1, [
       [0, "old", "running"],
       [1, "old", "running"],
@@ -215,7 +215,7 @@ describe("H8: an update takes one slot at a time, or as many as it may", () => {
   });
 });
 
-test("H19: what is to run once is left alone on a lost node, unless it cannot have begun or something else is wanted", () => {
+test("H19: a run-once replica on a lost node is not rescheduled, unless it never started or is outdated", () => {
   const state = stateOf(4, [
     [0, "new", "completed", "x"],
     [1, "new", "running", "x"],
@@ -232,7 +232,7 @@ test("H19: what is to run once is left alone on a lost node, unless it cannot ha
   });
 });
 
-test("H19: what has ended well is not run again because its node is lost; what may have failed is", () => {
+test("H19: on a lost node, an on-failure replica is rescheduled only if it has not succeeded", () => {
   const state = stateOf(2, [
     [0, "new", "completed", "x"],
     [1, "new", "running", "x"],

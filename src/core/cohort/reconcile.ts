@@ -1,6 +1,7 @@
 /**
- * What a deployment lacks: a pure function of the replicated state and of which nodes are lost. Run
- * twice it says the same twice; the steward holds back what is in flight already.
+ * The reconciler: a pure function that computes the required changes from the replicated state and the set of
+ * lost nodes. It returns the same changes until they are applied, so the leader skips those already in
+ * flight.
  */
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import { isSpent } from "./once.ts";
@@ -16,21 +17,21 @@ export interface Wanted {
   /** Promises of lost nodes, by node. */
   readonly breaks: ReadonlyMap<NodeId, readonly PromiseId[]>;
   readonly releases: readonly Release[];
-  /** The next to make room for the wanted template. */
+  /** The next outdated replica to replace. */
   readonly outdated: PromiseRecord | undefined;
-  /** Slots without a promise that occupies them, ascending; those of lost nodes count as such. */
+  /** Unoccupied slots in ascending order, including those of lost nodes. */
   readonly missing: readonly number[];
 }
 
-/** How an update may go on in this moment. */
+/** The current limits on a rolling update. */
 export interface Pace {
-  /** The wanted template has shown that it runs, so what runs may make room for more of it. */
+  /** The desired template has proved itself, so running replicas may be replaced. */
   readonly isTried: boolean;
-  /** So many slots may be on their way to the wanted template. */
+  /** Maximum number of slots that may be updated at a time. */
   readonly parallel: number;
-  /** The new replica has run for as long as it is to be watched. */
+  /** Returns whether a new replica has run for its full watch period. */
   readonly isWatched: (promise: PromiseRecord) => boolean;
-  /** It may run on, though its node is lost. Undefined: none does. */
+  /** Returns whether a replica on a lost node may still be running under its lease. If omitted, none is. */
   readonly isLeased?: (promise: PromiseId) => boolean;
 }
 
@@ -69,9 +70,9 @@ export function reconcile(state: CohortState, isLost: (node: NodeId) => boolean,
 }
 
 /**
- * The one promise to give up next so that its slot gets the wanted template. While as many slots as may be under way are
- * without an available promise for another reason than being outdated, the update waits; outdated promises that serve
- * nobody go first, and need no proof of what follows them.
+ * Returns the next outdated promise to replace. The update waits while `parallel` slots are unavailable for a
+ * reason other than being outdated. Outdated replicas that are not serving go first, even before the new
+ * template has proved itself.
  */
 function nextOutdated(
   state: CohortState,
@@ -81,9 +82,9 @@ function nextOutdated(
   if (state.status !== "active") return undefined;
   let idle: PromiseRecord | undefined;
   let available: PromiseRecord | undefined;
-  // Until the steward has said that empty slots have no place, they may be filled at any moment.
+  // Until the leader has logged empty slots as unschedulable, they may be filled at any moment.
   const tolerated = state.unplaced.key === "" ? 0 : state.emptyOtherwise;
-  // Whoever is to serve before the old one stops is waited for, whatever it has no place for.
+  // Always wait for a replacement that must serve before the old replica stops, even if it is unschedulable.
   const successors = new Set(
     [...state.replacements]
       .filter(([slot]) => bySlot.get(slot)?.templateHash !== state.templateHash)
@@ -92,7 +93,7 @@ function nextOutdated(
   const awaited = missing.filter((slot) => successors.has(slot)).length;
   let underWay = awaited + Math.max(0, missing.length - awaited - tolerated);
   for (const [slot, promise] of bySlot) {
-    // What is being replaced already does not make room once more.
+    // Skip slots that are already being replaced.
     if (!isWantedSlot(state, slot) || state.replacements.has(slot)) continue;
     const isOutdated = isServing(promise) && promise.templateHash !== state.templateHash;
     if (!isOutdated) underWay += isAvailable(promise) && isWatched(promise) ? 0 : 1;
@@ -102,7 +103,10 @@ function nextOutdated(
   return underWay >= parallel ? undefined : (idle ?? (isTried ? available : undefined));
 }
 
-/** From the highest slot down: should the new version fail, scaling down takes that one away and leaves what runs. */
+/**
+ * Returns the promise with the higher slot. Updates start at the top, so that if the new version fails,
+ * scaling down removes it and keeps the running replicas.
+ */
 function higher(a: PromiseRecord | undefined, b: PromiseRecord): PromiseRecord {
   return a === undefined || b.replica > a.replica ? b : a;
 }

@@ -1,7 +1,7 @@
 /**
- * Holders' reports on their way into the log: one batch in flight, everything that comes meanwhile
- * merged to the newest word on each promise. A report is acknowledged once it is in the log, or at
- * once when it tells nothing the log needs.
+ * Batches the nodes' replica reports into log entries. One batch is in flight at a time, and only the newest
+ * report on each promise waits for the next. A report is acknowledged once it is committed, or immediately if
+ * it has nothing to log.
  */
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import { areSameCounts } from "../../model/limit-hits.ts";
@@ -19,7 +19,10 @@ type Batches = readonly {
 export class ReportDesk {
   readonly #waiting = new Map<NodeId, Map<PromiseId, InstanceReport>>();
   readonly #inFlight = new Set<PromiseId>();
-  /** The greatest number heard of each promise: a late report is not news, though the log knows of an earlier one. */
+  /**
+   * The highest sequence number received for each promise. It filters out delayed reports that are still
+   * newer than the logged one.
+   */
   readonly #heard = new Map<PromiseId, number>();
 
   receive(step: StewardStep, node: NodeId, reports: readonly InstanceReport[]): void {
@@ -48,12 +51,12 @@ export class ReportDesk {
       });
   }
 
-  /** All that was heard is in the log, or is not for it. */
+  /** Whether every received report is committed or need not be logged. */
   get isIdle(): boolean {
     return this.#waiting.size === 0 && this.#inFlight.size === 0;
   }
 
-  /** Their node has nothing of them any more, and they are not to run again: they have ended, and nobody will say how. */
+  /** Marks run-once replicas as completed, with an unknown outcome, because their node no longer has them. */
   endedUnseen(node: NodeId, promises: readonly PromiseRecord[]): void {
     for (const { id, seq, restarts, sinceMs, containers } of promises)
       this.#merge(node, {
@@ -102,7 +105,10 @@ export class ReportDesk {
     for (const { node, reports } of batches) for (const report of reports) this.#merge(node, report);
   }
 
-  /** What is on its way into the log would be the last word there, were a later report not to follow it. */
+  /**
+   * Returns whether a report on this promise is queued or in flight. A later report must then be logged too,
+   * or the earlier one would remain as the final status.
+   */
   #isUnderWay(node: NodeId, promise: PromiseId): boolean {
     return this.#inFlight.has(promise) || (this.#waiting.get(node)?.has(promise) ?? false);
   }
@@ -126,7 +132,10 @@ export class ReportDesk {
   }
 }
 
-/** A node that leaves stops all it has. What ran once there stays as it was: its slot is not to be given to another node. */
+/**
+ * Returns whether this report shows a leaving node stopping a run-once replica. Such a report is not logged,
+ * so that the slot is not rescheduled.
+ */
 function isLastWordOfSpent(
   { state, fleet }: StewardStep,
   promise: PromiseRecord,
@@ -142,8 +151,9 @@ function ownOf(state: CohortState, node: NodeId, id: PromiseId): PromiseRecord |
 }
 
 /**
- * Progress within a phase is not: the log is history, not telemetry.
- * But which of the containers of a running replica are not ready is, and the first word on why.
+ * Returns whether the report must be logged. Progress within a phase is skipped, because the log holds
+ * history and not telemetry. The log does record which containers of a running replica are unready, and the
+ * first reason.
  */
 function isForTheLog(promise: PromiseRecord, report: InstanceReport): boolean {
   if (report.seq <= promise.seq) return false;

@@ -1,13 +1,16 @@
-/** Nodes that may have forgotten what they promised, because their disk may be an older one: they were away, or their agent was started anew. */
+/**
+ * Detects nodes that may have forgotten their promises because their disk may be an older copy: nodes that
+ * were down, or whose agent has restarted.
+ */
 import type { NodeId } from "../../model/ids.ts";
 import type { KnownFleet } from "./fleet.ts";
 import type { CohortState } from "./state.ts";
 
 export class Returns {
-  /** By which start of its agent each was last known; only a while after a start it says so. */
+  /** The last known boot ID of each node. A node gossips it only for a while after it starts. */
   readonly #lives = new Map<NodeId, number>();
 
-  /** They have something of another lineage, and said so before membership had them for alive again. */
+  /** Nodes that reported another lineage before the membership protocol marked them as alive again. */
   readonly #awaited = new Set<NodeId>();
 
   met(node: NodeId, fleet: KnownFleet): void {

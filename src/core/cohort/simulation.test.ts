@@ -1,6 +1,6 @@
 /**
- * Seeded fleets around one cohort: a log that commits in order or drops, leaders that change, messages
- * that are lost, doubled and late, nodes that lose power and return with their books.
+ * Seeded simulation of a fleet with one cohort. The log commits in order or drops entries, leaders change,
+ * messages are lost, duplicated and delayed, and nodes lose power and return with their promise tables.
  */
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
@@ -19,8 +19,8 @@ function expectWhole(world: World, replicas: number, image: string, seed: number
 }
 
 /**
- * Half a minute of faults and changes of mind; then everything heals but perhaps one node. With a
- * published port a node holds one replica at most, so there may be more replicas than places.
+ * Runs 30 seconds of faults and spec changes, then heals everything except perhaps one node. With a published
+ * port each node runs at most one replica, so some replicas may not fit.
  */
 function troubled(seed: number, hasPort = false) {
   const rng = createRng(seed * 7919);
@@ -33,7 +33,7 @@ function troubled(seed: number, hasPort = false) {
     const dice = rng.int(9);
     if (dice <= 1) {
       const live = world.nodes.filter((other) => other.isUp && world.voters.includes(other.id));
-      // Losing a majority is for re-founding, which is not this machine's.
+      // Keep a quorum, because recovery after quorum loss is outside this state machine.
       if (!world.voters.includes(node.id) || live.length > (world.voters.length + 1) / 2)
         world.powerOff(node);
     } else if (dice === 2) world.powerOn(node);
@@ -51,7 +51,7 @@ function troubled(seed: number, hasPort = false) {
         templateHash: mainContainer(spec.template).image,
         createOnly: false,
       });
-      // The next change of mind waits for this answer, so that "the newest" has a meaning.
+      // Wait for this response before the next spec change, so that the latest spec is well defined.
       for (let wait = 0; world.replies.get(`r${round}`) !== true; wait++) {
         world.run(world.now + 250);
         if (wait % 20 === 19) world.elect();
@@ -67,9 +67,9 @@ function troubled(seed: number, hasPort = false) {
   world.nodes.forEach((node, index) => {
     if (index !== gone || nodeCount < 4) world.powerOn(node);
   });
-  // A place that is lost for good while an update has its slot empty stops the update, and rightly so.
+  // If a node is permanently lost while an update has emptied its slot, the update correctly stalls.
   world.run(world.now + (hasPort ? 60_000 : 200));
-  // Who was about to leave has its vote again, and one may be lost.
+  // Wait until nodes that were about to leave are voters again, so that losing one is safe.
   for (let wait = 0; world.voters.length < 3; wait++) {
     if (wait > 60) throw new Error(`seed ${seed}: still ${world.voters.length} voters`);
     world.run(world.now + 1_000);
@@ -82,7 +82,7 @@ function troubled(seed: number, hasPort = false) {
 const all = seeds(30, 400);
 
 describe("a cohort under faults", () => {
-  test("in the end everything wanted runs exactly once, and then nothing happens any more", () => {
+  test("every desired replica eventually runs exactly once, and the cohort then stays quiet", () => {
     for (const seed of all) {
       const { world, replicas, image } = troubled(seed);
       expectWhole(world, replicas, image, seed);
@@ -95,7 +95,7 @@ describe("a cohort under faults", () => {
     }
   });
 
-  test("with fewer places than replicas every place is taken, by the wanted template, and that is said", () => {
+  test("with fewer nodes than replicas, every node runs the desired template and the shortage is reported", () => {
     for (const seed of all) {
       const { world, replicas, image } = troubled(seed, true);
       const places = world.nodes.filter((node) => node.isUp).length;
@@ -110,7 +110,7 @@ describe("a cohort under faults", () => {
       });
       const reasons = world.leader?.machine?.state?.unplaced.reasons.length;
       expect({ seed, isSaid: reasons !== 0 }).toEqual({ seed, isSaid: places < replicas });
-      // It is tried again, and not said again.
+      // Scheduling is retried without new log entries.
       const entries = world.log.length;
       world.run(world.now + 120_000);
       expect({ seed, entries: world.log.length }).toEqual({ seed, entries });
@@ -122,7 +122,7 @@ describe("a cohort under faults", () => {
   });
 });
 
-/** A version that never runs is declared where one runs; then faults, with a majority of the voters up. */
+/** Updates a running deployment to a version that never runs, then injects faults while keeping a quorum. */
 function misled(seed: number) {
   const rng = createRng(seed * 104_729);
   const nodeCount = 4 + rng.int(3);
@@ -153,7 +153,7 @@ function misled(seed: number) {
   return { world, replicas };
 }
 
-test("a version that does not run is taken back, whoever is steward and whatever dies meanwhile", () => {
+test("a failing version is rolled back despite leader changes and node failures", () => {
   for (const seed of all) {
     const { world, replicas } = misled(seed);
     expectWhole(world, replicas, "web:1", seed);
@@ -171,7 +171,7 @@ describe("a cohort without faults", () => {
     return world;
   }
 
-  test("a dead node's replicas run elsewhere half a second after membership says so", () => {
+  test("a dead node's replicas run elsewhere half a second after it is declared dead", () => {
     const world = calm(3, 3);
     expectWhole(world, 3, "web:1", 5);
     const victim = defined(
@@ -183,7 +183,7 @@ describe("a cohort without faults", () => {
     expectWhole(world, 3, "web:1", 5);
   });
 
-  test("a node that gives its replicas away, and an update, leave nobody without a replica that runs", () => {
+  test("neither a drain nor an update reduces the number of running replicas", () => {
     const world = calm(4, 6);
     const least = (ms: number): number => {
       const until = world.now + ms;

@@ -11,7 +11,7 @@ function scaled(before: Slots, replicas: number, idle: readonly number[] = []): 
 
 const three: Slots = { spec: { replicas: 3 }, closed: new Set(), replacements: new Map() };
 
-test("of fewer slots those go first in which nothing runs, then the highest", () => {
+test("scaling down removes idle slots first, then the highest", () => {
   expect(wantedSlots(scaled(three, 2))).toEqual([0, 1]);
   expect(wantedSlots(scaled(three, 2, [0]))).toEqual([1, 2]);
   expect(wantedSlots(scaled(three, 1, [0]))).toEqual([1]);
@@ -19,7 +19,7 @@ test("of fewer slots those go first in which nothing runs, then the highest", ()
   expect(wantedSlots(scaled(three, 0, [0]))).toEqual([]);
 });
 
-test("closed slots open again before new ones, and what runs stays", () => {
+test("scaling up reopens closed slots before adding new ones, and keeps running slots", () => {
   const two = scaled(three, 2, [0]);
   expect(wantedSlots(scaled(two, 3))).toEqual([0, 1, 2]);
   expect(wantedSlots(scaled(two, 5))).toEqual([0, 1, 2, 3, 4]);

@@ -1,6 +1,7 @@
 /**
- * Which slots a deployment fills: the lowest ones, but for those that were closed because nothing ran in them
- * when it was made smaller, or because another slot took their place. While a replica is being replaced its successor has a slot, too.
+ * Determines which slots a deployment fills: the lowest ones that are not closed. A slot is closed if it was
+ * idle when the deployment scaled down, or if another slot replaced it. While a replica is being replaced,
+ * its successor has an additional slot.
  */
 import type { CohortState } from "./state.ts";
 
@@ -14,7 +15,7 @@ export function isWantedSlot(slots: Slots, slot: number): boolean {
   return isOwnSlot(slots, slot) || isSuccessor(slots, slot);
 }
 
-/** One of as many as there are to be replicas. */
+/** Returns whether the slot is one of the `spec.replicas` regular slots. */
 export function isOwnSlot({ spec, closed }: Slots, slot: number): boolean {
   if (closed.has(slot)) return false;
   const below = closed.size === 0 ? 0 : [...closed].filter((other) => other < slot).length;
@@ -25,7 +26,7 @@ function isSuccessor({ replacements }: Slots, slot: number): boolean {
   return replacements.size > 0 && [...replacements.values()].includes(slot);
 }
 
-/** Ascending. */
+/** Returns the desired slots in ascending order. */
 export function wantedSlots(slots: Slots): readonly number[] {
   const own = ownSlots(slots);
   return slots.replacements.size === 0
@@ -39,7 +40,10 @@ function ownSlots({ spec, closed }: Slots): readonly number[] {
   return slots;
 }
 
-/** What is closed once there are `replicas`: of fewer, those of the highest rank go first, then the highest. Of more, the closed ones open first. */
+/**
+ * Returns the closed slots after scaling to `replicas`. Scaling down removes the highest ranks first, then
+ * the highest slots. Scaling up reopens closed slots first.
+ */
 export function closedFor(
   before: Slots,
   replicas: number,
@@ -54,12 +58,12 @@ export function closedFor(
   return closedBeside(kept);
 }
 
-/** What is closed once the successor has the place of the other one. */
+/** Returns the closed slots after `successor` has replaced `slot`. */
 export function closedAfter(before: Slots, slot: number, successor: number): ReadonlySet<number> {
   return closedBeside([...ownSlots(before).filter((other) => other !== slot), successor]);
 }
 
-/** What is closed when exactly these are wanted. */
+/** Returns the closed slots if exactly the `kept` slots are desired. */
 export function closedBeside(kept: readonly number[]): ReadonlySet<number> {
   const highest = Math.max(-1, ...kept);
   const wanted = new Set(kept);

@@ -1,4 +1,4 @@
-/** Another spec takes the place of the one that is wanted: which slots it is for, and what is kept of the one before. */
+/** Replaces the desired spec: chooses its slots and records the previous version. */
 import type { DeploymentSpec } from "../../model/spec.ts";
 import { keepsData } from "../../model/template.ts";
 import { isAvailableIn, slotsWithout, type Draft } from "./draft.ts";
@@ -13,17 +13,19 @@ import {
   type VersionFailure,
 } from "./versions/versions.ts";
 
-/** For how long a program that was started again has to run until it counts as one that runs, when some are to go. */
+/**
+ * Time that a restarted replica must run before it counts as healthy when choosing which replicas to remove.
+ */
 const steadyMs = 5 * 60_000;
 
-/** What goes along with another spec. */
+/** Options for a spec change. */
 export interface SpecChange {
   readonly keepsRunning?: boolean;
-  /** What is wanted now becomes a former version: all that read the log know these. */
+  /** Keep the current version in the version history. Set only if all members support that. */
   readonly keepsVersion?: boolean;
-  /** What was paused goes on. */
+  /** Resume a paused update. */
   readonly resumes?: boolean;
-  /** Why the wanted version goes. */
+  /** The failure that causes the current version to be replaced. */
   readonly failure?: VersionFailure;
 }
 
@@ -52,7 +54,10 @@ export function changeSpec(
   draft.emptyOtherwise = isSameTemplate ? Math.min(empty, draft.emptyOtherwise + more) : empty;
 }
 
-/** Nothing more is started for it; the end of what runs is the steward's. */
+/**
+ * Marks the deployment as deleting, so that no more replicas start. The leader then releases the running
+ * ones.
+ */
 export function beginDeletion(draft: Draft): void {
   draft.status = "deleting";
   draft.charterVersion += 1;
@@ -63,16 +68,16 @@ export function beginDeletion(draft: Draft): void {
   draft.replacements = new Map();
 }
 
-/** Which slots are kept first: what runs already as it is wanted, then what runs. */
+/** Ranks the slots to keep: first those that run the desired version, then those that run any version. */
 function preference(draft: Draft, spec: DeploymentSpec, templateHash: string): (slot: number) => number {
-  // Whoever numbers its data begins at 0.
+  // Replicas with data keep the lowest slots, because applications number their data from 0.
   if (keepsData(spec.template)) return () => 0;
   const steady = new Map(
     [...draft.promises.values()]
       .filter((one) => isAvailableIn(draft, one) && !isRestartedSince(one, draft.atMs - steadyMs))
       .map((one) => [one.replica, one.templateHash] as const),
   );
-  // While an update is on its way, what it has brought has yet to prove itself.
+  // During an update, the new replicas have not proved themselves yet.
   const isBack = templateHash !== draft.templateHash;
   return (slot) => {
     const hash = steady.get(slot);
@@ -81,21 +86,25 @@ function preference(draft: Draft, spec: DeploymentSpec, templateHash: string): (
   };
 }
 
-/** What ends again and again runs now and then. */
+/**
+ * Returns whether the replica restarted after `atMs`. A crash-looping replica is also `running` from time to
+ * time.
+ */
 function isRestartedSince({ phase, restarts, sinceMs }: PromiseRecord, atMs: number): boolean {
   return phase === "running" && restarts > 0 && sinceMs > atMs;
 }
 
 /**
- * Of the version with which it was founded: it has run when most of its replicas have, and nothing else does. That they do so in this
- * moment is not asked: a new version is often declared when something has just gone wrong.
+ * Returns the rollout record of the deployment's first version. That version counts as having run if most
+ * replicas have run it and no other version serves. They need not be running now, because users often apply a
+ * new version just after something has gone wrong.
  */
 export function firstRollout(draft: Draft): Rollout {
   const ran = slotsThatRan(draft.base.history, draft.atMs);
   return { version: 1, declaredMs: draft.base.declaredMs, isUnderWay: !isWhole(draft, ran), former: [] };
 }
 
-/** Nothing but the wanted template serves, and it runs in most of the slots, or has. */
+/** Returns whether only the desired template serves, and it runs or has run in most slots. */
 function isWhole(draft: Draft, ran: ReadonlySet<number> = new Set()): boolean {
   const serving = [...draft.promises.values()].filter(isServing);
   const running = serving.filter((one) => isAvailableIn(draft, one)).map(({ replica }) => replica);
@@ -108,7 +117,7 @@ function rolloutOf(draft: Draft, templateHash: string, { failure, resumes }: Spe
   const { version, declaredMs, isUnderWay, isPaused } = before;
   const failed = failure ?? before.failure;
   const hasFailed = failed?.templateHash === draft.templateHash;
-  // Who has seen it in all replicas declares the next one, and does not wait until it has settled.
+  // A user who sees a version running in all replicas may apply the next one before it has settled.
   const hasRun = !isUnderWay || before.hasRun === true || isWhole(draft);
   const about = {
     ...{ version, declaredMs, templateHash: draft.templateHash, template: draft.spec.template },
@@ -123,7 +132,7 @@ function rolloutOf(draft: Draft, templateHash: string, { failure, resumes }: Spe
     declaredMs: draft.atMs,
     isUnderWay: true,
     ...(next?.outcome === "ran" ? { hasRun: true } : {}),
-    // What was paused because it had failed is followed by what mends it.
+    // A pause caused by a failure does not carry over, because the next version is the fix.
     ...(isPaused === true && !hasFailed && resumes !== true ? { isPaused } : {}),
     ...(failure === undefined ? {} : { failure }),
     former: boundedVersions([...former, gone]),

@@ -1,6 +1,6 @@
 /**
- * What one steward knows of a store's locks in one term: who waits, and until when each holder may believe in its lock.
- * The rules K1.. are in docs/internals/protocols/locks.md.
+ * The leader's in-memory view of a store's locks for one term: the wait queue and each holder's lease. The
+ * rules K1.. are in docs/internals/protocols/locks.md.
  */
 import { leaseWaitMs } from "../../../model/lease.ts";
 import { lockBeatMs, locksMax, waitersMax } from "../../../model/lock.ts";
@@ -14,17 +14,17 @@ export interface LockView {
   readonly state: { readonly locks?: Locks | undefined; readonly epoch: number; readonly status: string };
 }
 
-/** So long a waiter keeps its place after it has asked. */
+/** Time for which a waiter keeps its position in the queue after its last request. */
 const placeMs = 2 * lockBeatMs;
 
 export class LockDesk {
-  /** By id, in the order of their first questions. */
+  /** Waiters by claim ID, in order of their first request. */
   readonly #waiters = new Map<string, { readonly claim: Claim; readonly until: Instant }>();
-  /** By fence: from when on the holder has stopped for certain. */
+  /** By fencing token, the time by which the holder has certainly stopped. */
   readonly #overAt = new Map<number, Instant>();
-  /** Fences whose end was proposed: nothing is granted for them again. */
+  /** Fencing tokens whose release has been proposed. Their leases are never renewed. */
   readonly #givenUp = new Set<number>();
-  /** By id: a question of a reader that has left may still be on its way. */
+  /** Clients that have left, by claim ID. One of their requests may still be in flight. */
   readonly #left = new Map<string, Instant>();
   #epoch: number | undefined;
   #opensAt: Instant = 0;
@@ -34,7 +34,10 @@ export class LockDesk {
     return this.#deadline;
   }
 
-  /** Only after a majority has said, since the question came, that this steward leads. */
+  /**
+   * Handles a request to acquire or renew a lock. Call this only after a quorum has confirmed leadership
+   * since the request arrived.
+   */
   claim(view: LockView, claim: Claim): ClaimAnswer {
     this.#look(view);
     const { now, state } = view;
@@ -56,7 +59,7 @@ export class LockDesk {
     return { kind: "waiting", ...(isFree ? {} : { by: holder.by }) };
   }
 
-  /** The reader has stopped its work. */
+  /** Records that the client has stopped its work and no longer holds or waits for the lock. */
   leave({ now, state }: LockView, leaving: Leaving): void {
     const id =
       "id" in leaving
@@ -65,17 +68,20 @@ export class LockDesk {
     if (id === undefined) return;
     this.#waiters.delete(id);
     this.#left.set(id, now + placeMs);
-    // The oldest is of least use, and without it a lock is only held up for one lease.
+    // Evict the oldest entry. At worst, its lock is then blocked for one lease period.
     if (this.#left.size > waitersMax) this.#left.delete(this.#left.keys().next().value ?? id);
   }
 
-  /** What is to be proposed now. One entry is on its way at a time, and the next one has all that happened meanwhile. */
+  /**
+   * Returns the entry to propose, if any. Only one entry is in flight at a time, and the next one batches
+   * everything that happened in between.
+   */
   advance(view: LockView, isInFlight: boolean): LocksChange | undefined {
     const opensAt = this.#look(view);
     const { now, state } = view;
     this.#deadline = undefined;
     if (isInFlight || state.status !== "active") return undefined;
-    // An entry of this epoch tells the next steward that the wait is over.
+    // Propose nothing yet, because any entry in this epoch tells the next leader that the wait is over.
     if (now < opensAt) {
       if (this.#waiters.size > 0) this.#deadline = opensAt;
       return undefined;
@@ -101,19 +107,20 @@ export class LockDesk {
     return freed.length + taken.length === 0 ? undefined : { kind: "locks", freed, taken };
   }
 
-  /** Returns from when on locks are given. */
+  /** Updates the in-memory view from the state, and returns the time from which locks may be granted. */
   #look({ now, state }: LockView): Instant {
     const isFirst = this.#epoch !== state.epoch;
     this.#epoch = state.epoch;
-    // Holders of a cohort before this one may be in no entry that this one has.
+    // A previous cohort may have granted locks in entries that this cohort lacks.
     const isHeir = state.epoch > 1 && state.locks?.epoch !== state.epoch;
     if (isFirst) this.#opensAt = isHeir ? now + leaseWaitMs : now;
     const held = state.locks?.held ?? [];
     for (const { id, fence } of held) {
-      // And a holder that it knows may have been succeeded since.
+      // Even a holder that this cohort knows may since have lost the lock to another.
       if (isHeir) this.#givenUp.add(fence);
       if (this.#overAt.has(fence)) continue;
-      // A former steward may have granted until now. Of a lock that this one gave, the reader knows nothing before it asks again.
+      // A previous leader may have renewed the lease until now. If this leader granted the lock, the client
+      // does not know that until its next request.
       this.#overAt.set(fence, now + (isFirst ? leaseWaitMs : placeMs));
       this.#waiters.delete(id);
     }

@@ -1,6 +1,7 @@
 /**
- * Desks of successive stewards over one log, and readers with late and lost messages, on clocks that go up to a tenth wrong.
- * Consensus is played: an entry commits late, or is lost with its steward. `sim/locks.test.ts` has the real one.
+ * Simulates successive leaders on one log, and clients with delayed and lost messages, on clocks that drift
+ * by up to 10%. Consensus is faked: an entry commits late or is lost with its leader. `sim/locks.test.ts`
+ * uses real consensus.
  */
 import { expect, test } from "bun:test";
 import { seeds } from "../../../../test/rounds.ts";
@@ -12,7 +13,10 @@ import { LockDesk } from "./lock-desk.ts";
 
 const stepMs = 100;
 
-/** `slowest`: the rate of the slowest clock. Returns how many holdings began; throws at the first fault. */
+/**
+ * Runs one seed and returns how often a lock was acquired. Throws at the first violation. `slowest` is the
+ * rate of the slowest clock.
+ */
 function play(seed: number, slowest: number): number {
   const rng = createRng(seed);
   const rate = (): number => [slowest, 1, 1.1][rng.int(3)] ?? 1;
@@ -38,7 +42,7 @@ function play(seed: number, slowest: number): number {
   const ask = (reader: (typeof readers)[number]): void => {
     const { id } = reader;
     const until = time + leaseMs / reader.rate;
-    // Now and then it is cut off.
+    // The client is occasionally partitioned.
     reader.asksAt = time + (rng.int(8) === 0 ? rng.int(25_000) : lockBeatMs);
     send(() => {
       const answer = steward.desk.claim(view(), { lock: "a", id, by: id });
@@ -56,7 +60,7 @@ function play(seed: number, slowest: number): number {
     if (rng.int(300) === 0) {
       if (rng.int(2) === 0) commit();
       [steward, open] = [elect(), undefined];
-      // A recovery from an older copy, or a store that was deleted and is founded again.
+      // Simulate a recovery from an older copy, or a store that was deleted and created again.
       if (rng.int(3) === 0)
         state = { ...state, epoch: state.epoch + 1, locks: rng.int(2) === 0 ? older : undefined };
     }
@@ -77,18 +81,18 @@ function play(seed: number, slowest: number): number {
   return holdings;
 }
 
-test("a lock never has two holders, and its fences grow", () => {
+test("a lock never has two holders, and its fencing tokens increase", () => {
   const all = seeds(300, 10_000);
   const holdings = all.reduce((sum, seed) => sum + play(seed, 0.9), 0);
   console.log(`${all.length} seeds: ${holdings} holdings`);
   expect(holdings).toBeGreaterThan(all.length * 3);
 });
 
-test("a clock at half speed is found out", () => {
+test("the simulation detects two holders if a clock runs at half speed", () => {
   expect(() => Array.from({ length: 300 }, (_, seed) => play(seed + 1, 0.5))).toThrow("two holders");
 });
 
-test("locks and waiters are bounded, and a waiter keeps its place", () => {
+test("locks and waiters are bounded, and a waiter keeps its position", () => {
   const view = { now: 0, state: { locks: undefined, epoch: 1, status: "active" } };
   const desk = new LockDesk();
   const claim = (lock: number, id: number) => desk.claim(view, { lock: `${lock}`, id: `${id}`, by: "ann" });

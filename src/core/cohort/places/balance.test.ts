@@ -3,7 +3,7 @@ import { defaultCohortOptions as options } from "../options.ts";
 import { running, type Bench } from "../testing/bench.ts";
 
 const whole = ["g/1 0@b promised", "g/2 1@c promised"];
-/** The turn of this deployment comes between the two. */
+/** This deployment's staggered delay lies between `balanceMs` and this time. */
 const turn = 3.5 * options.balanceMs;
 const longest = 5 * options.balanceMs;
 
@@ -13,7 +13,7 @@ function holderAnswers(bench: Bench, hasData: boolean): Bench {
   return bench;
 }
 
-test("a replica moves to a node that has less to do, serves there first, and stays", () => {
+test("a replica moves to a less busy node, starts there first, and then stays", () => {
   const bench = running().members({ promises: { a: 0, b: 2, c: 9 } });
   expect(bench.pass(options.balanceMs - 1).places()).toEqual(whole);
   expect(holderAnswers(bench.pass(turn), false).places()).toEqual([...whole, "g/3 2@a awarded"]);
@@ -22,31 +22,31 @@ test("a replica moves to a node that has less to do, serves there first, and sta
   bench.report("a", "g/3", 1, "running").report("c", "g/2", 2, "stopped");
   expect(bench.places()).toEqual(["g/1 0@b promised", "g/3 2@a promised"]);
   bench.members({ promises: { a: 1, b: 2, c: 8 } }).pass(longest);
-  // Nothing of it is on c now: that would be the same again.
+  // Node c now has no replica of this deployment, so another move would only repeat the first.
   expect(bench.places()).toEqual(["g/1 0@b promised", "g/3 2@a promised"]);
 });
 
 test.each<[string, Record<string, number>]>([
   ["as much", { a: 9, b: 9, c: 9 }],
   ["a little less", { a: 8, b: 9, c: 9 }],
-])("nothing moves to a node that has %s to do", (_much, promises) => {
+])("no replica moves to a node that has %s to do", (_much, promises) => {
   expect(running().members({ promises }).pass(longest).places()).toEqual(whole);
 });
 
-test("what evens out by itself in time moves nothing", () => {
+test("an imbalance that resolves in time moves nothing", () => {
   const bench = running().members({ promises: { a: 0, b: 2, c: 9 } });
   bench.pass(options.balanceMs - 1).members({ promises: { a: 5, b: 5, c: 5 } });
   expect(bench.pass(longest).places()).toEqual(whole);
 });
 
-test("a replica stays while its holder is silent, and for good if it has unnamed data", () => {
+test("a replica stays while its node is unresponsive, and permanently if it has unnamed data", () => {
   const bench = running().members({ promises: { a: 0, b: 2, c: 9 } });
   expect(bench.pass(longest).places()).toEqual(whole);
   expect(holderAnswers(bench, true).pass(longest).places()).toEqual(whole);
   expect(bench.took("ask-unnamed-data")).toEqual([]);
 });
 
-test("a node that refuses is left alone, and the replica stays where it is", () => {
+test("a node that refuses the move is avoided, and the replica stays", () => {
   const bench = running()
     .members({ promises: { a: 0, b: 9, c: 9 } })
     .pass(longest);

@@ -1,8 +1,10 @@
 /**
- * A machine that is new, or back from repair, takes its share of what runs: stewards whose replicas are on nodes with more to do move one
- * there. Each waits for a time of its own and looks again before it does, so that the first moves are seen by the next ones and nobody
- * moves what has no need to. What is moved leaves nodes more alike than before, so that nothing goes back and forth.
- * A replica with unnamed data stays, because a move would destroy its files. The leader asks the holder just before each move.
+ * Rebalancing. When a machine joins or returns, leaders move replicas to it from busier nodes. Each leader
+ * waits for its own staggered delay and checks again before it moves a replica, so it sees earlier moves and
+ * makes no needless one. Every move reduces the imbalance, which prevents flapping.
+ *
+ * A replica with unnamed data stays, because a move would destroy its files. The leader checks this with the
+ * replica's node just before each move.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere, misfit, mostPerNode, preference } from "../../../model/place.ts";
@@ -22,16 +24,19 @@ export interface Move {
   readonly reason: string;
 }
 
-/** So many promises more a node has to have than another one, and this part of its own, before it is worth a move. */
+/**
+ * A move is worthwhile if a node has at least `surplusMin` more promises than another, and the difference is
+ * at least `surplusShare` of its own.
+ */
 const surplusMin = 3;
 const surplusShare = 0.2;
-/** How long the holder has to respond before it is asked again. */
+/** Time to wait for a response from the replica's node before retrying. */
 const askAgainMs = 10_000;
 
 export class Balance {
   #unevenSince: Instant | undefined;
   #move: Move | undefined;
-  /** They did not take what was to go there. */
+  /** Nodes that did not accept a replica that was to move there. */
   readonly #avoided = new Set<NodeId>();
   /** Promises with unnamed data. */
   readonly #pinned = new Set<PromiseId>();
@@ -48,12 +53,12 @@ export class Balance {
     return this.#deadline;
   }
 
-  /** What the nodes have to do matters now. */
+  /** Whether a move is pending, so that changes in the nodes' promise counts matter. */
   get isWatching(): boolean {
     return this.#unevenSince !== undefined;
   }
 
-  /** The replica that is to go, from when that is decided until it has gone. */
+  /** Returns the current move, from when it is decided until the old replica has gone. */
   look(step: StewardStep): Move | undefined {
     const { state, fleet, now, options } = step;
     this.#deadline = undefined;
@@ -84,7 +89,10 @@ export class Balance {
     return move;
   }
 
-  /** Returns whether the holder has confirmed that the replica has no unnamed data, and asks it otherwise. */
+  /**
+   * Returns whether the replica's node has confirmed that the replica has no unnamed data, and queries the
+   * node otherwise.
+   */
   #isFree({ now, emit }: StewardStep, { promise, from }: Move): boolean {
     if (this.#question?.promise === promise && this.#question.isFree) return true;
     if (this.#question?.promise !== promise || now >= this.#question.againAt) {
@@ -96,7 +104,10 @@ export class Balance {
   }
 }
 
-/** Until the replica has gone; not when its successor went elsewhere, or something else is wanted by now. */
+/**
+ * Returns whether the move is still in progress. It ends when the old replica has gone, its replacement went
+ * to another node, or the spec has changed.
+ */
 function isUnderWay({ promises, replacements, status }: CohortState, { promise, to }: Move): boolean {
   const old = promises.get(promise);
   if (status !== "active" || old === undefined || !isServing(old)) return false;
@@ -105,11 +116,11 @@ function isUnderWay({ promises, replacements, status }: CohortState, { promise, 
   return next === undefined || next.node === to;
 }
 
-/** All runs as it is wanted, and may run beside another one of its kind. */
+/** Returns whether all replicas run as specified and a replica may overlap with its replacement. */
 function isCalm(state: CohortState): boolean {
   const { status, spec, promises, replacements, templateHash, unplaced } = state;
   if (status !== "active" || replacements.size > 0 || unplaced.key !== "") return false;
-  // Whether a node has a replica of some other deployment is known to that node alone.
+  // Only a node itself knows whether it runs a replica of another deployment.
   const isBound = isEverywhere(spec.place) || (spec.place?.on ?? []).some((one) => one.startsWith("runs"));
   if (isBound || spec.guarantee === "exclusive" || !canOverlap(spec.template)) return false;
   const running = [...promises.values()].filter((one) => isRunning(one) && one.templateHash === templateHash);
@@ -147,7 +158,7 @@ function bestMove(
       if (spread < 1 || isWorseSpread || isWorse) continue;
       const surplus = from.promises - to.promises;
       const isSurplus = surplus >= Math.max(surplusMin, from.promises * surplusShare);
-      // A deployment spreads also where that gives a node more to do, but not by much.
+      // Spreading one deployment may make the target node busier, but only slightly.
       if (!isSurplus && (spread < 2 || surplus < 0)) continue;
       const gain = spread * 1_000 + surplus;
       if (best !== undefined && best.gain >= gain) continue;
@@ -167,7 +178,7 @@ function highestOfEachNode(promises: Iterable<PromiseRecord>): Iterable<PromiseR
   return highest.values();
 }
 
-/** From 0 to 4, another one for each deployment. */
+/** Returns a stable number from 0 to 4 for the deployment, which is used to stagger delays. */
 export function turnOf(deployment: string): number {
   return (Number.parseInt(deployment.slice(0, 6), 16) / 0xff_ff_ff) * 4;
 }

@@ -1,8 +1,9 @@
 /**
- * The steward's search for a place for each missing slot. One whose data is on a node goes there: `home-desk.ts`.
- * For the rest it is the search for volunteers: at most one call at a time, for all missing slots together.
- * What is left of a call's offers serves as next best for a moment; a node that refused an award is
- * left alone for a while; what cannot be placed is said once and tried again.
+ * The leader's scheduler for empty slots. A slot with data on a node goes to that node (`home-desk.ts`). For
+ * the other slots it requests offers, in one round at a time that covers all of them.
+ *
+ * A round's unused offers briefly serve as fallbacks. A node that refuses an award gets a backoff. A
+ * scheduling failure is logged once and retried.
  */
 import { helpsField, type Advice } from "../../../model/advice.ts";
 import { defined } from "../../../model/assert.ts";
@@ -51,14 +52,14 @@ export class CallDesk {
   #round: CallRound | undefined;
   #spare: Spare | undefined;
   readonly #backoffs = new Map<NodeId, Backoff>();
-  /** Set while something is unplaceable: when to call again, and after how many calls in vain. */
+  /** Set while a slot cannot be scheduled: the time of the next round, and the number of failed rounds. */
   #retry: { at: Instant; readonly attempt: number } | undefined;
   #lastClosedAt: Instant | undefined;
-  /** Nodes that are ready for a slot whose old replica makes room for the next one. */
+  /** By slot, the node that is prepared to run the next replica once the old one has stopped. */
   readonly #expected = new Map<number, NodeId>();
-  /** Slots for which nodes are to make room, by displacing what is less important. */
+  /** By slot, the node that is to preempt replicas of lower priority. */
   readonly #pressing = new Map<number, NodeId>();
-  /** What the last call in vain came to. */
+  /** The reasons why the last round failed. */
   #refused: Reasons | undefined;
   #deadline: Instant | undefined;
 
@@ -77,7 +78,7 @@ export class CallDesk {
     this.#spare = { ...spare, offers: [...spare.offers, answer.offer] };
   }
 
-  /** A node took its award: it is trusted again. */
+  /** Clears the backoff of a node that accepted its award. */
   awardKept(node: NodeId): void {
     this.#backoffs.delete(node);
     this.#homes.awardKept(node);
@@ -93,12 +94,12 @@ export class CallDesk {
     });
   }
 
-  /** Something was given up or asked for anew: what had no place may have one. */
+  /** Retries immediately, because a released replica or a new request may have made scheduling possible. */
   retryNow(now: Instant): void {
     if (this.#retry !== undefined) this.#retry.at = now;
   }
 
-  /** Somebody has asked for something, and may have mended what was in the way. */
+  /** Retries after a user request, because the user may have fixed the problem. */
   reconsider(now: Instant): void {
     this.retryNow(now);
     this.#homes.reconsider(now);
@@ -117,12 +118,12 @@ export class CallDesk {
     }
   }
 
-  /** Some slot has no place yet. */
+  /** Whether any slot is still unscheduled. */
   get isSearching(): boolean {
     return this.#round !== undefined || this.#retry !== undefined;
   }
 
-  /** The last call found too few places. */
+  /** Whether the last round found too few placements. */
   get isInVain(): boolean {
     return this.#refused !== undefined;
   }
@@ -131,7 +132,7 @@ export class CallDesk {
     return this.#deadline;
   }
 
-  /** This slot becomes free in a moment, and the node is ready to take it. */
+  /** Reserves the slot, which is about to become free, for a node that is prepared for it. */
   expect(replica: number, node: NodeId): void {
     this.#expected.set(replica, node);
   }
@@ -140,12 +141,15 @@ export class CallDesk {
     return this.#expected.has(replica);
   }
 
-  /** Whether less important replicas are to go for it: no other node has room for it, or its data. */
+  /**
+   * Returns whether the award may preempt replicas of lower priority, because no other node has the capacity
+   * or the data.
+   */
   makesRoom({ homes }: CohortState, { replica, node }: PromiseRecord): boolean {
     return this.#pressing.get(replica) === node || homes.get(replica) === node;
   }
 
-  /** Brings the search one step on for the slots that are missing. */
+  /** Advances the scheduling of the missing slots by one step. */
   advance(step: StewardStep, missing: readonly number[], update: Reasons = noReasons): void {
     const { bound, free } = slotsByHome(step.state, missing);
     this.#awardExpected(step, free);
@@ -160,13 +164,16 @@ export class CallDesk {
     if (free.length === 0) this.#rest();
     else if (!step.isInFlight("award")) this.#search(step, free);
     this.#tell(step, missing, joined(home.reasons, update));
-    // An award in flight settles by its commit or its drop: no time matters until then.
+    // No deadline is needed while an award is in flight, because its commit or drop triggers the next step.
     this.#deadline = step.isInFlight("award")
       ? undefined
       : earlier(home.againAt, this.#round?.closesAt ?? this.#retry?.at);
   }
 
-  /** To nodes that are ready for these slots. One that is not any more has had its turn: the slot is called for. */
+  /**
+   * Awards slots to the nodes that are prepared for them. If such a node has become unavailable, its slot is
+   * scheduled normally.
+   */
   #awardExpected(step: StewardStep, free: readonly number[]): void {
     if (step.isInFlight("award")) return;
     const awards: BoundSlot[] = [];
@@ -181,7 +188,7 @@ export class CallDesk {
       step.propose({ kind: "award", templateHash, awards, reason: "it was ready before the old one went" });
   }
 
-  /** Says once why slots stay empty, and once that none does any more. */
+  /** Logs once why slots cannot be scheduled, and once when all are scheduled. */
   #tell(step: StewardStep, missing: readonly number[], waiting: Reasons): void {
     const { key, lines, obstacles, helps } = joined(waiting, this.#refused ?? noReasons);
     const { key: before, obstacles: logged } = step.state.unplaced;
@@ -254,11 +261,14 @@ export class CallDesk {
     else this.#sayUnplaced(step, round);
   }
 
-  /** Where everybody has answered and nobody has room; those that are left over are called for once more. */
+  /**
+   * Tries preemption when all nodes have responded and none has capacity. Any remaining slots go into another
+   * round.
+   */
   #displace(step: StewardStep, missing: readonly number[], round: CallRound): boolean {
     const refusals = round.refusals();
     if (this.#retry === undefined && refusals.some(({ reason }) => reason === "unreachable")) return false;
-    // They were not asked, and may have room by now.
+    // Nodes in backoff were not queried, and may have capacity by now.
     const isUnheard = ([node, { until, refusal }]: readonly [NodeId, Backoff]): boolean =>
       until > step.now && refusal.free !== undefined && step.fleet.alive.has(node);
     if ([...this.#backoffs].some(isUnheard)) return false;
@@ -337,14 +347,14 @@ export class CallDesk {
     return taken.size > 0;
   }
 
-  /** Proposes the best use of the offers, and says how many slots each node got. */
+  /** Proposes awards for the best offers, and returns the number of slots that each node got. */
   #award(
     step: StewardStep,
     missing: readonly number[],
     from: Spare & { readonly reason: string },
   ): ReadonlyMap<NodeId, number> {
     const held = heldByNode(step.state);
-    // The log knows of awards that had not reached the node's book when it made its offer.
+    // Add the logged awards that had not reached the node's promise table when it made its offer.
     const offers = from.offers.map((offer) => {
       const more = Math.max(0, (held.get(offer.node) ?? 0) - offer.held);
       return {
@@ -370,7 +380,10 @@ export class CallDesk {
     return taken;
   }
 
-  /** Live nodes that stay, know the template, are not backed off and have nothing broken of this deployment left to stop. */
+  /**
+   * Returns the live nodes that are not leaving or cordoned, support the template, are not in backoff, and
+   * have no broken promise of this deployment left to stop.
+   */
   #candidates(step: StewardStep): readonly Candidate[] {
     const tainted = nodesToClear(step.state);
     const protocol = protocolOfReplica(step.state.spec);
@@ -389,7 +402,9 @@ export class CallDesk {
     return backoff !== undefined && backoff.until > step.now;
   }
 
-  /** Grows, so that nodes too busy to answer in time are heard at last. */
+  /**
+   * Returns the round's timeout. It grows with each attempt, so that slow nodes eventually respond in time.
+   */
   #timeoutMs(): number {
     const attempts = (this.#retry?.attempt ?? -1) + 1;
     const { callTimeoutMs, callTimeoutMaxMs } = this.#options;
@@ -402,7 +417,10 @@ export class CallDesk {
   }
 }
 
-/** Lost nodes on which it ran: there is what it mounts of a machine. */
+/**
+ * Returns a reason that names the lost nodes on which the deployment ran, because they have the host paths
+ * that it mounts.
+ */
 function awaited({ state, fleet, isLost }: StewardStep): Reasons {
   const nodes = new Set<NodeId>();
   for (const { node, phase } of state.promises.values()) if (isLost(node) && hasRun(phase)) nodes.add(node);
@@ -415,7 +433,9 @@ function awaited({ state, fleet, isLost }: StewardStep): Reasons {
   };
 }
 
-/** It is to take the place of one that serves, and may go on: nobody has to go for that. */
+/**
+ * Returns whether the slot replaces a replica that can keep serving. Such a slot does not justify preemption.
+ */
 function isServedStill({ state, fleet }: StewardStep, successor: number): boolean {
   const old = [...state.promises.values()].find(
     (one) => isServing(one) && state.replacements.get(one.replica) === successor,

@@ -1,9 +1,9 @@
-/** One call for volunteers, from the first question to its close. */
+/** One round of requests for offers. */
 import type { NodeId } from "../../../model/ids.ts";
 import type { CallAnswer, Offer, PlacementRequest, Refusal } from "../../../model/placement.ts";
 import type { Instant } from "../../machine.ts";
 
-/** Answers waited for beyond the count: with fewer, the nearest nodes would get everything. */
+/** Number of extra responses to wait for. With fewer, the nearest nodes would win every award. */
 const choiceMin = 2;
 
 export class CallRound {
@@ -46,7 +46,10 @@ export class CallRound {
     return [...this.#offers.values()];
   }
 
-  /** A repeated answer replaces the earlier one; of a node that was not asked nothing is taken. */
+  /**
+   * Records a response. A repeated response replaces the earlier one, and a node that was not queried is
+   * ignored.
+   */
   answer(node: NodeId, answer: CallAnswer): void {
     if (!this.#asked.has(node)) return;
     this.#offers.delete(node);
@@ -55,7 +58,10 @@ export class CallRound {
     else this.#refusals.set(node, answer.refusal);
   }
 
-  /** `close` as soon as there are slots enough and some choice; otherwise ask more, as long as there are any. */
+  /**
+   * Returns `close` once there are enough slots and some choice. Otherwise waits, then queries the remaining
+   * nodes, if any.
+   */
   verdict(now: Instant): "wait" | "widen" | "close" {
     const answered = this.#offers.size + this.#refusals.size;
     let slots = 0;
@@ -67,7 +73,7 @@ export class CallRound {
     return hasEnough || this.#rest.length === 0 ? "close" : "widen";
   }
 
-  /** The nodes to ask now besides those asked already. */
+  /** Returns the additional nodes to query. */
   widen(closesAt: Instant): readonly NodeId[] {
     const more = this.#rest;
     for (const node of more) this.#asked.add(node);
@@ -76,7 +82,7 @@ export class CallRound {
     return more;
   }
 
-  /** What was refused; silence counts as one. */
+  /** Returns the refusals, including one for each node that did not respond. */
   refusals(): readonly Refusal[] {
     const silent: Refusal[] = [];
     for (const node of this.#asked)

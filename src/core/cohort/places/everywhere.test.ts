@@ -5,7 +5,7 @@ import { Bench, specOf } from "../testing/bench.ts";
 const plain = { labels: {}, taints: [] };
 const marks = { a: plain, b: plain, c: plain };
 
-/** On a and b, and c has not told its labels yet. */
+/** Runs the deployment on a and b. The labels of c are not known yet. */
 function onTwo(change: object = {}): Bench {
   const spec = { ...specOf(1), place: { everywhere: true as const }, ...change };
   const bench = new Bench(["a", "b", "c"], spec).lead().members({ marks: { a: plain, b: plain } });
@@ -14,7 +14,7 @@ function onTwo(change: object = {}): Bench {
   return bench.report("a", "g/1", 1, "running").report("b", "g/2", 1, "running");
 }
 
-test("a node gets its replica once it is known to fit, and takes it along when it dies", () => {
+test("a node gets a replica once it is known to match, and its slot is removed when it dies", () => {
   const bench = onTwo().members({ marks });
   bench.offers({ a: 0, b: 0, c: 1 }).promiseAll();
   expect(bench.places()).toContain("g/3 2@c promised");
@@ -24,7 +24,7 @@ test("a node gets its replica once it is known to fit, and takes it along when i
   expect(bench.machine.state?.spec.replicas).toBe(2);
 });
 
-test("a node that comes back has the slot whose data it has", () => {
+test("a returning node gets the slot whose data it has", () => {
   const mounts = [{ kind: "volume", volume: "logs", target: "/logs", readOnly: false }] as const;
   const bench = onTwo({ template: singleContainer({ image: "web:1", mounts }) });
   bench.members({ marks: { a: plain, b: plain }, dead: ["b"] }).members({ marks, dead: ["b"] });
@@ -34,7 +34,7 @@ test("a node that comes back has the slot whose data it has", () => {
   expect(bench.places()).toContain("g/4 1@b awarded");
 });
 
-test("users stop it by asking for none, and for no other number", () => {
+test("scaling to 0 stops the deployment, and other counts are refused", () => {
   const bench = onTwo();
   const scale = (requestId: string, replicas: number): Bench =>
     bench.feed({ kind: "request", requestId, change: { kind: "scale", replicas } });

@@ -1,6 +1,7 @@
 /**
- * A deployment with `everywhere` has as many replicas as there are nodes for it, one on each. The steward keeps their number equal: a node
- * that comes gets a slot, one that goes takes its slot along, so that no other is made up for it elsewhere.
+ * Deployments with `everywhere` run one replica on each eligible node, like a DaemonSet. The leader adds a
+ * slot when a node arrives and removes it when the node goes, so that the replica is not rescheduled
+ * elsewhere.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere, misfit } from "../../../model/place.ts";
@@ -12,7 +13,7 @@ import { closedBeside, wantedSlots } from "../slots.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../steward-step.ts";
 
-/** Those that take it, as far as is known. */
+/** Returns the nodes that are known to be eligible. */
 function nodesFor(
   { place }: Pick<DeploymentSpec, "place">,
   alive: Iterable<Candidate>,
@@ -23,7 +24,9 @@ function nodesFor(
     .toSorted((a, b) => (a.id < b.id ? -1 : 1));
 }
 
-/** Who declares it says no number: it begins with what the fleet has now. */
+/**
+ * Sets the initial replica count, which the user does not specify, to the current number of eligible nodes.
+ */
 export function spreadOver<Spec extends Pick<DeploymentSpec, "place" | "replicas">>(
   spec: Spec,
   alive: Iterable<Candidate>,
@@ -32,7 +35,11 @@ export function spreadOver<Spec extends Pick<DeploymentSpec, "place" | "replicas
   return { ...spec, replicas: Math.max(1, nodesFor(spec, alive).length) };
 }
 
-/** The slots that it is to have; undefined when it has them. `toGo`: promises that are to go from their nodes. `back`: broken ones that may go on. */
+/**
+ * Returns the desired slots, or undefined if they are unchanged.
+ * - `toGo`: promises that must leave their nodes.
+ * - `back`: broken promises that may be reinstated.
+ */
 export function slotsEverywhere(
   { state, fleet, isLost }: Pick<StewardStep, "state" | "fleet" | "isLost">,
   toGo: ReadonlyMap<PromiseId, string>,
@@ -57,12 +64,14 @@ export function slotsEverywhere(
     slots.set(id, slot);
     used.add(slot);
   }
-  // With no node for it one stays wanted, and says why it has no place.
+  // Keep one slot even without an eligible node, so that the scheduling failure is reported.
   const next = used.size === 0 ? [wanted[0] ?? 0] : [...used].toSorted((a, b) => a - b);
   return next.join() === wanted.join() && state.replacements.size === 0 ? undefined : next;
 }
 
-/** The one whose data is there, or whose replica is; else the lowest whose data is nowhere. */
+/**
+ * Returns the slot whose data or replica is on the node, or else the lowest slot that has no data anywhere.
+ */
 function slotFor({ homes, promises }: CohortState, node: NodeId, used: ReadonlySet<number>): number {
   for (const [slot, home] of homes) if (home === node && !used.has(slot)) return slot;
   for (const one of promises.values())

@@ -1,6 +1,7 @@
 /**
- * Which version a missing replica gets: the wanted one, but for what is lost while that has yet to show that it runs. Those replicas run
- * again as they were, so that a version that fails takes away nothing, whatever dies meanwhile.
+ * Chooses the version for a missing replica. This is normally the desired version. But until that version has
+ * proved itself, a lost replica restarts in its old version, so that a bad update costs no capacity even if
+ * nodes die during it.
  */
 import type { CohortState } from "../state.ts";
 import { lastThatRan, mayFail, type FormerVersion } from "../versions/versions.ts";
@@ -10,15 +11,16 @@ type Wanted = Pick<CohortState, "rollout" | "templateHash"> & {
   readonly spec: Pick<CohortState["spec"], "template">;
 };
 
-/** What an award may be of. */
+/** Returns whether an award may use this template hash. */
 export function isFilling(state: Wanted, templateHash: string): boolean {
   const isBack = mayFail(state.rollout) && lastThatRan(state.rollout)?.templateHash === templateHash;
   return isBack || templateHash === versionToFill(state).templateHash;
 }
 
 /**
- * The slots to fill next, all with one version. `isDecided`: the wanted version has shown that it runs, or there is no place for the
- * other one. `isEmptied`: the update has made room there.
+ * Returns the slots to fill next and their common version.
+ * - `isDecided`: the desired version has proved itself, or the old one cannot be scheduled.
+ * - `isEmptied`: the update itself emptied the slot.
  */
 export function nextFilling(
   state: CohortState,
@@ -28,7 +30,8 @@ export function nextFilling(
   const back = mayFail(state.rollout) && !isDecided ? lastThatRan(state.rollout) : undefined;
   if (back !== undefined && back.template.restart !== "never") {
     const successors = new Set(state.replacements.values());
-    // That of a lost node is kept; a new slot never had one, and what has done its work is not to do it once more.
+    // A lost node's promise is still recorded, with its version. A new slot has no promise, and a completed
+    // replica must not run again.
     const held = new Map(
       [...state.promises.values()]
         .filter(({ phase }) => phase !== "completed")
@@ -42,7 +45,7 @@ export function nextFilling(
   return { slots: missing, version: versionToFill(state) };
 }
 
-/** While another version is paused on its way, the last one that ran. */
+/** Returns the desired version or, while an update is paused, the last version that ran. */
 function versionToFill({ rollout, spec, templateHash }: Wanted): Filled {
   const isHeld = rollout?.isPaused === true && rollout.isUnderWay;
   return (isHeld ? lastThatRan(rollout) : undefined) ?? { template: spec.template, templateHash };

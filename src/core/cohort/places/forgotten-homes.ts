@@ -1,13 +1,14 @@
 /**
- * No slot waits for data on a node that the fleet has forgotten (H15).
- * The command that forgets a node tells each steward so, but a cohort may have none then, or a lease may still hold the slot.
+ * Ensures that no slot waits for data on a node that the fleet has forgotten (H15). The command that forgets
+ * a node notifies each leader, but a cohort may have no leader at that moment, or a lease may still hold the
+ * slot.
  */
 import { shortId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { isOccupying } from "../state.ts";
 import type { StewardStep } from "../steward-step.ts";
 
-/** The command comes first, because its entry names the caller in the history. */
+/** Delay that lets the user's command go first, because its entry names the caller in the history. */
 const commandMs = 5_000;
 
 export class ForgottenHomes {

@@ -1,6 +1,7 @@
 /**
- * A node that was taken for dead comes back with replicas whose slots nobody has taken: their data is there, they are bound to it, or no other
- * node had room. To end them and begin the same anew would only be an outage, so they go on in place.
+ * Reinstates replicas when a node that was declared dead returns and their slots are still free, because
+ * their data is on that node, they are bound to it, or no other node had capacity. Restarting them would only
+ * cause an outage, so they keep running.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere } from "../../../model/place.ts";
@@ -13,12 +14,15 @@ import { slotsByHome } from "./homes.ts";
 
 type State = Pick<CohortState, "status" | "spec" | "templateHash" | "rollout" | "promises" | "homes">;
 
-/** It is broken, its slot is empty, and an award of that slot could be of the same version to the same node. */
+/**
+ * Returns whether the promise is broken, its slot is empty, and the slot could be awarded to the same node
+ * with the same version.
+ */
 export function mayGoOn(state: State, promise: PromiseRecord): boolean {
   const { node, replica, templateHash } = promise;
-  // The run has counted a lost try.
+  // A job's run has already counted the try as lost.
   if (state.spec.job !== undefined) return false;
-  // What is exclusive has ended with its lease, and the next instance needs a greater token.
+  // An exclusive replica stopped when its lease expired, and its successor needs a higher fencing token.
   if (isOccupying(promise) || state.status !== "active" || state.spec.guarantee !== undefined) return false;
   return (
     (templateHash === state.templateHash || isFilling(state, templateHash)) &&
@@ -28,10 +32,13 @@ export function mayGoOn(state: State, promise: PromiseRecord): boolean {
 }
 
 export class GoingOn {
-  /** What nodes have said of broken promises when they were asked; undefined: it is gone there, or going. */
+  /**
+   * The nodes' reports on broken promises, from inquiries. Undefined means that the replica is gone or
+   * stopping.
+   */
   readonly #heard = new Map<PromiseId, InstanceReport | undefined>();
 
-  /** `reports`: all that the node has. */
+  /** Records the response to an inquiry. `reports` lists everything that the node has. */
   heard({ promises }: CohortState, node: NodeId, reports: readonly InstanceReport[]): void {
     for (const promise of promises.values()) {
       if (promise.node !== node || isOccupying(promise)) continue;
@@ -41,7 +48,10 @@ export class GoingOn {
     }
   }
 
-  /** Broken promises that go on, unless their nodes say that they are gone: meanwhile they are not released. */
+  /**
+   * Returns the broken promises to reinstate unless their nodes report them gone. They are not released in
+   * the meantime.
+   */
   look({ state, fleet }: StewardStep): readonly PromiseRecord[] {
     for (const id of this.#heard.keys())
       if (state.promises.get(id)?.stage !== "broken") this.#heard.delete(id);
@@ -50,7 +60,8 @@ export class GoingOn {
       const node = isOccupying(promise) ? undefined : fleet.alive.get(promise.node);
       if (node === undefined) return false;
       if (this.#heard.has(promise.id) && this.#heard.get(promise.id) === undefined) return false;
-      // Where each node has a slot, that went with the node and opens again for it, unless the node gives its replicas away.
+      // With `everywhere`, the slot was removed with the node and is added again for it, unless the node is
+      // draining.
       const isWanted = isEverywhere(place)
         ? replicas > 0 &&
           node.isLeaving !== true &&
@@ -60,12 +71,15 @@ export class GoingOn {
     });
   }
 
-  /** The nodes that have yet to say what they have of these. */
+  /** Returns the nodes that have not yet reported on these promises. */
   unheard(back: readonly PromiseRecord[]): readonly NodeId[] {
     return back.filter(({ id }) => !this.#heard.has(id)).map(({ node }) => node);
   }
 
-  /** Answers with the slots that are about to be served again. A node that is silent keeps no slot from being given away. */
+  /**
+   * Proposes the reinstatements and returns their slots. An unresponsive node does not prevent its slot from
+   * being rescheduled.
+   */
   advance(step: StewardStep, back: readonly PromiseRecord[]): ReadonlySet<number> {
     const going = back.filter(({ id, replica }) => this.#heard.has(id) && isWantedSlot(step.state, replica));
     if (!step.isInFlight("gone-on"))

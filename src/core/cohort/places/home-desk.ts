@@ -1,6 +1,6 @@
 /**
- * Slots whose data is on a node are awarded there without asking others. A node that has refused one is asked by a call from
- * then on, which leaves nothing in the log, and gets the next award when it answers otherwise.
+ * Awards a slot that has data on a node directly to that node. After a refusal, the node is polled with
+ * requests for offers, which add nothing to the log. It gets another award once its response changes.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import type { CallAnswer, Refusal } from "../../../model/placement.ts";
@@ -13,16 +13,18 @@ import { joined, refusedData, type Reasons } from "./reasons.ts";
 
 interface Refused {
   readonly refusal: Refusal;
-  /** Refusals in a row before this one. */
+  /** Number of consecutive refusals before this one. */
   readonly attempt: number;
-  /** When it is asked again; once it was, when it is awarded to without an answer. */
+  /**
+   * Time of the next poll. After the poll is sent, the time at which the award is retried without a response.
+   */
   readonly dueAt: Instant;
   readonly callId?: number;
-  /** Something has changed since it refused. */
+  /** Something has changed since the refusal, so it may be outdated. */
   readonly isDoubted?: true;
 }
 
-/** Asks a node for a place for so many replicas; the answer is the id of the call. */
+/** Requests an offer for `count` replicas from a node, and returns the request's ID. */
 type Call = (node: NodeId, count: number) => number;
 
 export class HomeDesk {
@@ -52,13 +54,16 @@ export class HomeDesk {
     else this.#refused.set(node, { ...before, dueAt: now });
   }
 
-  /** What nodes have said may not hold any more: they are asked at once. */
+  /** Marks all refusals as possibly outdated, so that their nodes are polled immediately. */
   reconsider(now: Instant): void {
     for (const [node, { refusal, attempt }] of this.#refused)
       this.#refused.set(node, { refusal, attempt, dueAt: now, isDoubted: true });
   }
 
-  /** Says why slots wait, and when to look again. `uncleared`: nodes that take nothing yet. */
+  /**
+   * Proposes awards, and returns the reasons why slots wait and the time of the next check. `uncleared` are
+   * nodes that must first stop a broken promise.
+   */
   advance(
     step: StewardStep,
     bound: readonly BoundSlot[],
@@ -94,7 +99,10 @@ export class HomeDesk {
   }
 }
 
-/** A node takes awards that it would not volunteer for: when it is cordoned, and when less important replicas can make room. */
+/**
+ * Returns whether the node would refuse an award again. A node that makes no offer still accepts an award if
+ * it is only cordoned or can preempt other replicas.
+ */
 function refusesAward(said: Refusal, before: Refusal): boolean {
   const isSame = said.reason === before.reason && said.home === before.home;
   return isSame && said.displaces === undefined && said.isClosed !== true;

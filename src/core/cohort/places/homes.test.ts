@@ -7,7 +7,7 @@ import type { UserChange } from "../commands.ts";
 import { homesAmong } from "./homes.ts";
 import { Bench, specOf } from "../testing/bench.ts";
 
-test("slots begin where their data is, and where nobody knows whose it is, each takes the next", () => {
+test("slots start on the nodes that have their data, and data of an unknown slot goes to the next free one", () => {
   const homes = (places: Parameters<typeof homesAmong>[0], replicas: number) => [
     ...homesAmong(places, replicas),
   ];
@@ -35,7 +35,7 @@ describe("a slot with data", () => {
     ...specOf(replicas),
     template: singleContainer({ image: "web:1", mounts: [data] }),
   });
-  /** g/1 runs on b and has written there. */
+  /** Sets up g/1 running on b, where it has written data. */
   const written = (): Bench => {
     const bench = new Bench(["a", "b", "c"], withData(1), ["a", "b", "c"]).lead();
     bench.offers({ a: 0, b: 1, c: 0 }).promiseAll().report("b", "g/1", 1, "running");
@@ -44,7 +44,7 @@ describe("a slot with data", () => {
   };
   const reasons = (bench: Bench): readonly string[] => bench.machine.state?.unplaced.reasons ?? [];
 
-  test("waits for its node, says so, and is started there again without a call", () => {
+  test("waits for its node, reports why, and restarts there without a request for offers", () => {
     const bench = written()
       .members({ dead: ["b"] })
       .pass(60_000);
@@ -64,7 +64,7 @@ describe("a slot with data", () => {
     expect(reasons(bench)).toEqual([]);
   });
 
-  test("comes back to its data after a scaling down and up, and with another template", () => {
+  test("returns to its data after scaling down and up", () => {
     const bench = written();
     const ask = (change: UserChange): void => {
       bench.feed({ kind: "request", requestId: `r${bench.now}`, change }).pass(10);
@@ -91,7 +91,7 @@ describe("a slot with data", () => {
       bench.feed({ kind: "call-answer", callId, node: to, answer: { kind: "refusal", refusal } });
   };
 
-  test("is told once which node has its data and why that refuses, and begins when it offers a place", () => {
+  test("logs once why its data node refuses it, and starts when that node makes an offer", () => {
     const bench = refusedBy(taken);
     const told = bench.machine.state;
     expect(reasons(bench)).toEqual([
@@ -107,7 +107,7 @@ describe("a slot with data", () => {
     expect(reasons(bench)).toEqual([]);
   });
 
-  test("is awarded again where its node is silent, cordoned, or can make room", () => {
+  test("is awarded again if its node is unresponsive, cordoned or able to preempt", () => {
     const full: Refusal = { node: "b", reason: "memory", detail: "not enough memory" };
     const policy: Refusal = { node: "b", reason: "policy", detail: "refuses the image" };
     for (const [first, then] of [
@@ -121,7 +121,7 @@ describe("a slot with data", () => {
     expect(refusedBy(full).pass(1_000).pass(4_000).places()).toEqual(["g/3 0@b awarded"]);
   });
 
-  test("has no obstacle after a request, until its node has refused anew", () => {
+  test("reports no scheduling failure after a request until its node refuses again", () => {
     const bench = refusedBy(taken);
     const obstacles = (): unknown => bench.machine.state?.unplaced.obstacles;
     const found = [
@@ -135,7 +135,7 @@ describe("a slot with data", () => {
     expect([obstacles(), bench.machine.state?.historyCount]).toEqual([found, lines]);
   });
 
-  test("goes elsewhere once its data is given up, and not while it runs", () => {
+  test("moves to another node once its data is abandoned, but not while it runs", () => {
     const bench = written();
     const forget = (): unknown => {
       const change = { kind: "forget-data", node: "b" } as const;
@@ -158,14 +158,14 @@ describe("a slot with data", () => {
     expect(bench.machine.state?.homes.size).toBe(0);
   });
 
-  describe("that others share", () => {
+  describe("in a shared volume", () => {
     const sharing = (replicas: number): DeploymentSpec => ({
       ...specOf(replicas),
       template: singleContainer({ image: "web:1", mounts: [{ ...data, shared: true }] }),
     });
     const elsewhere: Refusal = { node: "b", reason: "policy", detail: "shop/data is on node-c", home: "c" };
 
-    test("goes to the node that the one that refused it names, without a call", () => {
+    test("goes to the node named in the refusal, without a request for offers", () => {
       const bench = new Bench(["a", "b", "c"], sharing(1), ["a", "b", "c"]).lead();
       bench.offers({ a: 0, b: 1, c: 0 });
       bench.effects = [];
@@ -174,7 +174,7 @@ describe("a slot with data", () => {
       expect(bench.places()).toEqual(["g/2 0@c awarded"]);
     });
 
-    test("takes the other ones along when there are more", () => {
+    test("brings additional replicas to the same node", () => {
       const bench = new Bench(["a", "b", "c"], sharing(1), ["a", "b", "c"]).lead();
       bench.offers({ a: 0, b: 1, c: 0 }).promiseAll().report("b", "g/1", 1, "running");
       bench.feed({ kind: "request", requestId: "r", change: { kind: "scale", replicas: 2 } }).promiseAll();

@@ -1,6 +1,7 @@
 /**
- * Where the data of slots is. A slot that has written to a volume is started on the node that has it and nowhere else: an
- * empty directory of the same name would look like the data. While that node is away the slot waits.
+ * Data locality: `homes` maps each slot to the node that has its data. A slot that has written to a volume
+ * starts only on that node, because an empty directory of the same name would be mistaken for the data. While
+ * that node is down, the slot waits.
  */
 import { helpsField } from "../../../model/advice.ts";
 import { defined } from "../../../model/assert.ts";
@@ -21,13 +22,13 @@ export interface BoundSlot {
   readonly node: NodeId;
 }
 
-/** Which of these slots have to go to one node, and which may go anywhere. */
+/** Splits the slots into those bound to one node and those that may run anywhere. */
 export function slotsByHome(
   { homes, spec }: Pick<CohortState, "homes" | "spec">,
   slots: readonly number[],
 ): { readonly bound: readonly BoundSlot[]; readonly free: readonly number[] } {
   if (homes.size === 0 || !keepsData(spec.template)) return { bound: [], free: slots };
-  // Who shares a volume runs where the others do.
+  // Replicas that share a volume run on the same node.
   const common = sharedVolumesOf(spec).length === 0 ? undefined : [...homes.values()][0];
   const bound: BoundSlot[] = [];
   const free: number[] = [];
@@ -39,12 +40,18 @@ export function slotsByHome(
   return { bound, free };
 }
 
-/** Before, no program of the replica has begun but init containers, which begin anew elsewhere. */
+/**
+ * Returns whether the replica has started. In earlier phases only init containers have run, and those can run
+ * again elsewhere.
+ */
 export function hasRun(phase: InstancePhase): boolean {
   return phase === "running" || phase === "backoff" || phase === "completed";
 }
 
-/** A node that refuses a replica says who has the volume that it shares: there its slot is from now on, unless it has data of its own. */
+/**
+ * Returns the data nodes after a refusal that names the node with the replica's shared volume. The slot is
+ * bound to that node, unless it has data of its own.
+ */
 export function homesAfter(
   homes: Homes,
   {
@@ -54,7 +61,7 @@ export function homesAfter(
   }: { readonly replica: number; readonly refusal: Refusal; readonly template: ReplicaTemplate },
 ): Homes {
   const { home } = refusal;
-  // A node that has had the slot's data knows where that went.
+  // Trust a report of moved data only from the node that had the slot's data.
   const stays =
     refusal.hasMoved === true
       ? (homes.get(replica) ?? refusal.node) !== refusal.node
@@ -62,7 +69,7 @@ export function homesAfter(
   return home === undefined || stays ? homes : new Map([...homes, [replica, home]]);
 }
 
-/** Those that follow from what was promised: for a state written by a release that kept no homes. */
+/** Derives the data nodes from the promises, for a state written by a release that did not store them. */
 export function homesOf(
   promises: Iterable<PromiseRecord>,
   templates: CohortState["templates"],
@@ -76,8 +83,9 @@ export function homesOf(
 }
 
 /**
- * Where the slots of a new deployment begin when an earlier one of its name has left data, the newest first:
- * each where that slot last was; and where nobody knows which slot it was, the next one without.
+ * Assigns the slots of a new deployment to the data that an earlier deployment of the same name left.
+ * `places` is ordered newest first. Each slot goes to the node where it last was, and data of an unknown slot
+ * goes to the next unassigned slot.
  */
 export function homesAmong(
   places: readonly { readonly node: NodeId; readonly replica?: number }[],
@@ -94,7 +102,7 @@ export function homesAmong(
   return homes;
 }
 
-/** One line for each node that is waited for. */
+/** Returns one reason for each node whose data is awaited. */
 export function waitingReasons(waiting: readonly BoundSlot[], fleet: KnownFleet, name: string): Reasons {
   const nodes = [...Map.groupBy(waiting, ({ node }) => node)].toSorted(([a], [b]) => (a < b ? -1 : 1));
   return joined(

@@ -4,7 +4,7 @@ import { Bench, specOf } from "../testing/bench.ts";
 
 const marks = (disk: string) => ({ labels: { disk }, taints: [] });
 
-/** One replica that found no place anywhere. */
+/** Sets up one replica that cannot be scheduled on any node. */
 function unplaced(place: { readonly on: readonly string[] }): Bench {
   const bench = new Bench(["a", "b"], { ...specOf(1), place }).lead().members({ marks: { b: marks("hdd") } });
   for (let calls = 0; calls < 6; calls += 1) bench.offers({ a: 0, b: 0 }).pass(options.backoffMaxMs / 4);
@@ -13,12 +13,12 @@ function unplaced(place: { readonly on: readonly string[] }): Bench {
   return bench;
 }
 
-test("nodes are asked at once when one gets another label", () => {
+test("scheduling is retried immediately when a node's labels change", () => {
   const bench = unplaced({ on: ["disk=ssd"] }).members({ marks: { b: marks("ssd") } });
   expect(bench.took("call").map(({ to }) => to)).toContain("b");
 });
 
-test("who is to be beside another one looks again where something has begun", () => {
+test("a deployment with an affinity rule retries when a node starts another replica", () => {
   const started = { marks: { b: marks("hdd") }, promises: { a: 0, b: 1 } };
   expect(
     unplaced({ on: ["runs=shop/db"] })

@@ -1,4 +1,7 @@
-/** Replicas that are where they may not be any more: their node has other labels, or the deployment asks for others. */
+/**
+ * Finds replicas that violate their placement rules, because the node's labels or the deployment's rules have
+ * changed.
+ */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { misfit, mostPerNode } from "../../../model/place.ts";
@@ -7,12 +10,15 @@ import type { KnownFleet } from "../fleet.ts";
 import { earlier, type StewardStep } from "../steward-step.ts";
 import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
 
-/** Why nodes are none for what they have, for people; of the rest nobody but the node itself could tell. */
+/**
+ * Returns a readable reason for each misplaced promise. Rules that only the node itself can evaluate are not
+ * checked.
+ */
 function misplaced({ spec, promises }: CohortState, fleet: KnownFleet): ReadonlyMap<PromiseId, string> {
   const found = new Map<PromiseId, string>();
   const most = mostPerNode(spec.place, deploymentName(spec));
   const serving = [...promises.values()].filter(isServing);
-  // Of too many the lowest stay.
+  // If a node has too many replicas, the lowest slots stay.
   const inOrder = most === Infinity ? serving : serving.toSorted((a, b) => a.replica - b.replica);
   const counts = new Map<NodeId, number>();
   for (const { id, node } of inOrder) {
@@ -27,7 +33,10 @@ function misplaced({ spec, promises }: CohortState, fleet: KnownFleet): Readonly
   return found;
 }
 
-/** The node has as many replicas of the deployment as it may: the next one comes when one of them is gone. */
+/**
+ * Returns whether the node has its maximum number of this deployment's replicas, so that one must stop before
+ * another starts.
+ */
 export function isFull({ spec, promises }: CohortState, node: NodeId): boolean {
   const most = mostPerNode(spec.place, deploymentName(spec));
   return (
@@ -36,7 +45,10 @@ export function isFull({ spec, promises }: CohortState, node: NodeId): boolean {
   );
 }
 
-/** Replicas by zone, without those that are about to go; undefined stands for nodes in none. */
+/**
+ * Counts replicas by zone, excluding those that are being replaced. The key undefined stands for nodes
+ * without a zone.
+ */
 export function heldInZones(
   { promises, replacements }: CohortState,
   fleet: KnownFleet,
@@ -51,7 +63,10 @@ export function heldInZones(
   return held;
 }
 
-/** Why replicas are to go from their nodes: at once where these give theirs away, and after a while where labels are against it. */
+/**
+ * Decides which replicas must leave their nodes, and why: immediately on a draining node, and after a grace
+ * period if the labels do not match.
+ */
 export class Departures {
   #unfitSince: ReadonlyMap<PromiseId, Instant> = new Map();
   #deadline: Instant | undefined;
@@ -67,7 +82,7 @@ export class Departures {
     this.#deadline = undefined;
     const reasons = new Map<PromiseId, string>();
     for (const [id, reason] of unfit) {
-      // What is known of nodes may be older than their own word, by which they took the replica.
+      // The gossiped labels may be older than the labels by which the node admitted the replica.
       const dueAt = (this.#unfitSince.get(id) ?? now) + options.unfitGraceMs;
       const isBegun = state.replacements.has(state.promises.get(id)?.replica ?? -1);
       if (isBegun || dueAt <= now) reasons.set(id, reason);

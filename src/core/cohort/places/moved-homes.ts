@@ -1,4 +1,7 @@
-/** A move of data as a cohort hears of it. The two machines decide the move (docs/internals/protocols/moving.md); the cohort follows. */
+/**
+ * A data move, as reported to the cohort. The two machines decide the move
+ * (docs/internals/protocols/moving.md), and the cohort follows.
+ */
 import type { HistoryKind } from "../../../model/event.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { note, type Draft } from "../draft.ts";
@@ -6,16 +9,18 @@ import { isServing } from "../state.ts";
 
 export interface DataMove {
   readonly kind: "move";
-  /** Only `moved` changes more than the history. */
+  /** Only `moved` changes the state. The other stages only add a history line. */
   readonly stage: Extract<HistoryKind, "moving" | "moved" | "stayed">;
   readonly from: NodeId;
   readonly to: NodeId;
   readonly slots: readonly number[];
-  /** In words for people. */
+  /** Text for the history. */
   readonly cause: string;
 }
 
-/** Void for slots whose home is not `from` any more. The answer says whether anything has changed. */
+/**
+ * Applies a data move and returns whether anything changed. Slots whose data is not on `from` are ignored.
+ */
 export function applyMove(draft: Draft, { stage, from, to, slots, cause }: DataMove): boolean {
   const there = [...draft.promises.values()].filter((one) => one.node === from && isServing(one));
   const moving = slots.filter((slot) =>
@@ -26,7 +31,7 @@ export function applyMove(draft: Draft, { stage, from, to, slots, cause }: DataM
   if (stage !== "moved") return true;
   draft.homes = new Map([...draft.homes, ...moving.map((slot) => [slot, to] as const)]);
   for (const promise of there.filter(({ replica }) => moving.includes(replica))) {
-    // A replica that has done its work is not run again for a move.
+    // A completed replica does not run again because of a move.
     if (promise.phase === "completed") draft.promises.set(promise.id, { ...promise, isLeftBehind: true });
     else {
       draft.promises.set(promise.id, { ...promise, stage: "releasing", sinceMs: draft.atMs });

@@ -1,6 +1,7 @@
 /**
- * How a steward places: whom it asks, whose offers it takes, how it says why it could not. Handed
- * to the machine because cores do not import one another; the placement core has the one policy.
+ * The scheduling policy: which nodes the leader queries, which offers it accepts, and how it explains a
+ * failure. The policy is injected because cores do not import each other. The only implementation is in
+ * core/placement.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import type { CommonRefusal } from "../../../model/obstacle.ts";
@@ -8,20 +9,29 @@ import type { Offer, PlacementRequest, Refusal } from "../../../model/placement.
 import type { Candidate } from "../messages.ts";
 
 export interface PlacementPolicy {
-  /** `first` is asked at once, `rest` when those do not suffice. */
+  /** Chooses the nodes to query: `first` immediately, and `rest` if those are not enough. */
   sample(
     candidates: readonly Candidate[],
     request: PlacementRequest,
   ): { readonly first: readonly NodeId[]; readonly rest: readonly NodeId[] };
-  /** One node a replica, never more than an offer's slots; fewer than asked for when offers run out. `heldIn`: replicas by zone. */
+  /**
+   * Returns one node per replica, within each offer's slots. Returns fewer than requested if the offers run
+   * out. `heldIn` counts the existing replicas by zone.
+   */
   assign(
     offers: readonly Offer[],
     request: PlacementRequest,
     heldIn?: ReadonlyMap<string | undefined, number>,
   ): readonly NodeId[];
-  /** Nodes that are to make room by displacing what is less important: one replica each, not more than asked for. */
+  /**
+   * Returns the nodes that should preempt replicas of lower priority. Each node gets one replica, up to the
+   * requested count.
+   */
   displace(refusals: readonly Refusal[], request: PlacementRequest): readonly NodeId[];
-  /** Reasons counted; `used` are offers whose slots were all taken. */
+  /**
+   * Summarizes and counts the reasons for a scheduling failure. `used` are the offers whose slots were all
+   * taken.
+   */
   explain(
     refusals: readonly Refusal[],
     used: readonly Offer[],

@@ -6,7 +6,10 @@ import type { UserChange } from "../commands.ts";
 import { defaultCohortOptions as options } from "../options.ts";
 import { running, specOf, type Bench } from "../testing/bench.ts";
 
-/** Two replicas on b and c, and another image wanted. They write to the machine, so that the old one of a slot stops before the next one starts. */
+/**
+ * Sets up two replicas on b and c and an update to another image. The replicas write to the host, so each old
+ * one stops before its replacement starts.
+ */
 function updated(): Bench {
   const spec = writing(specOf(2, "web:2"));
   const bench = running(writing(specOf(2)));
@@ -30,7 +33,7 @@ const full: Refusal = { node: "c", reason: "memory", detail: "not enough memory"
 const reasons = (bench: Bench): readonly string[] => bench.machine.state?.unplaced.reasons ?? [];
 const whole = ["g/1 0@b promised", "g/2 1@c promised"];
 
-test("nothing stops before its node has all that the next one needs, and that one begins there without a call", () => {
+test("no replica stops until a node is prepared, and the replacement starts there without a request for offers", () => {
   const bench = updated();
   expect(answers(bench, { kind: "pulling" })).toEqual(["c"]);
   expect(bench.places()).toEqual(whole);
@@ -42,7 +45,7 @@ test("nothing stops before its node has all that the next one needs, and that on
   expect(bench.took("call")).toEqual([]);
 });
 
-test("an image that cannot be had changes nothing but what is said", () => {
+test("an image that cannot be pulled is reported and stops no replica", () => {
   const bench = updated();
   answers(bench, { kind: "fault", detail: "web:2 does not exist" });
   expect(bench.places()).toEqual(whole);
@@ -53,7 +56,7 @@ test("an image that cannot be had changes nothing but what is said", () => {
   expect(reasons(bench)).toEqual([]);
 });
 
-test("what is lost while an image cannot be had runs again as it was, and is not given up for that image", () => {
+test("a replica that is lost while the new image cannot be pulled restarts in the old version and stays", () => {
   const bench = updated();
   const fault = { kind: "fault", detail: "web:2 does not exist" } as const;
   answers(bench, fault);
@@ -66,7 +69,7 @@ test("what is lost while an image cannot be had runs again as it was, and is not
   expect(again).toMatchObject({ replica: 0, stage: "promised", templateHash: "web:1" });
 });
 
-test("another one is asked when the node dies that was to be ready", () => {
+test("another node is asked if the preparing node dies", () => {
   const bench = updated();
   answers(bench, { kind: "refusal", refusal: full });
   bench.feed({ kind: "timeout" }).pass(options.resendMs);
@@ -76,7 +79,7 @@ test("another one is asked when the node dies that was to be ready", () => {
   expect(bench.took("prepare").map(({ to }) => to)).not.toContain(asked);
 });
 
-test("where there is no room another node is asked, and takes it", () => {
+test("if a node lacks capacity, another node is asked and gets the replica", () => {
   const bench = updated();
   answers(bench, { kind: "refusal", refusal: full });
   const [next] = answers(bench, { kind: "ready" });
@@ -85,7 +88,7 @@ test("where there is no room another node is asked, and takes it", () => {
   expect(bench.places()).toContain(`g/3 1@${next} awarded`);
 });
 
-test("while the log takes no release nothing is due, whatever was asked before", () => {
+test("no preparation is due while a release waits to be committed", () => {
   const bench = updated();
   answers(bench, { kind: "pulling" });
   bench.holdsLog = true;

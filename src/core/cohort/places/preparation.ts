@@ -1,10 +1,12 @@
 /**
- * An update asks before it stops anything. The node that is to run the next replica gets the images and says that it has a
- * place, for which that of the replica to be replaced counts as free. Until one has said so the old one goes on.
+ * Prepares a node before an update stops a replica. The node pulls the images and confirms that it has
+ * capacity, counting the old replica's resources as free. The old replica keeps running until a node has
+ * confirmed.
  *
- * First that node is asked which the deployment prefers and which has the fewest others of it, in its zone and itself, and at a draw the
- * one of the old replica, so that replicas that came to lie together spread again. Where it lacks room others are. Where the images cannot be had nobody else is
- * bothered: that is for whoever declared them.
+ * Nodes are ranked by the deployment's preference, then by the fewest other replicas in their zone and on the
+ * node, so that replicas spread out again. A tie goes to the old replica's node. If a node lacks capacity,
+ * the next one is asked. If the images cannot be pulled, no other node is asked, because the user must fix
+ * the spec.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { waitingUpdateWords } from "../../../model/obstacle.ts";
@@ -27,21 +29,21 @@ interface Question {
   readonly templateHash: string;
   readonly node: NodeId;
   readonly refusedBy: ReadonlyMap<NodeId, Refusal>;
-  /** Why the images cannot be had. */
+  /** Reason why the images cannot be pulled. */
   readonly fault?: Extract<PreparationAnswer, { readonly kind: "fault" }> | undefined;
-  /** Somebody has asked for something since the last fault or refusal. */
+  /** A user request has arrived since the last pull failure or refusal, which may therefore be outdated. */
   readonly isDoubted?: boolean;
   readonly askAt: Instant;
 }
 
-/** So many nodes are asked before all get a pause. */
+/** Maximum number of nodes to ask before backing off. */
 const nodesMax = 5;
 
 export class Preparation {
   #question: Question | undefined;
   #answer: PreparationAnswer | undefined;
 
-  /** Nothing is to be replaced. */
+  /** Cancels the preparation, because no replica needs replacing. */
   rest(): void {
     this.#question = undefined;
   }
@@ -51,7 +53,7 @@ export class Preparation {
     if (question?.node === node && question.promise === replaces) this.#answer = answer;
   }
 
-  /** What was missing may have been brought: the node is asked at once. */
+  /** Asks the node again immediately, because the user may have fixed the problem. */
   reconsider(now: Instant): void {
     if (this.#question !== undefined) this.#question = { ...this.#question, isDoubted: true, askAt: now };
   }
@@ -60,7 +62,9 @@ export class Preparation {
     return this.#question?.askAt;
   }
 
-  /** The node that is ready to run the next replica in place of this one; undefined while none is. */
+  /**
+   * Returns the node that is prepared to run this replica's replacement, or undefined if there is none yet.
+   */
   look(step: StewardStep, outdated: PromiseRecord): NodeId | undefined {
     const { id, node, replica } = outdated;
     const { state, fleet, now, options } = step;
@@ -105,7 +109,7 @@ export class Preparation {
     return undefined;
   }
 
-  /** Why the update does not go on. */
+  /** Returns the reasons why the update is blocked. */
   reasons(step: StewardStep): Reasons {
     const question = this.#question;
     const reasons = question === undefined ? noReasons : reasonsOf(step, question);
@@ -125,7 +129,7 @@ function reasonsOf(step: StewardStep, { node, replica, fault, refusedBy }: Quest
   }
   if (refusedBy.size === 0) return noReasons;
   const refusal = refusedBy.get(state.homes.get(replica) ?? "");
-  // A node that cannot reach a registry refuses as well: that is not about where the data is.
+  // A node that cannot reach a registry also refuses, but that is unrelated to where the data is.
   if (refusal !== undefined && refusal.reason !== "policy")
     return refusedData(step, { node: refusal.node, replicas: [replica], refusal });
   const details = [...refusedBy].map(([id, { detail }]) => `${nodeName(fleet, id)}: ${detail}`);
@@ -137,7 +141,7 @@ function first(step: StewardStep, outdated: PromiseRecord): NodeId {
   return step.fleet.alive.has(node) ? (nextOf(step, outdated, new Map()) ?? node) : node;
 }
 
-/** It has the volume that the next replica shares. */
+/** Returns the node that has the replacement's shared volume, if that node can be asked. */
 function homeOf(
   { fleet, state }: StewardStep,
   refusedBy: ReadonlyMap<NodeId, Refusal>,
@@ -158,7 +162,7 @@ function nextOf(
   const others = [...state.promises.values()].filter((promise) => promise.id !== id && isServing(promise));
   const heldIn = heldInZones(state, fleet, outdated);
   const isBound = state.homes.has(replica) || isEverywhere(place);
-  // Where it would have to go first, others come first.
+  // If the old replica would have to stop first on its own node, prefer other nodes.
   const isLast = isFull(state, own);
   const beside = (node: NodeId): number => others.filter((promise) => promise.node === node).length;
   return [...fleet.alive.values()]

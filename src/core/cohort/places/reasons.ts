@@ -1,4 +1,4 @@
-/** Why slots stay empty, or an update does not go on: for the history in words, and for whoever judges it as data. */
+/** Reasons why slots stay empty or an update is blocked, as text for the history and as structured data. */
 import { advise } from "../../../model/advice-words.ts";
 import { helpsField, type Advice } from "../../../model/advice.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -16,12 +16,12 @@ import { nodeName } from "../fleet.ts";
 import type { StewardStep } from "../steward-step.ts";
 
 export interface Reasons {
-  /** Which reasons these are, without the numbers that change all the time; empty when there are none. */
+  /** Identifies the set of reasons, ignoring their ever-changing counts. Empty if there are none. */
   readonly key: string;
   readonly lines: readonly string[];
-  /** The commands that these name, as data. */
+  /** The commands that the lines suggest, as data. */
   readonly helps?: readonly Advice[];
-  /** Undefined while nodes are asked anew, after somebody has asked for something. */
+  /** Undefined while the nodes are queried again after a user request. */
   readonly obstacles: readonly Obstacle[] | undefined;
 }
 
@@ -37,7 +37,7 @@ export function joined(...all: readonly Reasons[]): Reasons {
   };
 }
 
-/** The node that has the data of these slots does not take their replicas. */
+/** Returns the reasons for slots whose data node refuses their replicas. */
 export function refusedData(
   { state, fleet }: StewardStep,
   {
@@ -47,7 +47,7 @@ export function refusedData(
   }: { readonly node: NodeId; readonly replicas: readonly number[]; readonly refusal: Refusal },
 ): Reasons {
   const site = fleet.alive.get(node);
-  // What a node says of its place may be about who runs there, which passes.
+  // A placement refusal may be caused by other replicas on the node, which is temporary.
   const unfit = refusal.reason === "place" && site !== undefined ? misfit(state.spec.place, site) : undefined;
   const name = nodeName(fleet, node);
   const obstacle = {
@@ -63,7 +63,10 @@ export function refusedData(
   };
 }
 
-/** Nobody volunteers; `said` has the ids of those who refused. A node that is away might: what labels it has is not known. */
+/**
+ * Returns the reasons for a round without offers. `said` has the IDs of the nodes that refused. The failure
+ * is not permanent while a node is down, because that node's labels are unknown.
+ */
 export function noPlace(
   { state, fleet }: StewardStep,
   { key, lines, helps }: Omit<Reasons, "obstacles">,
@@ -94,7 +97,7 @@ export function noPlace(
   };
 }
 
-/** Whether the log has them, but for their words and numbers. */
+/** Returns whether the log already has these reasons, ignoring their text and counts. */
 export function areLogged(found: readonly Obstacle[], logged: readonly Obstacle[] | undefined): boolean {
   const gist = (all: readonly Obstacle[]): string =>
     all.map((one) => `${one.kind} ${"isLasting" in one && one.isLasting}`).join();
