@@ -1,11 +1,11 @@
 /**
- * Seeded random numbers. Cores never roll dice of their own: a generator is handed to them, so that
- * a seed reproduces a run exactly.
+ * Seeded random numbers. Cores receive a generator and never use another source of randomness, so that a seed
+ * reproduces a run exactly.
  */
 export interface Rng {
-  /** A float in [0, 1). */
+  /** Returns a float in [0, 1). */
   next(): number;
-  /** An integer in [0, bound); bound is a positive integer. */
+  /** Returns an integer in [0, bound). `bound` must be a positive integer. */
   int(bound: number): number;
 }
 
@@ -41,7 +41,7 @@ export function createRng(seed: number): Rng {
   };
 }
 
-/** A new array with the same elements in an order drawn from `rng` (Fisher-Yates). */
+/** Returns a copy of the array, shuffled with `rng` (Fisher-Yates). */
 export function shuffled<T>(items: readonly T[], rng: Rng): T[] {
   const result = [...items];
   for (let i = result.length - 1; i > 0; i--) {

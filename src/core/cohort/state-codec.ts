@@ -1,4 +1,4 @@
-/** The replicated state as plain data (no Maps, nothing undefined), for snapshots. */
+/** The replicated state as plain data, without Maps or undefined values, for snapshots. */
 import type { JobState } from "../../model/jobs/job-state.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Prerequisites } from "../../model/order.ts";
@@ -29,29 +29,29 @@ export interface EncodedState extends Omit<
   | "heldUpdate"
   | "declaredMs"
 > {
-  /** Of this shape; another number is another shape. */
+  /** Version of this encoding. */
   readonly format: 1;
   readonly steward: NodeId | null;
   readonly promises: readonly PromiseRecord[];
   readonly templates: readonly (readonly [string, ReplicaTemplate])[];
   readonly requests: readonly (readonly [string, RequestAnswer])[];
-  /** Undefined in what a release wrote that did not keep them. */
+  /** Absent in snapshots from releases that did not store data nodes. */
   readonly homes?: readonly (readonly [number, NodeId])[];
-  /** Undefined in what a release wrote that did not keep it. */
+  /** Absent in snapshots from releases that did not store this time. */
   readonly declaredMs?: number;
-  /** Undefined where there are none. */
+  /** Omitted if empty. */
   readonly closed?: readonly number[];
-  /** Undefined where there are none. */
+  /** Omitted if empty. */
   readonly replacements?: readonly (readonly [number, number])[];
-  /** Undefined where there was but one version. */
+  /** Omitted if the deployment has had only one version. */
   readonly rollout?: Rollout;
-  /** Undefined where there are none. */
+  /** Omitted if empty. */
   readonly pins?: readonly (readonly [string, readonly Pin[]])[];
-  /** Undefined where there are none. */
+  /** Omitted if the cohort has no related lineages. */
   readonly relations?: Relations;
-  /** Undefined for a service. */
+  /** Omitted for a service. */
   readonly job?: JobState;
-  /** Undefined where nothing is waited for. */
+  /** Omitted if the deployment waits for no dependency. */
   readonly awaits?: Prerequisites;
   readonly awaitedVersions?: AwaitedVersions;
   readonly heldUpdate?: HeldUpdate;
@@ -95,7 +95,7 @@ export function decodeState(encoded: EncodedState): CohortState {
   return {
     ...rest,
     steward: steward ?? undefined,
-    // The first line that is kept; of a long history that is not the very first.
+    // Fall back to the oldest history line that is kept, which may be later than the real creation.
     declaredMs: declaredMs ?? encoded.history[0]?.atMs ?? 0,
     promises: new Map(encoded.promises.map((promise) => [promise.id, promise] as const)),
     templates,

@@ -1,6 +1,6 @@
 /**
- * What every member of a cohort knows: the value that log entries change. Treated as immutable; a
- * command yields a new one, so a snapshot may be taken of it at any time.
+ * The replicated state that every member of a cohort holds. It is immutable: each command produces a new
+ * value, so a snapshot can be taken at any time.
  */
 import type { Locks } from "../../model/lock.ts";
 import type { JobState } from "../../model/jobs/job-state.ts";
@@ -24,8 +24,11 @@ import type { HeldUpdate } from "./versions/held-update.ts";
 import type { StoreState } from "./store/state.ts";
 
 /**
- * `awarded`: in the log, the node has not answered. `promised`: in the node's book. `releasing`: to
- * be stopped. `broken`: its node is lost; kept to be released should the node come back.
+ * The stage of a promise:
+ * - `awarded`: logged, but the node has not responded.
+ * - `promised`: stored in the node's promise table.
+ * - `releasing`: to be stopped.
+ * - `broken`: its node is lost. The record is kept so that the replica can be released if the node returns.
  */
 export type PromiseStage = "awarded" | "promised" | "releasing" | "broken";
 
@@ -35,11 +38,11 @@ export interface PromiseRecord {
   readonly node: NodeId;
   readonly templateHash: string;
   readonly stage: PromiseStage;
-  /** As last reported; `admitted` before the first report. */
+  /** The last reported phase, or `admitted` before the first report. */
   readonly phase: InstancePhase;
-  /** All its containers run and are well, as last reported. */
+  /** Whether all containers were running and healthy in the last report. */
   readonly ready: boolean;
-  /** Of the newest report in the log; 0 before the first. */
+  /** Sequence number of the latest logged report, or 0 before the first. */
   readonly seq: number;
   readonly restarts: number;
   readonly exitCode?: number;
@@ -48,30 +51,33 @@ export interface PromiseRecord {
   readonly chosenPorts?: readonly PortSpec[];
   readonly network?: ReplicaNetwork;
   readonly problems?: readonly ReportedProblem[];
-  /** It had done its work when its data moved to another node: its reports say nothing of where the data is. */
+  /**
+   * The replica had completed when its data moved to another node, so its reports do not show where the data
+   * is.
+   */
   readonly isLeftBehind?: true;
   /** Wall clock when this stage or phase began. */
   readonly sinceMs: number;
-  /** As of the newest report in the log; empty before the first. */
+  /** Container status from the latest logged report. Empty before the first. */
   readonly containers: readonly ContainerReport[];
 }
 
-/** The answer to a write; the same fields as the API's answer. */
+/** The response to a write, with the same fields as the API's response. */
 export interface WriteReceipt {
   readonly deployment: DeploymentId;
   readonly templateHash: string;
   readonly desired: number;
-  /** False when the deployment already was exactly so. */
+  /** False if the deployment was already in the requested state. */
   readonly changed: boolean;
   readonly epoch: number;
   readonly index: number;
-  /** The run that it began or ended. */
+  /** Number of the run that the request started or ended. */
   readonly run?: number;
-  /** Of a store: the version of the value. */
+  /** For a store, the version of the value. */
   readonly version?: number;
-  /** Empty in the log; added by the steward that replies. */
+  /** Empty in the replicated state. The leader adds notes when it replies. */
   readonly notes: readonly string[];
-  /** The commands that the notes name, as data. */
+  /** The commands that the notes suggest, as data. */
   readonly helps?: readonly Advice[];
 }
 
@@ -82,112 +88,131 @@ export interface CohortState {
   readonly deployment: DeploymentId;
   readonly epoch: number;
   readonly founder: NodeId;
-  /** Wall clock when the deployment was first declared. */
+  /** Wall clock when the deployment was created. */
   readonly declaredMs: number;
   /** Index of the last applied entry. */
   readonly index: number;
   readonly status: "active" | "deleting" | "deleted";
   readonly spec: DeploymentSpec;
-  /** Of the wanted template, with what `restartedHash` puts behind it. */
+  /** Hash of the desired template, including any suffix from `restartedHash`. */
   readonly templateHash: string;
-  /** The load asks for more replicas than `scale.max`. */
+  /** The load needs more replicas than `scale.max`. */
   readonly isOverloaded?: true;
   /** Counts changes of the spec. */
   readonly specVersion: number;
   readonly charterVersion: number;
-  /** As last written to the log; consensus itself is the authority. */
+  /** The voters as last logged. Raft's own configuration is authoritative. */
   readonly voters: readonly NodeId[];
-  /** The last steward in the log, and its term; undefined and 0 before the first. */
+  /** The last leader in the log and its term. Undefined and 0 before the first leader. */
   readonly steward: NodeId | undefined;
   readonly stewardTerm: number;
   readonly nextOrdinal: number;
   /**
-   * How many slots are empty for another reason than an update: never filled, or their node was lost.
-   * When these have no place, an update goes on in spite of them; it waits only for what it emptied.
+   * Number of slots that are empty for a reason other than an update: they were never filled, or their node
+   * was lost. An update proceeds even if these cannot be scheduled, and waits only for the slots that it
+   * emptied.
    */
   readonly emptyOtherwise: number;
-  /** By id, in the order they were awarded. */
+  /** Promises by ID, in the order in which they were awarded. */
   readonly promises: ReadonlyMap<PromiseId, PromiseRecord>;
-  /** By hash: those of occupied slots and the wanted one. */
+  /** Templates by hash: the desired one and those of occupied slots. */
   readonly templates: ReadonlyMap<string, ReplicaTemplate>;
-  /** By hash, of these and of former versions: `pins.ts`. */
+  /** Image pins by template hash, for `templates` and for earlier versions. See `pins.ts`. */
   readonly pins: ReadonlyMap<string, readonly Pin[]>;
-  /** The newest `requestsMax` user requests and what they were answered, oldest first. */
+  /** Responses to the latest `requestsMax` user requests, oldest first. */
   readonly requests: ReadonlyMap<string, RequestAnswer>;
-  /** By slot: the node that has the data of its volumes. It outlives the promise, and a scaling down. */
+  /**
+   * By slot, the node that has the slot's volume data. An entry outlives the promise and survives scaling
+   * down.
+   */
   readonly homes: ReadonlyMap<number, NodeId>;
-  /** Slots that are not filled though higher ones are: `slots.ts`. */
+  /** Slots that stay empty although higher ones are filled. See `slots.ts`. */
   readonly closed: ReadonlySet<number>;
-  /** Slots whose replica is about to go, with those of their successors: `replacements.ts`. */
+  /** Maps each slot that is being replaced to its successor's slot. See `replacements.ts`. */
   readonly replacements: ReadonlyMap<number, number>;
-  /** How the wanted version comes out, and those before it; undefined while there was but one. */
+  /**
+   * Rollout status of the desired version, and the version history. Undefined until there is a second
+   * version.
+   */
   readonly rollout: Rollout | undefined;
-  /** What others have yet to come to before anything of it is placed; empty once it has begun. */
+  /**
+   * Conditions that dependencies must still meet before any replica is scheduled. Empty once the deployment
+   * has started.
+   */
   readonly awaits: Prerequisites;
-  /** Which versions of others the first start or the held update has yet to see. */
+  /** The dependency versions that the first start or the held update still waits for. */
   readonly awaitedVersions: AwaitedVersions;
-  /** A declaration that is applied when these have got there: `held-update.ts`. */
+  /** A spec that is applied once `awaitedVersions` meet their conditions. See `held-update.ts`. */
   readonly heldUpdate: HeldUpdate | undefined;
-  /** Of a job: its runs, and what is due. */
+  /** A job's runs and schedule. */
   readonly job: JobState | undefined;
-  /** Of a store that has been written to. */
+  /** A store's contents, once it has been written to. */
   readonly store?: StoreState;
-  /** Of a store in which a lock was taken. */
+  /** A store's locks, once one has been acquired. */
   readonly locks?: Locks;
-  /** The lineages beside this one; undefined for most, which were founded once and have met nobody. */
+  /** Related lineages. Undefined for most cohorts, which were never recovered or merged. */
   readonly relations: Relations | undefined;
   readonly unplaced: {
     readonly key: string;
     readonly reasons: readonly string[];
-    /** The same as data, as it was found since the last request. */
+    /** The reasons in structured form, as found since the last user request. */
     readonly obstacles?: readonly Obstacle[];
-    /** The commands that the reasons name, as data. */
+    /** The commands that the reasons suggest, as data. */
     readonly helps?: readonly Advice[];
   };
   /** The newest `historyMax` lines, oldest first. */
   readonly history: readonly HistoryEvent[];
-  /** All lines there ever were. */
+  /** Total number of history lines ever written. */
   readonly historyCount: number;
 }
 
-/** The version of the protocol that a member has to know to read this state as the others do. */
+/** Returns the protocol version that a member must support to interpret this state correctly. */
 export function protocolOfState({ spec }: CohortState): number {
   return protocolOfSpec(spec);
 }
 
-/** Answers kept for requests that are repeated. */
+/** Number of responses that are kept for retried requests. */
 export const requestsMax = 256;
 /** History lines kept in the state. */
 export const historyMax = 1_000;
-/** Broken promises kept to be released; the oldest are dropped, and answered `unknown` should they report. */
+/**
+ * Number of broken promises that are kept for release. The oldest are dropped, and any later report on them
+ * gets the response `unknown`.
+ */
 export const brokenMax = 256;
 
-/** Whether the promise keeps its slot from being given away: all but a broken one do. */
+/** Returns whether the promise occupies its slot, which it does unless it is broken. */
 export function isOccupying(promise: PromiseRecord): boolean {
   return promise.stage !== "broken";
 }
 
-/** Whether the promise serves its slot or is on its way to. */
+/** Returns whether the promise serves its slot or is about to. */
 export function isServing(promise: PromiseRecord): boolean {
   return promise.stage === "awarded" || promise.stage === "promised";
 }
 
-/** Whether it runs and can be given traffic: what counts as running of what a deployment desires. */
+/**
+ * Returns whether the replica is running and ready for traffic. Only such replicas count toward the desired
+ * number.
+ */
 export function isRunning(promise: PromiseRecord): boolean {
   return promise.stage === "promised" && promise.phase === "running" && promise.ready;
 }
 
-/** Whether the slot needs nothing more: it runs and is ready, or it has done its work. */
+/** Returns whether the replica is running and ready, or has completed successfully. */
 export function isAvailable(promise: PromiseRecord): boolean {
   return isRunning(promise) || (promise.stage === "promised" && isDone(promise));
 }
 
-/** Ended for good, and well. */
+/** Returns whether the replica has completed successfully. */
 function isDone({ phase, containers }: PromiseRecord): boolean {
   return phase === "completed" && failedContainer(containers) === undefined;
 }
 
-/** Returns whether the replica has ended for good without a failing exit code, but with an unknown one, as after a power cut. */
+/**
+ * Returns whether the replica has completed with an unknown exit code, as after a power cut, and no container
+ * is known to have failed.
+ */
 export function hasUnknownEnd(promise: PromiseRecord): boolean {
   const known = promise.containers.filter(({ exitCode }) => exitCode !== undefined);
   return promise.phase === "completed" && !isDone(promise) && failedContainer(known) === undefined;

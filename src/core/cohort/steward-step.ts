@@ -1,4 +1,4 @@
-/** What the parts of a steward work with during one step. */
+/** The context that the leader's components share during one step. */
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import type { CohortRef } from "../../model/promise.ts";
 import type { Instant } from "../machine.ts";
@@ -14,17 +14,20 @@ export interface StewardStep {
   readonly fleet: KnownFleet;
   readonly cohort: CohortRef;
   readonly options: CohortOptions;
-  /** Dead, or unknown to membership for too long. */
+  /** Returns whether the node is dead, or has been unknown to the membership protocol for too long. */
   readonly isLost: (node: NodeId) => boolean;
-  /** It may run by a lease: its slot is nobody else's, whatever became of its node. */
+  /**
+   * Returns whether the replica may still run under a lease. If so, its slot must not be reassigned, even if
+   * its node is lost.
+   */
   readonly isLeased: (promise: PromiseId) => boolean;
   readonly emit: (effect: CohortEffect) => void;
   readonly propose: (change: OwnChange) => void;
-  /** A change of this kind is proposed and neither committed nor dropped. */
+  /** Returns whether a change of this kind is proposed but not yet committed or dropped. */
   readonly isInFlight: (kind: StewardChange["kind"]) => boolean;
 }
 
-/** The earlier of two deadlines. */
+/** Returns the earlier of two deadlines. */
 export function earlier(a: Instant | undefined, b: Instant | undefined): Instant | undefined {
   if (a === undefined) return b;
   return b === undefined ? a : Math.min(a, b);

@@ -1,7 +1,7 @@
 /**
- * The one member that reconciles, for one term. It acts only once its own entry is committed: from
- * then on its state holds everything any steward before it has written. Everything it remembers
- * here is soft; losing it costs a repeated message.
+ * The deployment's leader: the one member that reconciles during a term. It acts only after its own entry is
+ * committed, because its state then includes everything that earlier leaders wrote. All state in this class
+ * is soft: losing it only causes messages to be resent.
  */
 import { LockDesk } from "./locks/lock-desk.ts";
 import type { Calendar } from "../../model/jobs/job.ts";
@@ -105,12 +105,17 @@ export class Steward {
     this.#trial = new Trial(options.trialMs);
   }
 
-  /** Its own entry is in the state: it knows all, and may act. */
+  /**
+   * Returns whether this leader's own entry has been applied, so that its state is complete and it may act.
+   */
   isActive(state: CohortState): boolean {
     return state.steward === this.self && state.stewardTerm === this.term;
   }
 
-  /** Until the holders have answered a new steward, its log tells how replicas were: perhaps before a power cut. */
+  /**
+   * Returns whether a new leader still waits for the nodes' reports. Until then the logged replica status may
+   * be stale, for example from before a power cut.
+   */
   isBeingBriefed(now: Instant): boolean {
     return this.#briefingEndsAt !== undefined && now < this.#briefingEndsAt;
   }
@@ -165,7 +170,8 @@ export class Steward {
   }
 
   report(step: StewardStep, input: Input<"report">): void {
-    // A book that was set back does not know what its machine runs. It is asked again.
+    // A promise table that was rolled back does not know what its machine runs. Ignore such a report while
+    // the lease lasts; the node is queried again.
     const isKnown = ({ promise, seq }: InstanceReport): boolean => seq < absentSeq || !step.isLeased(promise);
     this.#reports.receive(step, input.node, input.reports.filter(isKnown));
     if (input.inquiry === undefined) return;
@@ -194,7 +200,10 @@ export class Steward {
       });
   }
 
-  /** Its slot may not be given away yet: an instance of it may run. */
+  /**
+   * Returns whether the replica may still be running under a lease, so that its slot must not be reassigned
+   * yet.
+   */
   isLeased(state: CohortState, promise: PromiseId, now: Instant): boolean {
     return this.#leases.isLeased(state, promise, now);
   }
@@ -227,13 +236,13 @@ export class Steward {
     this.#group.progress(node, caughtUp);
   }
 
-  /** What it has promised may be forgotten as well as its votes. */
+  /** Handles a voter that lost part of its log. The node may have lost its promises as well as its votes. */
   forgot(node: NodeId): void {
     this.#group.forgot(node);
     this.#errands.inquire(node);
   }
 
-  /** An entry was applied; `isOwn` when this steward proposed it. */
+  /** Reacts to an applied entry. `isOwn` is true if this leader proposed it. */
   applied(
     step: StewardStep,
     command: CohortCommand,
@@ -249,32 +258,35 @@ export class Steward {
       this.#calls.reconsider(step.now);
       this.#preparation.reconsider(step.now);
     }
-    // What it has is this cohort's from here on, or is let go.
+    // Query the node, so that each of its replicas is adopted by this cohort or released.
     if (command.kind === "met") {
       this.#errands.inquire(command.node);
       this.#returns.met(command.node, step.fleet);
     }
     for (const node of holdersToReload(step.state, command)) this.#errands.inquire(node);
-    // What it reported meanwhile was not for the log.
+    // Query the node, because its reports were not logged while the promise was broken.
     if (command.kind === "gone-on") this.#errands.inquire(command.node);
     const isMoved = placeText(before.spec.place) !== placeText(step.state.spec.place);
     if ((command.kind === "voters-changed" || isMoved) && this.#isSettled) this.#inquireAll(step);
   }
 
-  /** Consensus did not take a proposal; `command` is undefined when it was a change of voters. */
+  /** Handles a proposal that Raft dropped. `command` is undefined for a voter change. */
   dropped(proposal: number, command: CohortCommand | undefined, now: Instant): void {
     this.#pausedUntil = now + this.#options.proposePauseMs;
     if (this.#group.dropped(proposal)) return;
     if (command?.kind === "report") this.#reports.dropped(command.batches);
   }
 
-  /** All that a report asks for: what is wanted has not changed before it is in the log. */
+  /**
+   * Fast path for a report: only the report batch advances, because the desired state cannot change until the
+   * report is committed.
+   */
   advanceReports(step: StewardStep): void {
     const isPaused = this.#pausedUntil !== undefined && step.now < this.#pausedUntil;
     if (this.#isSettled && !isPaused) this.#reports.advance(step);
   }
 
-  /** Does everything that is to be done now. */
+  /** Runs one reconciliation pass. */
   advance(step: StewardStep, config: GroupConfig | undefined): void {
     this.#deadline = undefined;
     if (this.#pausedUntil !== undefined && step.now < this.#pausedUntil) {
@@ -287,7 +299,7 @@ export class Steward {
       return;
     }
     this.#leases.begin(step, this.term);
-    // Before the first steward nobody had promised anything.
+    // No node can hold a promise before the first leader's term.
     const isFirst = this.term === foundingTerm && step.state.relations === undefined;
     if (!this.#isSettled && !isFirst) {
       this.#inquireAll(step);
@@ -320,12 +332,15 @@ export class Steward {
     this.#waitFor(this.#errands, this.#group, this.#expiry, this.#forgottenHomes);
   }
 
-  /** Only for those that have just done what was due: the time of the others may be over, and what they wait for is in flight. */
+  /**
+   * Merges the components' deadlines into the leader's. Pass only components that have just advanced:
+   * another's deadline may have passed while its proposal is in flight.
+   */
   #waitFor(...parts: readonly { deadline(): Instant | undefined }[]): void {
     for (const part of parts) this.#deadline = earlier(this.#deadline, part.deadline());
   }
 
-  /** Proposes what brings the deployment nearer to what is wanted. */
+  /** Proposes the changes that move the deployment toward its desired state. */
   #restore(step: StewardStep, back: readonly PromiseRecord[]): void {
     if (isWaiting(step.state)) {
       this.#deadline = earlier(this.#deadline, this.#order.advance(step));
@@ -387,10 +402,12 @@ export class Steward {
     this.#waitFor(this.#calls);
   }
 
-  /** What serves goes on until a node has all that the next one needs. */
+  /**
+   * Advances a rolling update. A serving replica keeps running until a node is prepared for its replacement.
+   */
   #update(step: StewardStep, outdated: PromiseRecord | undefined): void {
     if (outdated === undefined || step.isInFlight("replace")) return this.#preparation.rest();
-    // One that is on its way to serve is not given up for an image that nobody has, either.
+    // A replica that is still starting is also kept until the new image has been pulled.
     const isWorthKeeping = isAvailable(outdated) || !["backoff", "completed"].includes(outdated.phase);
     const node = isWorthKeeping ? this.#preparation.look(step, outdated) : outdated.node;
     if (node === undefined) return;

@@ -1,4 +1,7 @@
-/** Voters and holders that membership does not know at all. Nobody will declare them dead, so they count as lost after a grace. */
+/**
+ * Tracks voters and replica nodes that are unknown to the membership protocol. They will never be declared
+ * dead, so they count as lost after a grace period.
+ */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import { isUnknown } from "./fleet.ts";

@@ -1,4 +1,7 @@
-/** The steward's care for the consensus group: one change in flight, and the log told what came of it. */
+/**
+ * The leader's controller for the Raft group's membership. It keeps one configuration change in flight at a
+ * time and logs the result.
+ */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import { Leadership } from "./leadership.ts";
@@ -14,16 +17,19 @@ export interface GroupConfig {
 
 export class VoterDesk {
   readonly #caughtUp = new Set<NodeId>();
-  /** Voters whose disk is older than what they have acknowledged. */
+  /** Voters that have lost log entries that they had acknowledged. */
   readonly #forgetful = new Set<NodeId>();
   readonly #self: NodeId;
   #inFlight: { readonly proposal: number; readonly until: Instant } | undefined;
   #transfer: { readonly to: NodeId; readonly until: Instant } | undefined;
 
   readonly #leadership = new Leadership();
-  /** It is to lead once the log says why. */
+  /** The voter that receives leadership once the reason is logged. */
   #successor: NodeId | undefined;
-  /** Only of what the last step waits for: any other time would pass unheeded, and be due again and again. */
+  /**
+   * The deadline of what the last step waits for. Any other deadline would not be handled and would fire
+   * forever.
+   */
   #deadline: Instant | undefined;
 
   constructor(self: NodeId) {
@@ -56,7 +62,7 @@ export class VoterDesk {
     return this.#deadline;
   }
 
-  /** How much is free on the voters' nodes matters now. */
+  /** Whether changes in the voters' free capacity matter. */
   get isWatching(): boolean {
     return this.#leadership.isWatching;
   }
@@ -68,7 +74,7 @@ export class VoterDesk {
   ): void {
     this.#deadline = undefined;
     if (config === undefined || config.joint) {
-      // Consensus ends a joint configuration by itself; its end comes as an input.
+      // Raft leaves joint consensus automatically and reports that as an input.
       this.#inFlight = undefined;
       return;
     }
@@ -113,9 +119,9 @@ export class VoterDesk {
   }
 
   /**
-   * A steward that leaves has another voter succeed it first, and leaves the change of voters to that one:
-   * who takes itself out of the group leaves it without a leader until somebody misses the heartbeats.
-   * False where it stays, or where nobody can succeed it.
+   * Makes a leaving leader transfer leadership first, so that its successor removes it from the group. A
+   * leader that removed itself would leave the group leaderless until an election timeout. Returns false if
+   * this node is staying or has no possible successor.
    */
   #handOver({ now, fleet, options, emit }: StewardStep, voters: readonly NodeId[]): boolean {
     const successors = successorsOf(this.#self, voters, fleet);

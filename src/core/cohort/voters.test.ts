@@ -11,12 +11,12 @@ interface Situation {
   readonly alive: string;
   readonly suspect?: string;
   readonly dead?: string;
-  /** Said goodbye. */
+  /** Nodes that left gracefully. */
   readonly left?: string;
-  /** Of those alive. */
+  /** Live nodes that are leaving. */
   readonly leaving?: string;
   readonly voters: string;
-  /** Of the voters. */
+  /** Voters that lost part of their log. */
   readonly forgetful?: string;
   readonly learners?: string;
   readonly caughtUp?: string;
@@ -102,7 +102,7 @@ function plan(situation: Situation): string | undefined {
     .join(", ");
 }
 
-test("a machine that does not know what the state holds does not become a member", () => {
+test("a machine that does not support the spec does not become a member", () => {
   using _field = simulateNewHostnameField();
   const plain = stateIn({ alive: "abc", voters: "a" });
   const spec = { ...plain.spec, template: { ...plain.spec.template, hostname: "web" } };
@@ -129,12 +129,12 @@ test("a machine that does not know what the state holds does not become a member
   expect(learnersOf({ ...plain, spec })).toEqual(["c"]);
 });
 
-test("the wanted number is 1, 3 or 5", () => {
+test("the target number of voters is 1, 3 or 5", () => {
   expect([1, 2, 3, 4, 5, 100].map((nodes) => votersTarget(nodes, 9))).toEqual([1, 1, 3, 3, 5, 5]);
   expect(votersTarget(100, 4)).toBe(3);
 });
 
-describe("H9: voters grow and are refilled, one change at a time", () => {
+describe("H9: voters are added and replaced one change at a time", () => {
   test.each<[string, Situation, string | undefined]>([
     ["one node is enough for itself", { alive: "a", voters: "a" }, undefined],
     ["the second node keeps a copy without a vote", { alive: "ab", voters: "a" }, "learn b"],
@@ -230,7 +230,7 @@ describe("H9: voters grow and are refilled, one change at a time", () => {
   });
 });
 
-test("a cohort whose voters are not known to the fleet is said to be on its own", () => {
+test("a cohort with one voter in a larger fleet gets a note about that voter's loss", () => {
   const notes = toleranceNotes(letters("a"), fleetIn({ alive: "abc", voters: "a" }), {});
   expect(notes).toEqual(["one voter of 3 nodes so far: losing a stops changes for some seconds"]);
 });

@@ -1,11 +1,17 @@
-/** How many voters a cohort wants, which nodes, and what that means for its users. */
+/**
+ * Decides how many voters a cohort should have and on which nodes, and describes the resulting fault
+ * tolerance to users.
+ */
 import type { NodeId } from "../../model/ids.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import { knows, nodeName, type KnownFleet } from "./fleet.ts";
 import type { VoterChange } from "./messages.ts";
 import { isOccupying, protocolOfState, type CohortState } from "./state.ts";
 
-/** 1 for one or two nodes (two voters tolerate less than one), else 3; 5 when both fleet and deployment have five. */
+/**
+ * Returns 1 for one or two nodes, because two voters tolerate no more failures than one. Returns 5 if there
+ * are at least five nodes and five replicas, and 3 otherwise.
+ */
 export function votersTarget(nodeCount: number, replicas: number): number {
   if (nodeCount < 3) return 1;
   return nodeCount >= 5 && replicas >= 5 ? 5 : 3;
@@ -19,22 +25,23 @@ export interface VoterSituation {
   readonly isLost: (node: NodeId) => boolean;
   /** Members whose log is close enough to the leader's. */
   readonly caughtUp: ReadonlySet<NodeId>;
-  /** Voters that have less than they have acknowledged. */
+  /** Voters that have lost log entries that they had acknowledged. */
   readonly forgetful: ReadonlySet<NodeId>;
 }
 
 /**
- * The next step towards the wanted voters, or undefined.
- * Newcomers learn first.
- * A voter that is dead, or about to leave the fleet, goes only in the change that brings its replacement,
- * and growth is by two, so the number stays odd and a quorum of the old and of the new is never smaller than it was,
- * unless nodes have left for good and nobody can replace them.
+ * Returns the next configuration change toward the desired voters, if any.
+ *
+ * New members join as learners first. A dead or leaving voter is removed only in the change that promotes its
+ * replacement, and the group grows by two at a time. The count therefore stays odd and the quorum never
+ * shrinks, unless nodes have left permanently and cannot be replaced.
  */
 export function planVoters(situation: VoterSituation): VoterChange | undefined {
   const { state, voters, learners, fleet, isLost, forgetful } = situation;
   const dead = voters.filter(isLost);
   if (voters.length - dead.length <= voters.length / 2) return undefined;
-  // H17: it learns anew like a newcomer. Until then it is no voter, and the others need nobody less than before: it gave no vote any more.
+  // H17: demote the voter to a learner until it has caught up. This costs no availability, because it had
+  // already stopped voting.
   const toLearn = voters.find((node) => forgetful.has(node));
   if (toLearn !== undefined) return { addLearners: [toLearn], promote: [], remove: [] };
   if (state.status !== "active") return undefined;
@@ -43,7 +50,7 @@ export function planVoters(situation: VoterSituation): VoterChange | undefined {
   const nodeCount = fleet.alive.size + fleet.suspect.size - leaving.length;
   const target = Math.max(votersTarget(nodeCount, state.spec.replicas), voters.length);
   const wantedVoters = target - (voters.length - going.length);
-  // With two nodes the other one keeps a copy of the log, though it has no vote.
+  // With two nodes, the second keeps a copy of the log as a learner.
   const wantedLearners = wantedVoters === 0 && nodeCount === 2 && voters.length === 1 ? 1 : wantedVoters;
   const lostLearners = learners.filter(isLost);
   const liveLearners = learners.filter((node) => !isLost(node));
@@ -57,10 +64,10 @@ export function planVoters(situation: VoterSituation): VoterChange | undefined {
 }
 
 /**
- * The fleet has become smaller on purpose: a vote that nobody will give again must not count,
- * or the next loss would stop the rest.
- * Where nobody has left, the dead keep their votes: they are waited for.
- * Who stays has the log: the others take it with them.
+ * Reduces the number of voters after the fleet was shrunk on purpose. A voter that will never return must not
+ * count toward the quorum, or the next failure would stop the group. If no node has left, dead voters keep
+ * their votes, because they may return. Only caught-up voters stay, so that the log is not lost with those
+ * that go.
  */
 function shrinking(
   { state, voters, fleet, caughtUp }: VoterSituation,
@@ -77,7 +84,7 @@ function shrinking(
   return { addLearners: [], promote: [], remove: voters.filter((node) => !staying.includes(node)) };
 }
 
-/** Who can succeed a steward that is about to leave, by id; nobody while it stays. */
+/** Returns the voters that can succeed a leaving leader, sorted by ID. Empty if the leader is staying. */
 export function successorsOf(
   steward: NodeId,
   voters: readonly NodeId[],
@@ -107,8 +114,8 @@ function promotion(
 }
 
 /**
- * Live nodes outside the group that know all that its state may hold: holders first, then the most free memory,
- * then the lowest id.
+ * Returns the live nodes outside the group that support its state. Nodes with replicas come first, then those
+ * with the most free memory, then the lowest ID.
  */
 function candidatesOf({ state, voters, learners, fleet }: VoterSituation): NodeId[] {
   const holders = new Set<NodeId>();
@@ -126,13 +133,16 @@ function candidatesOf({ state, voters, learners, fleet }: VoterSituation): NodeI
     .map((node) => node.id);
 }
 
-/** What a user should know after a write: which loss the cohort does not tolerate. Empty when any one node may go. */
+/**
+ * Returns notes for the response to a write that say which node loss the cohort does not tolerate. Empty if
+ * it tolerates the loss of any one node.
+ */
 export function toleranceNotes(
   voters: readonly NodeId[],
   fleet: KnownFleet,
   { guarantee }: Pick<DeploymentSpec, "guarantee">,
 ): readonly string[] {
-  // What is left founds it anew, unless it may run but once.
+  // The remaining nodes recover the cohort after quorum loss, unless the deployment is exclusive.
   const howLong = guarantee === "exclusive" ? "until it is back" : "for some seconds";
   const nodeCount = fleet.alive.size + fleet.suspect.size;
   if (nodeCount === 1) return ["one node: no loss is tolerated"];

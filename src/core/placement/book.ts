@@ -1,4 +1,7 @@
-/** A node's promise book as placement needs it: what is reserved, and by whom. */
+/**
+ * A summary of a node's promise table for placement decisions: which resources are reserved, and by which
+ * promises.
+ */
 import type { DeploymentId, DeploymentName, NodeId, PromiseId } from "../../model/ids.ts";
 import type { Place, Site } from "../../model/place.ts";
 import type { NodePolicy } from "../../model/node-policy.ts";
@@ -6,7 +9,7 @@ import { placeOf, type PortPlace } from "../../model/network/port-place.ts";
 import { anyPort, type Resources } from "../../model/spec.ts";
 import type { PortNeeds } from "../../model/template.ts";
 
-/** A port of the node itself, and what has it, in words for people. */
+/** A host port that is in use, with a readable name of its user. */
 export interface TakenPort extends PortPlace {
   readonly holder: string;
 }
@@ -18,15 +21,15 @@ export interface BookLine extends PortNeeds {
   readonly holder: DeploymentName;
   readonly epoch: number;
   readonly resources: Resources;
-  /** Where its deployment may be, and how important it is; undefined: anywhere. */
+  /** The deployment's placement rules and priority. Undefined means no restrictions. */
   readonly place?: Place;
-  /** It cannot run elsewhere as well: nobody displaces it. */
+  /** The replica cannot run on another node, so it is never preempted. */
   readonly isBound?: true;
-  /** It is being stopped, or is about to be. */
+  /** The replica is stopping or about to stop. */
   readonly isGoing?: true;
 }
 
-/** Room that is kept for a promise until those that made it have gone. */
+/** Capacity that is reserved for a promise until the replicas that it preempted have stopped. */
 export interface KeptRoom {
   readonly promise: PromiseId;
   readonly resources: Resources;
@@ -34,36 +37,41 @@ export interface KeptRoom {
 
 export interface BookSummary {
   readonly node: NodeId;
-  /** What the node is known by; whom it runs is in the lines. */
+  /** The node's name, zone and labels. The deployments that it runs are in `lines`. */
   readonly site: Omit<Site, "id" | "runs">;
-  /** Undefined: it takes whatever there is room for. */
+  /** The node's admission policy. Without one it accepts any replica that fits. */
   readonly policy?: NodePolicy;
   readonly capacity: Resources;
   readonly lines: readonly BookLine[];
-  /** Undefined: none. */
+  /** Capacity reserved for pending preemptions, if any. */
   readonly kept?: readonly KeptRoom[];
-  /** A published port leads to all replicas of its deployment, so several of them may be here. */
+  /**
+   * Whether a published port forwards to all replicas of its deployment, so that several of them can share
+   * this node.
+   */
   readonly sharesPorts: boolean;
-  /** Ports that programs outside the book have on this machine. */
+  /** Host ports that are used by programs outside the promise table. */
   readonly takenPorts: readonly TakenPort[];
-  /** The node's disk has room for another replica's files. */
+  /** Whether the node's disk has space for another replica's files. */
   readonly hasDisk: boolean;
-  /** What it gave back a short while ago because it could not run it, and why. */
+  /** Deployments that the node recently gave up because it could not run them, with the reasons. */
   readonly unable: ReadonlyMap<DeploymentId, string>;
-  /** For whom replicas of these had to go from here. Undefined: nobody had to. */
+  /** Maps each deployment that was preempted here to the deployment that preempted it. */
   readonly madeRoom?: ReadonlyMap<DeploymentId, DeploymentName>;
-  /** Its users want it to take nothing new; awards that are on their way it takes. */
+  /** The node is cordoned. It makes no offers, but accepts awards that are already in flight. */
   readonly isClosed?: boolean;
-  /** The node leaves: it promises nothing more. */
+  /** The node is leaving and makes no more promises. */
   readonly isStopping: boolean;
-  /** Promises that were released here not long ago: a late copy of their award is refused. */
+  /** Promises that were recently released here. A delayed duplicate of their award is refused. */
   readonly released: ReadonlySet<PromiseId>;
 }
 
-/** Most promises one node makes, whatever its size. */
+/** Maximum number of promises on one node, regardless of its size. */
 export const promisesMax = 500;
 
-/** Capacity minus what the book reserves, and what is kept for others than `promise`; never negative. */
+/**
+ * Returns the capacity minus all reservations, except capacity that is kept for `promise`. Never negative.
+ */
 export function freeOf({ capacity, lines, kept = [] }: BookSummary, promise?: PromiseId): Resources {
   let { cpuMillis, memoryBytes } = capacity;
   for (const { resources } of [...lines, ...kept.filter((room) => room.promise !== promise)]) {
@@ -76,12 +84,15 @@ export function freeOf({ capacity, lines, kept = [] }: BookSummary, promise?: Pr
   };
 }
 
-/** Whether it is published by a number that was declared, and not by one that the node chooses. */
+/** Returns whether the published port is a fixed number from the spec, not one that the node chooses. */
 export function isFixed(published: number | undefined): published is number {
   return published !== undefined && published !== anyPort;
 }
 
-/** Everything that has a port of the node for itself: the book's promises and programs outside it. */
+/**
+ * Returns the host ports that this deployment cannot use, because other promises or outside programs have
+ * them.
+ */
 export function portsInUse(
   book: BookSummary,
   { deployment, holdsPorts }: Pick<PortNeeds, "holdsPorts"> & { readonly deployment: DeploymentId },

@@ -1,4 +1,4 @@
-/** The steward's side of a call: whom to ask, and which offers to take. */
+/** The leader's side of scheduling: which nodes to query, and which offers to accept. */
 import type { NodeId } from "../../model/ids.ts";
 import { misfit, preference, type Site } from "../../model/place.ts";
 import type { Offer, PlacementRequest, Refusal } from "../../model/placement.ts";
@@ -8,27 +8,27 @@ import { shuffled } from "../rng.ts";
 import { resourceRefusal } from "./quote.ts";
 
 export interface Hint extends Omit<Site, "runs"> {
-  /** As gossiped: a hint that may be old. */
+  /** Free resources as gossiped, which may be stale. */
   readonly free: Resources;
 }
 
 export interface Sample {
-  /** Asked at once: likely ones first. */
+  /** Nodes to query immediately, likely fits first. */
   readonly first: readonly NodeId[];
-  /** Asked when those do not suffice: likely ones first, at last those the hints speak against. */
+  /** Nodes to query if those are not enough: likely fits first, then nodes that appear not to fit. */
   readonly rest: readonly NodeId[];
 }
 
-/** Replicas of the deployment by zone; undefined stands for all nodes that are in none. */
+/** The deployment's replica count by zone. The key undefined stands for nodes without a zone. */
 export type HeldInZones = ReadonlyMap<string | undefined, number>;
 
-/** Most nodes one call asks in all. */
+/** Maximum number of nodes to query in one round. */
 export const askedMax = 500;
 
 /**
- * Draws whom to ask: twice the count and three, because choosing among a few random candidates is
- * nearly as good as choosing among all (Mitzenmacher, the power of two choices), at a cost that does
- * not grow with the fleet.
+ * Chooses the nodes to query: a random sample of twice the count plus three. Choosing among a few random
+ * candidates is nearly as good as choosing among all (Mitzenmacher, the power of two choices), and its cost
+ * does not grow with the fleet.
  */
 export function sample(candidates: readonly Hint[], request: PlacementRequest, rng: Rng): Sample {
   const likely: NodeId[] = [];
@@ -45,16 +45,18 @@ export function sample(candidates: readonly Hint[], request: PlacementRequest, r
     (fits ? likely : unlikely).push(site.id);
   }
   const firstSize = Math.min(2 * request.count + 3, askedMax);
-  // With few likely ones the hints are put to the proof at once: they may be old, and the user is owed the nodes' own reasons.
+  // If few nodes appear to fit, query the others too. The hints may be stale, and the user should see the
+  // nodes' own reasons.
   const pool = [...likely, ...unlikely];
   return { first: pool.slice(0, firstSize), rest: pool.slice(firstSize, askedMax) };
 }
 
 /**
- * Which node takes each replica: one entry a replica, fewer than asked for when the offers do not
- * suffice. First what the deployment prefers. Then spread: fewest replicas of it in the zone, then on the node, then fewest promises, then
- * the greatest free share, then the image at hand, then the lowest id.
- * Those that share a volume go to one node, which has as many slots as there are.
+ * Returns one node per replica, or fewer if the offers are not enough. Nodes are ranked by the deployment's
+ * preference, then by fewest replicas in the zone, fewest replicas on the node, fewest promises, largest free
+ * share, cached images and lowest ID.
+ *
+ * Replicas that share a volume all go to the one node that offers the most slots.
  */
 export function assign(
   offers: readonly Offer[],
@@ -88,7 +90,10 @@ function spread(offers: readonly Offer[], request: PlacementRequest, heldIn: Hel
   return chosen;
 }
 
-/** Nodes that make room for one replica each: where the least important go, and the fewest of them. */
+/**
+ * Returns the nodes that should preempt replicas, for one new replica each. Prefers nodes whose victims have
+ * the lowest priority, then those with the fewest victims.
+ */
 export function displace(
   refusals: readonly Refusal[],
   { count, volumes }: PlacementRequest,
@@ -99,7 +104,7 @@ export function displace(
   return (
     able
       .toSorted((a, b) => a.rank - b.rank || a.count - b.count || (a.node < b.node ? -1 : 1))
-      // Those that share a volume go to one node.
+      // Replicas that share a volume go to one node.
       .slice(0, volumes === undefined ? count : 1)
       .map(({ node }) => node)
   );
@@ -126,7 +131,7 @@ function compareTakers(a: Taker, b: Taker, request: PlacementRequest): number {
   return a.offer.node < b.offer.node ? -1 : 1;
 }
 
-/** The smaller of the shares of CPU and memory that stay free with what was given so far. */
+/** Returns the smaller of the CPU and memory shares that remain free after the assignments so far. */
 function freeShare(taker: Taker, request: PlacementRequest): number {
   const { free, capacity } = taker.offer;
   const share = (of: keyof Resources): number =>

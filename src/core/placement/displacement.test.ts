@@ -34,31 +34,31 @@ function namesOf(lines: readonly BookLine[] | undefined): readonly string[] | un
 
 const low = { place: { priority: "low" } } as const;
 
-describe("who goes", () => {
-  test("the least important first, among them the youngest", () => {
+describe("preemption", () => {
+  test("evicts the lowest priority first, and the youngest within a priority", () => {
     const book = bookOf([lineOf("old", 300, low), lineOf("young", 300, low), lineOf("web", 400)]);
     expect(namesOf(displacedBy(book, full, needOf(200, "high")))).toEqual(["young"]);
     expect(namesOf(displacedBy(book, full, needOf(800, "high")))).toEqual(["young", "old", "web"]);
   });
 
-  test("nobody in vain: a small one stays where a greater one has to go anyway", () => {
+  test("spares a small replica if a larger one must be evicted anyway", () => {
     const book = bookOf([lineOf("great", 800, low), lineOf("small", 200, low)]);
     expect(namesOf(displacedBy(book, full, needOf(800, "high")))).toEqual(["great"]);
   });
 
-  test("never an equal or a greater, nor one that has to stay on its machine", () => {
+  test("never evicts an equal or higher priority, or a replica that is bound to its machine", () => {
     const equals = bookOf([lineOf("a", 500), lineOf("b", 500, { place: { priority: "high" } })]);
     expect(displacedBy(equals, full, needOf(100))).toBeUndefined();
     const bound = bookOf([lineOf("db", 1000, { ...low, isBound: true })]);
     expect(displacedBy(bound, full, needOf(100, "critical"))).toBeUndefined();
   });
 
-  test("not the one beside which it is to be", () => {
+  test("does not evict a replica that the new one must run beside", () => {
     const book = bookOf([lineOf("cache", 1000, low)]);
     expect(displacedBy(book, full, needOf(100, "high", { on: ["runs=shop/cache"] }))).toBeUndefined();
   });
 
-  test("nobody more where room comes anyway, and none of what is kept for others", () => {
+  test("counts stopping replicas as free, but not capacity that is kept for other promises", () => {
     const lines = [lineOf("a", 500, { ...low, isGoing: true }), lineOf("b", 500, low)];
     expect(displacedBy(bookOf(lines), full, needOf(500, "high"))).toEqual([]);
     const kept = [{ promise: "p", resources: { cpuMillis: 500, memoryBytes: 0 } }];
@@ -67,7 +67,7 @@ describe("who goes", () => {
     expect(displacedBy(book, full, { ...needOf(500, "high"), promise: "p" })).toEqual([]);
   });
 
-  test("in any book: enough goes, none in vain, and no more important one than it takes", () => {
+  test("always frees enough capacity, with no needless victim and no higher priority than necessary", () => {
     const line = fc.record({
       cpuMillis: fc.integer({ min: 1, max: 300 }),
       priority: fc.constantFrom(...priorities),
@@ -113,7 +113,7 @@ describe("who goes", () => {
   });
 });
 
-test("that node makes room where the least important go, and of these the fewest", () => {
+test("the node with the lowest-priority victims, and then the fewest, is chosen for preemption", () => {
   const refusalOf = (node: string, count: number, rank: number) => ({
     ...({ node, reason: "cpu", detail: "", displaces: { count, rank } } as const),
   });
@@ -123,7 +123,7 @@ test("that node makes room where the least important go, and of these the fewest
   expect(displace(refusals, { ...request, volumes: ["shop/data"] })).toEqual(["c"]);
 });
 
-test("who had to go is told for whom", () => {
+test("a preempted deployment's reason names the deployment that preempted it", () => {
   const book = bookOf([lineOf("web", 900)], { madeRoom: new Map([["batch", "shop/web"]]) });
   const request = { deployment: "batch", count: 1, ports: [], images: [], ...needOf(200, "low") };
   const answer = quote(book, request, true);

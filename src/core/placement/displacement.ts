@@ -1,6 +1,7 @@
 /**
- * What is more important displaces what is less. Only CPU and memory are made free so: who has a port, or is to be apart, came first and
- * stays. And only by those that can run elsewhere as well as here.
+ * Preemption: replicas of higher priority evict those of lower priority. It frees only CPU and memory, so a
+ * port or anti-affinity conflict is won by the replica that came first. Only replicas that can run on another
+ * node are evicted.
  */
 import type { PromiseId } from "../../model/ids.ts";
 import { rankOf, type Place } from "../../model/place.ts";
@@ -11,13 +12,14 @@ import type { BookLine, BookSummary } from "./book.ts";
 interface Need {
   readonly resources: Resources;
   readonly place?: Place;
-  /** Of the award, for which room may be kept already. */
+  /** ID of the award, for which capacity may already be reserved. */
   readonly promise?: PromiseId;
 }
 
 /**
- * Those that are to go so that there is room, where a node has refused for the lack of it: the least important first, among them the
- * youngest, and none in vain. Empty when those suffice that go anyway; undefined when all that may go would not do.
+ * Returns the replicas to evict after a node has refused for lack of CPU or memory: lowest priority first,
+ * youngest first within a priority, and no more than necessary. Returns an empty list if replicas that are
+ * already stopping free enough, and undefined if evicting all candidates would not.
  */
 export function displacedBy(
   { capacity, lines, kept = [] }: BookSummary,
@@ -61,7 +63,7 @@ export function displacedBy(
     .toReversed();
 }
 
-/** It goes only where this one is. */
+/** Returns whether the new replica must run on the same node as this one. */
 function isNeighbour({ holder }: BookLine, place: Place | undefined): boolean {
   return place?.on?.includes(`runs=${holder}`) === true;
 }

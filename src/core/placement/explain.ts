@@ -1,4 +1,4 @@
-/** Why nothing could be placed, counted by reason. */
+/** Explains a scheduling failure, with the nodes counted by reason. */
 import { formatMemory } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
 import { mostPerNode } from "../../model/place.ts";
@@ -8,17 +8,17 @@ import { isFixed } from "./book.ts";
 import { resourceRefusal } from "./quote.ts";
 
 export interface Explanation {
-  /** Which reasons and how many nodes each, without the numbers that change all the time. */
+  /** Identifies the reasons and their node counts, ignoring amounts that change constantly. */
   readonly key: string;
-  /** One line a reason, the most frequent first; holders and numbers named. */
+  /** One line per reason, most frequent first, with amounts and the names of port users. */
   readonly lines: readonly string[];
-  /** The same as data, with the ids of the nodes. */
+  /** The same reasons as data, with node IDs. */
   readonly refusals: readonly CommonRefusal[];
 }
 
-/** Distinct details named for one reason before the rest is only counted. */
+/** Maximum number of distinct details to list for one reason. The rest are only counted. */
 const detailsMax = 3;
-/** Characters of one line. */
+/** Maximum length of a line, in characters. */
 const lineMax = 500;
 
 export function explain(refusals: readonly Refusal[], request: PlacementRequest): Explanation {
@@ -76,7 +76,7 @@ function roomWords(group: readonly Refusal[]): string {
   return `${isFirst ? "; less important replicas can make room" : ""}${names.length === 0 ? "" : `; made room for ${named(names)}`}`;
 }
 
-/** Each once, and the first few of them. */
+/** Joins the first few distinct texts, and counts the rest. */
 function named(words: readonly string[]): string {
   const all = [...new Set(words)].sort();
   const more = all.length - detailsMax;
@@ -88,7 +88,7 @@ function most(group: readonly Refusal[], of: "cpuMillis" | "memoryBytes"): numbe
   return Math.max(0, ...group.map((refusal) => refusal.free?.[of] ?? 0));
 }
 
-/** Why a node that offered some slots did not offer more. */
+/** Returns the reason why a node that offered some slots did not offer more. */
 export function exhaustion(offer: Offer, request: PlacementRequest): Refusal {
   const { cpuMillis, memoryBytes } = request.resources;
   const free = {

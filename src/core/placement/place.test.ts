@@ -53,22 +53,22 @@ test.each<[string, string | number]>([
   ["runs=shop/db", 1],
   ["runs!=shop/db", "with runs=shop/db"],
   ["runs=shop/cache", "without runs=shop/cache"],
-])("a node answers %s from what it has and whom it runs", (constraint, answer) => {
+])("a node evaluates %s against its labels and its replicas", (constraint, answer) => {
   expect(answerTo(bookOf(marked, [{}]), { on: [constraint] })).toBe(answer);
 });
 
-test("a taint keeps away whoever does not tolerate it", () => {
+test("a taint repels deployments that do not tolerate it", () => {
   const book = bookOf({ name: "n3", marks: { labels: {}, taints: ["gpu"] } });
   expect(answerTo(book, undefined)).toBe("tainted gpu");
   expect(answerTo(book, { tolerate: ["gpu"] })).toBe(1);
 });
 
-test("who is to be apart stays apart, whichever of the two comes second", () => {
+test("anti-affinity applies whichever of the two deployments comes second", () => {
   const book = bookOf(marked, [{ place: { on: ["runs!=shop/web"] } }]);
   expect(answerTo(book, undefined)).toBe("with shop/db, which is to be apart from shop/web");
 });
 
-test("a node has no more replicas of a deployment than that allows", () => {
+test("a node accepts no more replicas than the deployment allows per node", () => {
   const own = { deployment: "web", holder: "shop/web" };
   expect(answerTo(bookOf(marked), { on: ["runs!=shop/web"] }, 5)).toBe(1);
   expect(answerTo(bookOf(marked, [own]), { on: ["runs!=shop/web"] })).toBe("with runs=shop/web");
@@ -80,7 +80,7 @@ function offerOf(node: string, more: Partial<Offer>): Offer {
   return { node, slots: 9, held: 0, promises: 0, free: capacity, capacity, hasImages: true, ...more };
 }
 
-test("replicas are spread over zones before nodes, those counted that are there already", () => {
+test("replicas are spread over zones before nodes, counting existing replicas", () => {
   const offers = [
     offerOf("1", { zone: "a" }),
     offerOf("2", { zone: "a" }),
@@ -91,7 +91,7 @@ test("replicas are spread over zones before nodes, those counted that are there 
   expect(assign(offers, requestOf(undefined, 2), new Map([["b", 2]])).toSorted()).toEqual(["1", "2"]);
 });
 
-test("what is preferred comes first, the first preference before all others", () => {
+test("preferred nodes come first, and the first preference outweighs all others", () => {
   const site = (zone: string, disk: string): BookSummary["site"] => ({
     ...{ name: zone, zone, marks: { labels: { disk }, taints: [] } },
   });
@@ -104,7 +104,7 @@ test("what is preferred comes first, the first preference before all others", ()
   expect(assign(offers, requestOf(place, 3))).toEqual(["2", "1", "0"]);
 });
 
-test("nodes are asked first whose labels are said to fit, and those that tell none are not left out", () => {
+test("nodes with matching gossiped labels are queried first, as are nodes with unknown labels", () => {
   const hints: readonly (Site & { readonly free: typeof capacity })[] = Array.from(
     { length: 90 },
     (_, index) => ({
@@ -117,7 +117,7 @@ test("nodes are asked first whose labels are said to fit, and those that tell no
   expect(first.length + rest.length).toBe(90);
 });
 
-test("nodes that do not fit are counted by what is against them", () => {
+test("nodes that do not match are counted by reason", () => {
   const refusals = ["1", "2", "3"].map((node) => ({
     ...{ node, reason: "place" as const, detail: node === "3" ? "tainted gpu" : "without disk=ssd" },
   }));
@@ -134,7 +134,7 @@ test.each([
   ["*:latest", "localhost:5000/app:latest", "takes no image localhost:5000/app:latest"],
   ["localhost:5000/app", "localhost:5000/app", "takes no image localhost:5000/app"],
   ["registry.example.com/a.b", "registry.example.com/aXb", 1],
-])("a node that refuses %s is asked for %s", (pattern, image, answer) => {
+])("a node's policy that refuses %s is applied to the image %s", (pattern, image, answer) => {
   const book = {
     ...bookOf(marked),
     policy: { refuseImages: [pattern], refuseNamespaces: [], refuseAccess: [] },
@@ -143,7 +143,7 @@ test.each([
   expect(found.kind === "offer" ? found.offer.slots : found.refusal.detail).toBe(answer);
 });
 
-test("a node takes nothing of a namespace that it refuses", () => {
+test("a node accepts no replica from a namespace that it refuses", () => {
   const book = {
     ...bookOf(marked),
     policy: { refuseImages: [], refuseNamespaces: ["shop"], refuseAccess: [] },

@@ -87,7 +87,7 @@ function offerOf(changes: Partial<Offer>): Offer {
   };
 }
 
-test("those that share a volume go to the node that has room for most of them", () => {
+test("replicas that share a volume go to the node that fits the most of them", () => {
   const offers = [
     offerOf({ slots: 1 }),
     offerOf({ node: "b", slots: 3, held: 4 }),
@@ -100,7 +100,7 @@ test("those that share a volume go to the node that has room for most of them", 
 });
 
 describe("quote", () => {
-  test("P2: offers as many slots as CPU and memory hold, and no more than asked for", () => {
+  test("P2: offers as many slots as CPU and memory allow, up to the requested count", () => {
     const resources = { cpuMillis: 300, memoryBytes: 100 * mebibyte };
     const slots = (count: number): number => {
       const answer = quote(bookOf({}), requestOf({ count, resources }), true);
@@ -110,7 +110,7 @@ describe("quote", () => {
     expect(slots(100)).toBe(6);
   });
 
-  test("asks for what is reserved, whatever the limits are", () => {
+  test("requests the reservations and not the limits", () => {
     const limits = { ...containerResourcesDefault, cpuMillis: 9_000 };
     const resources = { ...limits, reservedCpuMillis: 100, reservedMemoryBytes: mebibyte };
     expect(needsOf(singleContainer({ image: "i", resources })).resources).toEqual({
@@ -119,7 +119,7 @@ describe("quote", () => {
     });
   });
 
-  test("counts what the book reserves, and what of it is of the same deployment", () => {
+  test("counts the promise table's reservations and the deployment's own replicas", () => {
     const lines = [
       lineOf({ promise: "1", deployment: "d", resources: { cpuMillis: 500, memoryBytes: 900 * mebibyte } }),
       lineOf({ promise: "2" }),
@@ -144,7 +144,7 @@ describe("quote", () => {
     });
   });
 
-  test("where a port leads to all replicas, a node takes several of one deployment, and none of another", () => {
+  test("a forwarded port allows several replicas of one deployment on a node, but none of another", () => {
     const lines = [lineOf({ deployment: "d", holder: "shop/web", ports: [http] })];
     const shared = bookOf({ lines, sharesPorts: true });
     expect(quote(shared, requestOf({ count: 3, ports: [http] }), true)).toMatchObject({
@@ -155,7 +155,7 @@ describe("quote", () => {
     expect(refusalIn(bookOf({ lines }), requestOf({ ports: [http] }))?.reason).toBe("port-taken");
   });
 
-  test("a port that programs have themselves serves one replica a node, also of one deployment", () => {
+  test("a port that the program binds itself allows one replica per node", () => {
     const own = { ports: [http], holdsPorts: true } as const;
     const answer = quote(bookOf({ sharesPorts: true }), requestOf({ count: 3, ...own }), true);
     expect(answer).toMatchObject({ offer: { slots: 1 } });
@@ -164,7 +164,7 @@ describe("quote", () => {
     expect(refusalIn(held, requestOf({ ports: [http] }))?.reason).toBe("port-taken");
   });
 
-  test("two replicas of a deployment in the machine's network share none, whatever ports are declared", () => {
+  test("two host-network replicas of a deployment never share a node, whatever ports they declare", () => {
     const request = requestOf({ count: 3, holdsPorts: true });
     const offer = quote(bookOf({}), request, true);
     expect(offer).toMatchObject({ offer: { slots: 1 } });
@@ -175,7 +175,7 @@ describe("quote", () => {
     expect(refusalIn(held, { ...request, deployment: "e" })).toBeUndefined();
   });
 
-  test("a published port serves one replica a node, and none when somebody has it", () => {
+  test("a published port allows one replica per node, and none if it is in use", () => {
     const answer = quote(bookOf({}), requestOf({ count: 3, ports: [http] }), false);
     expect(answer).toMatchObject({ kind: "offer", offer: { slots: 1 } });
     const byPromise = bookOf({ lines: [lineOf({ holder: "shop/web", ports: [http] })] });
@@ -193,13 +193,13 @@ describe("quote", () => {
     ).toBeUndefined();
   });
 
-  test("a port left to the node is always free, for as many replicas as fit", () => {
+  test("a port that the node chooses never limits the replica count", () => {
     const any = { ...http, published: anyPort };
     const book = bookOf({ lines: [lineOf({ holder: "shop/web", ports: [any] })] });
     expect(quote(book, requestOf({ count: 3, ports: [any] }), false)).toMatchObject({ offer: { slots: 3 } });
   });
 
-  test("needs of zero always fit, up to the most promises of a node", () => {
+  test("zero requests always fit, up to the node's promise limit", () => {
     const empty = bookOf({ capacity: none });
     expect(quote(empty, requestOf({ count: 9_000 }), false)).toMatchObject({ offer: { slots: promisesMax } });
     const full = bookOf({
@@ -208,14 +208,14 @@ describe("quote", () => {
     expect(refusalIn(full, requestOf({}))?.reason).toBe("busy");
   });
 
-  test("a node that leaves offers nothing", () => {
+  test("a leaving node or a node with a full disk offers nothing", () => {
     expect(refusalIn(bookOf({ isStopping: true }), requestOf({}))?.reason).toBe("stopping");
     expect(refusalIn(bookOf({ hasDisk: false }), requestOf({}))?.detail).toBe("its disk is full");
   });
 });
 
 describe("admit", () => {
-  test("P3: is idempotent: a promise in the book is admitted again even when there is no room left", () => {
+  test("P3: is idempotent: an existing promise is admitted again even without free capacity", () => {
     const resources = { cpuMillis: 2000, memoryBytes: 0 };
     const terms = termsOf({}, { resources });
     expect(admit(bookOf({}), terms)).toBeUndefined();
@@ -227,7 +227,7 @@ describe("admit", () => {
     });
   });
 
-  test("P4: refuses an epoch below one it has admitted, and a promise released here", () => {
+  test("P4: refuses an older epoch, and a promise that was released here", () => {
     const lines = [lineOf({ deployment: "d", epoch: 2 })];
     expect(admit(bookOf({ lines }), termsOf({ epoch: 1 }))?.reason).toBe("stale-epoch");
     expect(admit(bookOf({ lines }), termsOf({ epoch: 2 }))).toBeUndefined();
@@ -236,7 +236,7 @@ describe("admit", () => {
     expect(admit(bookOf({ released: new Set(["g/1"]) }), termsOf({}))?.reason).toBe("stale-epoch");
   });
 
-  test("P1: whatever is admitted in whatever order, the book is never over-committed", () => {
+  test("P1: never overcommits the node, whatever the order of admissions", () => {
     const resources = fc.record({ cpuMillis: fc.nat(900), memoryBytes: fc.nat(400 * mebibyte) });
     const ports = fc.array(
       fc.record({
@@ -281,7 +281,7 @@ describe("sample", () => {
   }));
   const request = requestOf({ count: 4, resources: { cpuMillis: 100, memoryBytes: 0 } });
 
-  test("asks twice the count and three, likely ones only; the unlikely come last", () => {
+  test("queries twice the count plus three, with likely fits first and unlikely ones last", () => {
     const { first, rest } = sample(candidates, request, createRng(1));
     expect(first.length).toBe(11);
     const isLikely = (id: string): boolean => Number(id.slice(1)) < 30;
@@ -290,7 +290,7 @@ describe("sample", () => {
     expect(new Set([...first, ...rest]).size).toBe(40);
   });
 
-  test("when no hint speaks for a node, nodes are asked all the same", () => {
+  test("queries nodes even if none appears to fit", () => {
     const { first } = sample(
       candidates,
       { ...request, resources: { cpuMillis: 5000, memoryBytes: 0 } },
@@ -301,7 +301,7 @@ describe("sample", () => {
 });
 
 describe("assign", () => {
-  test("spreads: fewest replicas, then fewest promises, then the greatest free share, then the image, then the id", () => {
+  test("ranks by fewest replicas, fewest promises, largest free share, cached image and ID", () => {
     const best = (offers: Offer[]): string | undefined => assign(offers, requestOf({}))[0];
     expect(best([offerOf({ node: "a", held: 1 }), offerOf({ node: "b", promises: 9 })])).toBe("b");
     expect(best([offerOf({ node: "a", promises: 2 }), offerOf({ node: "b", promises: 1 })])).toBe("b");
@@ -312,7 +312,7 @@ describe("assign", () => {
     expect(best([offerOf({ node: "b" }), offerOf({ node: "a" })])).toBe("a");
   });
 
-  test("P5: never gives a node more than its slots, gives all it can, and does not depend on the order of offers", () => {
+  test("P5: respects each node's slots, assigns all it can, and ignores the order of offers", () => {
     const offers = fc
       .array(fc.tuple(fc.nat(6), fc.nat(5), fc.nat(9)), { maxLength: 8 })
       .map((shapes) =>
@@ -341,7 +341,7 @@ describe("explain", () => {
     free: { cpuMillis: 0, memoryBytes: free * mebibyte },
   });
 
-  test("P6: counts by reason and names the nearest miss and the holder", () => {
+  test("P6: counts nodes by reason, and names the nearest miss and the port's user", () => {
     const taken: Refusal = { node: "c", reason: "port-taken", detail: "port 8080/tcp is taken by shop/web" };
     const { lines, key } = explain(
       [taken, refusal("a", 300), refusal("b", 10)],
@@ -355,7 +355,7 @@ describe("explain", () => {
     expect(later.key).toBe(key);
   });
 
-  test("a node whose slots are all taken says what ran out", () => {
+  test("names the exhausted resource of a node whose slots are all taken", () => {
     const offer = offerOf({ slots: 1, free: { cpuMillis: 0, memoryBytes: 812 * mebibyte } });
     expect(exhaustion(offer, requestOf({ resources: memory })).detail).toBe(
       "not enough memory (needs 512Mi, 300Mi free)",
@@ -372,7 +372,7 @@ describe("explain", () => {
     ]);
   });
 
-  test("says so when there was nobody to ask", () => {
+  test("reports when there was no node to query", () => {
     expect(explain([], requestOf({})).lines).toEqual(["no node could be asked"]);
   });
 });

@@ -1,4 +1,4 @@
-/** The one placement policy there is, in the shape a cohort's steward takes it. */
+/** The only placement policy, in the form that a cohort's leader expects. */
 import type { NodeId } from "../../model/ids.ts";
 import type { Offer, PlacementRequest, Refusal } from "../../model/placement.ts";
 import type { Rng } from "../rng.ts";
@@ -12,7 +12,7 @@ export interface SpreadPolicy {
   explain(refusals: readonly Refusal[], used: readonly Offer[], request: PlacementRequest): Explanation;
 }
 
-/** Spreads replicas; `rng` draws whom to ask. */
+/** Creates the policy that spreads replicas. `rng` chooses the nodes to query. */
 export function createSpreadPolicy(rng: Rng): SpreadPolicy {
   return {
     sample: (candidates, request) => sample(candidates, request, rng),

@@ -1,6 +1,6 @@
 /**
- * A node's own word: what it would take (a quote reserves nothing), and what it takes (the award is
- * the one atomic step). Both follow the same rules, so a quote that is still true is never refused.
+ * The node's side of scheduling. `quote` makes an offer and reserves nothing, and `admit` accepts an award
+ * atomically. Both apply the same rules, so an award is never refused while its offer is still accurate.
  */
 import { formatMemory } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
@@ -28,7 +28,10 @@ import { displacedBy } from "./displacement.ts";
 import { freeOf, isFixed, portsInUse, promisesMax, type BookSummary } from "./book.ts";
 import { needsOf, type PortNeeds } from "../../model/template.ts";
 
-/** Says what would have to go, and for whom a replica of the same had to. */
+/**
+ * Adds preemption details to a refusal: which replicas would have to be evicted, and which deployment
+ * preempted this one earlier.
+ */
 function withDisplacement(book: BookSummary, refusal: Refusal, request: PlacementRequest): Refusal {
   if (refusal.free === undefined) return refusal;
   const gone = displacedBy(book, refusal, request);
@@ -51,7 +54,10 @@ interface Need extends PortNeeds {
   readonly access?: readonly string[];
 }
 
-/** The answer to a call. `hasImages` is the node's knowledge, not the book's. */
+/**
+ * Returns the response to a request for offers. `hasImages` is passed in because the promise table does not
+ * track images.
+ */
 export function quote(book: BookSummary, request: PlacementRequest, hasImages: boolean): CallAnswer {
   const free = freeOf(book);
   const refusal =
@@ -76,7 +82,10 @@ export function quote(book: BookSummary, request: PlacementRequest, hasImages: b
   };
 }
 
-/** Whether the book takes these terms; undefined when it does, or has them already. `place` is where its cohort wants it. */
+/**
+ * Returns a refusal, or undefined if the node accepts these terms or already has the promise. `place` has the
+ * deployment's placement rules.
+ */
 export function admit(book: BookSummary, terms: PromiseTerms, place?: Place): Refusal | undefined {
   if (book.lines.some((line) => line.promise === terms.id)) return undefined;
   const refuse = (reason: Refusal["reason"], detail: string): Refusal => ({
@@ -111,7 +120,10 @@ function siteOf({ node, site, lines }: BookSummary): Site {
   return { ...site, id: node, runs: (deployment) => lines.some(({ holder }) => holder === deployment) };
 }
 
-/** The node is none for it, or has somebody who is to be apart from it: whoever came first stays. */
+/**
+ * Returns a refusal if the node violates the placement rules or runs a replica with an anti-affinity to this
+ * deployment. The replica that came first stays.
+ */
 function placeRefusal(book: BookSummary, need: Need): Refusal | undefined {
   const refuse = (detail: string): Refusal => ({ node: book.node, reason: "place", detail });
   const { name = "", place } = need;
@@ -167,7 +179,7 @@ function refusalOf(book: BookSummary, free: Resources, need: Need): Refusal | un
   return undefined;
 }
 
-/** Why `free` is not enough for `needs`; undefined when it is. A need of 0 always fits. */
+/** Returns a refusal if `free` does not cover `needs`. A need of 0 always fits. */
 export function resourceRefusal(node: NodeId, free: Resources, needs: Resources): Refusal | undefined {
   if (needs.memoryBytes > 0 && free.memoryBytes < needs.memoryBytes)
     return {
@@ -197,7 +209,7 @@ function portRefusal(book: BookSummary, need: Need): Refusal | undefined {
         detail: `port ${placeWords(taken)} is taken by ${taken.holder}`,
       };
   }
-  // The same program wants the same ports, also such as nobody has declared.
+  // A second replica would bind the same host ports, including undeclared ones.
   const twin = book.lines.find((line) => line.holdsPorts === true && line.deployment === need.deployment);
   return need.holdsPorts === true && twin !== undefined
     ? {

@@ -13,19 +13,22 @@ function put(state: StoreState, key: string, bytes: number, fill = 0) {
 test.each([
   [storeKeysMax, 1],
   [storeBytesMax / valueBytesMax, valueBytesMax],
-])("a store full with %d values of %d bytes refuses another, and lets one be replaced", (count, bytes) => {
-  let state = emptyStore;
-  for (let at = count; at > 0; at--) {
-    const changed = put(state, `k${at}`, bytes);
-    if (changed.ok) ({ state } = changed.value);
-  }
-  const keys = state.values.map(({ key }) => key);
-  expect([keys.length, keys]).toEqual([count, keys.toSorted()]);
-  expect(put(state, "more", 1)).toMatchObject({ error: { code: "over-quota" } });
-  expect(put(state, "k1", bytes, 1)).toMatchObject({ value: { version: count + 1, changed: true } });
-});
+])(
+  "a store that is full with %d values of %d bytes refuses a new key but allows a replacement",
+  (count, bytes) => {
+    let state = emptyStore;
+    for (let at = count; at > 0; at--) {
+      const changed = put(state, `k${at}`, bytes);
+      if (changed.ok) ({ state } = changed.value);
+    }
+    const keys = state.values.map(({ key }) => key);
+    expect([keys.length, keys]).toEqual([count, keys.toSorted()]);
+    expect(put(state, "more", 1)).toMatchObject({ error: { code: "over-quota" } });
+    expect(put(state, "k1", bytes, 1)).toMatchObject({ value: { version: count + 1, changed: true } });
+  },
+);
 
-test("a burst is let in, then 20 writes a second", () => {
+test("the rate limit admits a burst, then 20 writes per second", () => {
   const rate = new WriteRate();
   const admitted = (now: number): number => Array.from({ length: 500 }).filter(() => rate.admits(now)).length;
   expect([0, 0, 1_000, 3_600_000].map(admitted)).toEqual([writeBurstMax, 0, 20, writeBurstMax]);

@@ -1,4 +1,8 @@
-/** The one function that changes a store. The steward asks it before it proposes, and every member when the entry is committed. */
+/**
+ * The only function that changes a store. The leader calls it before proposing, and every member calls it
+ * when the entry is committed. Its refusals are stored in the replicated state, so their text must stay the
+ * same in every release.
+ */
 import { isHeld, type Locks } from "../../../model/lock.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problem.ts";

@@ -1,20 +1,20 @@
-/** What the cohort of a store keeps, and what changes it. Plain data, as the log and snapshots carry it. */
+/** The contents of a store and the changes to it, as plain data for the log and for snapshots. */
 import type { ValueConditions } from "../../../model/store.ts";
 
 export interface StoredValue {
   readonly key: string;
   readonly version: number;
-  /** Of a secret: sealed. */
+  /** The value, encrypted if it is a secret. */
   readonly content: Uint8Array;
-  /** The length of the content in the clear. */
+  /** Length of the plaintext in bytes. */
   readonly bytes: number;
   readonly secret: boolean;
 }
 
 export interface StoreState {
-  /** The last version that was given. */
+  /** The last version that was issued. */
   readonly version: number;
-  /** In the order of their keys. */
+  /** Values sorted by key. */
   readonly values: readonly StoredValue[];
 }
 
@@ -29,8 +29,9 @@ export type StoreChange = ValueConditions &
 const versionsPerEpoch = 1_000_000_000;
 
 /**
- * A store that is recovered, restored or founded after a deletion cannot know the last version that was given. Each of these begins an
- * epoch, and the versions of an epoch lie above those of all earlier ones: an old `If-Match` never fits a new value.
+ * Returns the next version. A store that was recovered, restored or created again after a deletion cannot
+ * know the last version that was issued. Each of these events starts a new epoch, whose versions are higher
+ * than those of all earlier epochs, so an old `If-Match` never matches a new value.
  */
 export function nextVersion({ version }: StoreState, epoch: number): number {
   return Math.max(version, (epoch - 1) * versionsPerEpoch) + 1;

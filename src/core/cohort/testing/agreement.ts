@@ -3,7 +3,7 @@ import { encodeState } from "../state-codec.ts";
 import { isOccupying } from "../state.ts";
 import type { PlayedNode } from "./played-node.ts";
 
-/** H1 and H2 at every index on every member. */
+/** Checks the invariants H1 and H2 at every log index on every member. */
 export class Agreement {
   readonly #statesAt = new Map<number, string>();
 

@@ -1,4 +1,4 @@
-/** A steward's machine whose fleet, log and nodes a test plays. */
+/** Test harness for a leader's state machine, with a fake fleet, log and nodes. */
 import { assert, defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { NodeMarks } from "../../../model/node-marks.ts";
@@ -26,7 +26,7 @@ export function specOf(replicas: number, image = "web:1", ports: readonly PortSp
   };
 }
 
-/** Machine "a" of a fleet, whose proposals are committed at once unless `holdsLog`. */
+/** Drives the state machine of node "a". Proposals commit immediately unless `holdsLog` is set. */
 export class Bench {
   readonly machine: CohortMachine;
   now: Instant = 0;
@@ -74,7 +74,7 @@ export class Bench {
     return this;
   }
 
-  /** What is proposed meanwhile counts as well. */
+  /** Commits up to `most` proposals, including any that are made along the way. */
   commit(most = Infinity): this {
     for (let left = most; left > 0; left--) {
       const next = this.#held.shift();
@@ -92,7 +92,7 @@ export class Bench {
     return this;
   }
 
-  /** Lets time pass, timer by timer. */
+  /** Advances time, firing each timer in order. */
   pass(ms: number): this {
     const until = this.now + ms;
     let timers = 0;
@@ -109,7 +109,7 @@ export class Bench {
     return this;
   }
 
-  /** The effects of one kind since the last time, all of them forgotten then. */
+  /** Returns the recorded effects of one kind, and clears all recorded effects. */
   took<K extends Kind>(kind: K): Effect<K>[] {
     const found = this.effects.filter((effect): effect is Effect<K> => effect.kind === kind);
     this.effects = [];
@@ -200,7 +200,7 @@ export class Bench {
   }
 }
 
-/** Three nodes, two replicas of which g/1 runs on b and g/2 on c. */
+/** Returns a harness with three nodes and two running replicas: g/1 on b and g/2 on c. */
 export function running(spec = specOf(2)): Bench {
   const bench = new Bench(["a", "b", "c"], spec, ["a", "b", "c"]).lead();
   bench.offers({ a: 0, b: 1, c: 1 }).promiseAll();

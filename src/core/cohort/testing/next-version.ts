@@ -1,4 +1,6 @@
-/** A simulated next version of the protocol, for tests of the rules that hold an addition back. */
+/**
+ * A simulated next protocol version, for testing that a new feature is held back until all nodes support it.
+ */
 import { protocolVersions } from "../../../model/protocol.ts";
 import { replicaSince } from "../../../model/spec.ts";
 

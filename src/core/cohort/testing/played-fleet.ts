@@ -1,4 +1,7 @@
-/** A seeded fleet around one cohort, whose log commits in order or drops, and whose messages are lost, doubled and late. */
+/**
+ * A seeded simulated fleet with one cohort. Its log commits in order or drops entries, and its messages are
+ * lost, duplicated and delayed.
+ */
 import { defined } from "../../../model/assert.ts";
 import { groupIdOf, type NodeId, type PromiseId } from "../../../model/ids.ts";
 import type { InstancePhase, PromiseTerms } from "../../../model/promise.ts";
@@ -34,7 +37,7 @@ interface Entry {
   readonly command: CohortCommand;
 }
 
-/** As it comes out of a log: nothing is shared with who proposed it. */
+/** Deep-copies a command as a real log would, so that it shares nothing with the proposer. */
 function copied(command: CohortCommand): CohortCommand {
   return JSON.parse(JSON.stringify(command));
 }
@@ -94,7 +97,10 @@ export class World {
     this.#timeline.at(delay, run);
   }
 
-  /** Delivers between nodes: late, twice or never while there are faults; never to a node without power. */
+  /**
+   * Delivers a message between nodes. With faults enabled it may be delayed, duplicated or lost. A
+   * powered-off node receives nothing.
+   */
   send(from: Node, to: Node, run: () => void): void {
     const copies = this.hasFaults && this.rng.next() < 0.1 ? 2 : 1;
     for (let copy = 0; copy < copies; copy++) {
@@ -123,7 +129,10 @@ export class World {
     for (const node of this.nodes) if (node.isUp) this.feed(node, input);
   }
 
-  /** A new term with a leader among the live voters that has everything committed; none without a quorum. */
+  /**
+   * Starts a new term whose leader is a live voter with all committed entries. Without a quorum there is no
+   * leader.
+   */
   elect(successor?: NodeId): void {
     const able = this.nodes.filter((node) => node.isUp && this.voters.includes(node.id));
     const named = able.filter(({ id }) => id === successor);
@@ -279,7 +288,7 @@ export class World {
     });
   }
 
-  /** To all members, again every second until acknowledged. */
+  /** Sends the report to all members, and resends it every second until it is acknowledged. */
   #report(node: Node, kept: Kept): void {
     if (kept.ackedSeq >= kept.seq || node.book.get(kept.terms.id) !== kept) return;
     for (const to of this.nodes)
@@ -307,7 +316,7 @@ export class World {
       this.at(1, () => this.feed(from, { kind: "dropped", proposal, reason: "busy" }));
       return;
     }
-    // In order: a delay that is the same for all proposals keeps the queue's order.
+    // All proposals have the same delay, so they commit in order.
     this.at(4, () => {
       if (this.#leader !== from || this.#term !== term || !from.isUp) return;
       this.log.push({ term, command: copied(command) });
@@ -317,7 +326,7 @@ export class World {
     });
   }
 
-  /** Gives the node everything committed that it has not applied; a new member gets a snapshot first. */
+  /** Applies all committed entries that the node lacks. A new member gets a snapshot first. */
   #applyAt(node: Node): void {
     if (!node.isUp || node.machine === undefined) return;
     if (node.machine.state === undefined) {
@@ -375,7 +384,7 @@ export class World {
     });
   }
 
-  /** Held for dead for a while though it works. */
+  /** Marks a working node as dead for a while. */
   misjudge(node: Node): void {
     node.isMisjudged = true;
     this.tellAll(this.members());
@@ -385,14 +394,14 @@ export class World {
     });
   }
 
-  /** It gives its replicas away, or stays after all. */
+  /** Starts or cancels a drain of the node. */
   drain(node: Node, isLeaving: boolean): void {
     if (node.isLeaving === isLeaving) return;
     node.isLeaving = isLeaving;
     this.tellAll(this.members());
   }
 
-  /** The agent dies and starts again at once; membership does not notice. */
+  /** Restarts the agent so quickly that the membership protocol does not notice. */
   restartAgent(node: Node): void {
     if (!node.isUp) return;
     node.isUp = false;
@@ -425,7 +434,7 @@ export class World {
     });
   }
 
-  /** Asks whoever leads until there is an answer, always with the same request id. */
+  /** Retries the request against the current leader, with the same request ID, until it succeeds. */
   request(requestId: string, change: UserChange): void {
     this.#openReplies.add(requestId);
     this.#ask(requestId, change);

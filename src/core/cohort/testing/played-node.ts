@@ -1,4 +1,4 @@
-/** A node of a simulated cohort, with the book that it keeps over power losses. */
+/** A node of a simulated cohort. Its promise table survives power losses. */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import type { InstancePhase, InstanceReport, PromiseTerms } from "../../../model/promise.ts";
 import type { DeploymentSpec } from "../../../model/spec.ts";
@@ -33,7 +33,7 @@ export function specOf(replicas: number, version: number, hasPort = false): Depl
   };
 }
 
-/** Its program ends a moment after each start. */
+/** The version whose program exits shortly after each start. */
 export const badVersion = 13;
 
 export function isBad({ template }: PromiseTerms): boolean {
@@ -52,10 +52,10 @@ export interface Kept {
 export interface PlayedNode {
   readonly id: NodeId;
   isUp: boolean;
-  /** Membership is wrong about it: held for dead while it works on. */
+  /** The node works, but the membership protocol considers it dead. */
   isMisjudged: boolean;
   isLeaving: boolean;
-  /** Counts power losses: what was scheduled in an earlier life does not happen. */
+  /** Counts power losses. Events that were scheduled before the last one are discarded. */
   life: number;
   readonly book: Map<PromiseId, Kept>;
   readonly tombstones: Set<PromiseId>;
@@ -64,7 +64,7 @@ export interface PlayedNode {
   timer: number;
 }
 
-/** Its book, as placement reads it. */
+/** Returns the summary of the node's promise table that placement uses. */
 export function summaryOf(node: PlayedNode): BookSummary {
   const lines = [...node.book.values()]
     .filter((kept) => kept.phase !== "stopped")
@@ -100,7 +100,7 @@ export function playedNode(id: NodeId): PlayedNode {
   return { id, ...how, book: new Map(), tombstones: new Set(), machine: undefined };
 }
 
-/** As it begins. */
+/** Returns the initial record of an admitted promise. */
 export function keptOf(terms: PromiseTerms): Kept {
   return { terms, phase: "admitted", restarts: 0, seq: 0, ackedSeq: 0, isReleased: false };
 }
@@ -118,7 +118,7 @@ export function membersOf(nodes: readonly PlayedNode[]): CohortInput {
   return { kind: "members", alive: of(true), suspect: [], dead: of(false) };
 }
 
-/** The promises that run somewhere with power, by slot. */
+/** Returns the promises that run on powered nodes, by slot. */
 export function runningOn(nodes: readonly PlayedNode[]): Map<number, Kept[]> {
   const bySlot = new Map<number, Kept[]>();
   for (const node of nodes) {

@@ -1,4 +1,4 @@
-/** Simulated time: what is to happen, in order. */
+/** A simulated clock with an ordered event queue. */
 import { assert } from "../../../model/assert.ts";
 import type { Instant } from "../../machine.ts";
 

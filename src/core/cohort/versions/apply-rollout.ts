@@ -1,4 +1,4 @@
-/** How a version comes out, is held, fails and goes back, applied to the replicated state. */
+/** Applies rollout entries (settle, pause, resume, fail and roll back) to the replicated state. */
 import { advise } from "../../../model/advice-words.ts";
 import type { Advised } from "../../../model/advice.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -17,7 +17,7 @@ import { templateToReturnTo } from "./config-copies.ts";
 
 type Change<Kind extends StewardChange["kind"]> = Extract<StewardChange, { readonly kind: Kind }>;
 
-/** The version goes back to the last one that ran, or stays as it is where the deployment wants that. */
+/** Rolls a failed version back to the last one that ran, or pauses the update if `onFailure` is `pause`. */
 export function applyFailed(draft: Draft, { templateHash, cause }: Change<"failed">): void {
   const { rollout, spec } = draft;
   const back = lastThatRan(rollout);
@@ -35,36 +35,39 @@ export function applyFailed(draft: Draft, { templateHash, cause }: Change<"faile
   note(draft, { kind: "failed", cause: `${failed} has failed, ${versionWords(back)} comes back: ${cause}` });
 }
 
-/** The wanted version has run for a while in all replicas that have a place. */
+/** Completes the rollout: the desired version has run for a while in all scheduled replicas. */
 export function applySettled(draft: Draft, { templateHash }: Change<"settled">): void {
   const { rollout, spec } = draft;
   if (rollout?.isUnderWay !== true || templateHash !== draft.templateHash) return;
-  // The guardians let go of what they would go back to.
+  // Republish the directory record without its fallback version.
   if (fallbackOf(draft) !== undefined) draft.charterVersion += 1;
   draft.rollout = { ...rollout, isUnderWay: false };
   note(draft, { kind: "updated", cause: `${versionWords({ ...rollout, template: spec.template })} runs` });
 }
 
-/** What came back is declared again: files and fleet agree. The failure is kept, for nothing is to go to and fro. */
+/**
+ * Marks the failure as acknowledged when the user applies the rolled-back version, so that manifests and
+ * fleet agree again. The failure record is kept to prevent a rollback loop.
+ */
 export function endFailure(draft: Draft): void {
   const { rollout, templateHash } = draft;
   if (rollout?.failure !== undefined && rollout.failure.templateHash !== templateHash)
     draft.rollout = { ...rollout, failure: { ...rollout.failure, isOver: true } };
 }
 
-/** For whoever has asked for something that a pause holds back. */
+/** Returns a note for the response to a request whose effect a pause holds back. */
 export function pauseNote(state: CohortState | undefined): Advised | undefined {
   if (state?.rollout?.isPaused !== true || !state.rollout.isUnderWay) return undefined;
   const deployment = deploymentName(state.spec);
   return advise`updates are paused: ${{ kind: "resume", deployment }} lets them go on`;
 }
 
-/** True when something changed by it. */
+/** Pauses the rollout, and returns whether anything changed. */
 export function pause(draft: Draft): boolean {
   const rollout = draft.rollout ?? firstRollout(draft);
   if (rollout.isPaused === true) return false;
   draft.rollout = { ...rollout, isPaused: true };
-  // What has no place yet has not begun.
+  // Cancel replacements whose successor has not been scheduled yet.
   const held = new Set([...draft.promises.values()].filter(isServing).map(({ replica }) => replica));
   const isOutdated = (slot: number): boolean =>
     [...draft.promises.values()].some(
@@ -78,7 +81,10 @@ export function pause(draft: Draft): boolean {
   return true;
 }
 
-/** A version that was paused because it failed is tried anew, by new replicas in place of those that do not run. */
+/**
+ * Resumes the rollout. If it was paused by a failure, the replicas of the failed version that are not running
+ * are replaced for another try.
+ */
 export function resume(draft: Draft): boolean {
   const { rollout, templateHash } = draft;
   if (rollout?.isPaused !== true) return false;
@@ -96,7 +102,10 @@ export function resume(draft: Draft): boolean {
   return true;
 }
 
-/** No version of a job settles, so its runs tell. Those of a version may be kept no more, or never have been due. */
+/**
+ * Returns the last version that worked. A job's versions never settle, so its runs decide. A version may have
+ * no run, because its runs were dropped or were never due.
+ */
 function lastGood({ rollout, job }: Draft): FormerVersion | undefined {
   if (job === undefined) return lastThatRan(rollout);
   return rollout?.former.findLast(({ templateHash, outcome }) => {
@@ -105,7 +114,7 @@ function lastGood({ rollout, job }: Draft): FormerVersion | undefined {
   });
 }
 
-/** What a user goes back to: that version, or the last one that ran. */
+/** Returns the target of a manual rollback: version `to`, or else the last one that ran. */
 export function formerVersion(draft: Draft, to: number | undefined): Outcome<FormerVersion, Problem> {
   const { rollout, spec } = draft;
   const found = to === undefined ? lastGood(draft) : rollout?.former.find(({ version }) => version === to);

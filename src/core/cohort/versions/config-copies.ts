@@ -1,6 +1,7 @@
 /**
- * Which versions of its configs a deployment has. The copies lie in the template, so each version of the deployment has its own, and
- * going back to one brings them back. Replicas of one hash have the same copies, but for those that are reloaded.
+ * Tracks the config versions that a deployment uses. The copies are part of the template, so each deployment
+ * version has its own and a rollback restores them. Replicas with the same hash have the same copies, except
+ * for those that are reloaded in place.
  */
 import {
   copyOf,
@@ -20,7 +21,10 @@ import { hasUnknownEnd, isServing, type PromiseRecord } from "../state.ts";
 
 const causeMax = 1_000;
 
-/** What runs to its end is not begun again for a new version. */
+/**
+ * Returns whether the deployment runs to completion. Such a deployment is not restarted for a new config
+ * version.
+ */
 function runsToEnd({ spec, promises, checksEnds }: Draft): boolean {
   const serving = [...promises.values()].filter(isServing);
   const hasSucceeded = (promise: PromiseRecord): boolean =>
@@ -29,7 +33,10 @@ function runsToEnd({ spec, promises, checksEnds }: Draft): boolean {
   return spec.job !== undefined || spec.template.restart === "never" || isOver;
 }
 
-/** Takes what replaces no replica. The rest is the caller's: the spec of the update, and how the history begins to tell it. */
+/**
+ * Adopts new config versions that need no new replicas, and returns whether anything changed. If replicas
+ * must be replaced, returns the new spec and the start of its history line for the caller to apply.
+ */
 export function takeCopies(
   draft: Draft,
   offered: readonly ConfigCopy[],
@@ -40,7 +47,7 @@ export function takeCopies(
   const spec = { ...draft.spec, template: withCopies(template, news) };
   const words = news.map(copyWords).join(", ");
   const isReload = news.every(({ name }) => isReloaded(template, name));
-  // A version with the content that runs, as the undoing of a failed one is, has nothing to bring to the replicas.
+  // A version with the running content, such as the undo of a failed change, needs no new replicas.
   const isSame = news.every((copy) => isSameContent(copyOf(template.configs, copy.name), copy));
   if (!isReload && !isSame && !runsToEnd(draft)) return { spec, words: `${words} for ` };
   draft.spec = spec;
@@ -50,7 +57,10 @@ export function takeCopies(
   return true;
 }
 
-/** A declaration brings the copies that its node has read. The deployment's own stay where those are no news. */
+/**
+ * Merges the deployment's config copies into a new spec. The spec carries the copies that its API node read,
+ * which are used only if they are newer.
+ */
 export function withKeptCopies(
   { spec: { template: held } }: Pick<Draft, "spec">,
   spec: DeploymentSpec,
@@ -62,7 +72,10 @@ export function withKeptCopies(
   return kept.length === 0 ? spec : { ...spec, template: withCopies(spec.template, kept) };
 }
 
-/** An earlier version has this hash and other copies: its replicas may still run, and would count as new ones. */
+/**
+ * Returns whether an earlier version has this hash but other config copies. Its replicas may still run and
+ * would be mistaken for new ones.
+ */
 export function isHashTaken(
   { base, rollout }: Draft,
   template: ReplicaTemplate,
@@ -82,8 +95,9 @@ export function haveSameContents(template: ReplicaTemplate, other: ReplicaTempla
 }
 
 /**
- * The template of a former version, for going back to it. Where nothing but copies differ, the newer ones are to blame, and are
- * declined. Else they come out again by themselves, without the rest of what goes.
+ * Returns the template for a rollback to `former`. If only config copies differ, the newer copies caused the
+ * failure and are marked as declined. Otherwise they are rolled out again automatically, without the other
+ * changes.
  */
 export function templateToReturnTo(
   { spec: { template: held }, templateHash }: Draft,

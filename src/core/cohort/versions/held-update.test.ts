@@ -28,10 +28,10 @@ const hear = (bench: Bench, index: number, version: Partial<ListedVersion>): Ben
   });
 const held = (): Bench => declare(running(), "web:2", second);
 
-test("H30: nothing but the awaited version lets the update go on, also under another steward", () => {
+test("H30: only the awaited version releases the update, even after a leader change", () => {
   const bench = held();
   hear(bench, 5, { templateHash: "m1" });
-  // The same template has ended, and has failed, before it was declared again.
+  // The same template completed, and failed, before it was applied again.
   hear(bench, 6, {});
   hear(bench, 6, { standing: "failed", failure: { templateHash: "m2", cause: "exited with 1" } });
   hear(bench, 7, { standing: "started" });
@@ -43,7 +43,7 @@ test("H30: nothing but the awaited version lets the update go on, also under ano
   expect(stateOf(bench)).toMatchObject({ templateHash: "web:2", heldUpdate: undefined, awaitedVersions: {} });
 });
 
-test("H30: meanwhile lost and further replicas get the version before, and the number lasts", () => {
+test("H30: while an update is held, lost and added replicas get the old version, and the new count persists", () => {
   const bench = held().members({ dead: ["b"] });
   ask(bench.offers({ a: 1, c: 0 }), { kind: "scale", replicas: 3 }).offers({ a: 1, c: 1 });
   const kept = [...stateOf(bench).promises.values()].filter(({ stage }) => stage !== "broken");
@@ -56,25 +56,28 @@ test.each<[string, Partial<ListedVersion>]>([
   ["has failed: exited with 9", { standing: "failed", failure }],
   ["was taken back: exited with 9", { templateHash: "m1", failure }],
   ["was declared otherwise meanwhile", { templateHash: "m2+4" }],
-])("H30: it is taken back, and tells those that wait for it, when the other one %s", (words, version) => {
-  const state = stateOf(hear(held(), 9, version));
-  const cause = `shop/migrate ${words}`;
-  expect(state.templateHash).toBe("web:1");
-  expect(state.rollout?.former).toMatchObject([{ templateHash: "web:2", outcome: "failed", cause }]);
-  expect(endpointsOf(state).version?.failure).toEqual({ templateHash: "web:2", cause });
-});
+])(
+  "H30: a held update is cancelled and its dependents are notified when its dependency %s",
+  (words, version) => {
+    const state = stateOf(hear(held(), 9, version));
+    const cause = `shop/migrate ${words}`;
+    expect(state.templateHash).toBe("web:1");
+    expect(state.rollout?.former).toMatchObject([{ templateHash: "web:2", outcome: "failed", cause }]);
+    expect(endpointsOf(state).version?.failure).toEqual({ templateHash: "web:2", cause });
+  },
+);
 
 test.each([
   [second, "there is no such deployment", "was deleted"],
   [undeclaredVersion, "it is not declared yet", "was not declared"],
-])("a prerequisite that is missing is named, and not waited for for ever", (awaited, hindrance, end) => {
+])("a missing dependency is reported, and the wait times out", (awaited, hindrance, end) => {
   const bench = declare(running(), "web:2", awaited);
   bench.feed({ kind: "other", deployment: "shop/migrate", standing: "missing" }).pass(1_000);
   expect(stateOf(bench).heldUpdate?.reasons).toEqual([`waits for shop/migrate to end well: ${hindrance}`]);
   expect(stateOf(bench.pass(goneMs)).heldUpdate?.failure?.cause).toBe(`shop/migrate ${end}`);
 });
 
-test("the next declaration takes its place, and what was found for the one before is void", () => {
+test("a new spec replaces the held update, and results for the old one are ignored", () => {
   const bench = held();
   bench.holdsLog = true;
   declare(bench, "web:3", { templateHash: "m3", epoch: 1, index: 12 });
@@ -84,12 +87,12 @@ test("the next declaration takes its place, and what was found for the one befor
   expect(stateOf(declare(bench, "web:3"))).toMatchObject({ templateHash: "web:3", heldUpdate: undefined });
 });
 
-test("undo drops it, as the version that runs does when it is declared again", () => {
+test("undo drops the held update, and so does applying the running version again", () => {
   for (const bench of [ask(held(), { kind: "undo" }), declare(held(), "web:1")])
     expect(stateOf(hear(bench, 9, {}))).toMatchObject({ templateHash: "web:1", heldUpdate: undefined });
 });
 
-test("a first start waits for the awaited version or a later one, and says when that has failed", () => {
+test("a first start waits for the awaited version or a later one, and reports its failure", () => {
   const nodes = ["a", "b", "c"];
   const bench = declare(new Bench(nodes, { ...specOf(2), after }, nodes).lead(), "web:1", second);
   hear(bench, 5, { templateHash: "m1" });
@@ -99,7 +102,7 @@ test("a first start waits for the awaited version or a later one, and says when 
   expect(hear(bench, 12, { templateHash: "m3" }).took("call")).not.toEqual([]);
 });
 
-test("H30: a step by load leaves the update held, and the update keeps the number", () => {
+test("H30: an autoscaling step leaves the update held, and the update keeps the new count", () => {
   const scale = { min: 2, max: 9, cpuPercent: 60 };
   const declared = (image: string) =>
     ({
@@ -120,7 +123,7 @@ test("H30: a step by load leaves the update held, and the update keeps the numbe
   expect(state).toMatchObject({ templateHash: "web:2", spec: { replicas: 5 } });
 });
 
-test("H30: a service that is scaled while it waits to become a job becomes one that is on", () => {
+test("H30: a service that is scaled while it waits to become a job becomes an enabled job", () => {
   const spec = { ...specOf(1, "web:2"), after, job: jobDefaults };
   const afterVersions = { "shop/migrate": second };
   const bench = ask(running(), {

@@ -1,6 +1,6 @@
 /**
- * An update that waits for versions of other deployments (H30). The declaration lies beside the state until they have got there, and
- * is applied then. So all that a steward does meanwhile, it does to the version before, and knows of no other one.
+ * An update that waits for versions of other deployments (H30). Its spec is stored separately and applied
+ * once they meet their conditions. Until then the leader sees and acts on the old version only.
  */
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { Pin } from "../../../model/images/pin.ts";
@@ -20,23 +20,26 @@ export interface HeldUpdate {
   readonly spec: DeploymentSpec;
   readonly templateHash: string;
   readonly pins: readonly Pin[];
-  /** Wall clock. */
+  /** Wall clock when the update was requested. */
   readonly declaredMs: number;
   readonly isConfined?: true;
-  /** What it waits for, in words for people. */
+  /** Readable reasons for the wait. */
   readonly reasons: readonly string[];
-  /** It was taken back, and stays only to say so until the next declaration. */
+  /**
+   * Set if the update was cancelled. The record then only reports the failure, until the next spec is
+   * applied.
+   */
   readonly failure?: { readonly version: number; readonly cause: string };
 }
 
 type Holding = Pick<CohortState, "heldUpdate" | "awaitedVersions">;
 
-/** Undefined also when it was taken back. */
+/** Returns the held update, or undefined if there is none or it was cancelled. */
 export function waitingUpdate({ heldUpdate }: Pick<Holding, "heldUpdate">): HeldUpdate | undefined {
   return heldUpdate?.failure === undefined ? heldUpdate : undefined;
 }
 
-/** What the held update has yet to see. */
+/** Returns the conditions that the held update still waits for. */
 export function heldFor(state: Holding): Prerequisites {
   const after = Object.entries(waitingUpdate(state)?.spec.after ?? {});
   return Object.fromEntries(after.filter(([name]) => state.awaitedVersions[name] !== undefined));
@@ -49,7 +52,10 @@ export function holdUpdate(draft: Draft, update: Omit<HeldUpdate, "declaredMs" |
   note(draft, { kind: "held", cause: `${updateWords(draft.heldUpdate)} ${reasons.join("; ")}` });
 }
 
-/** Whether an update waited. `why` is left out where another declaration takes its place, and says so itself. */
+/**
+ * Drops the held update, and returns whether one was waiting. Omit `why` if a new spec replaces the update
+ * and adds its own history line.
+ */
 export function dropUpdate(draft: Draft, why?: string): boolean {
   const waiting = waitingUpdate(draft);
   if (draft.heldUpdate !== undefined) draft.awaitedVersions = {};
@@ -59,7 +65,10 @@ export function dropUpdate(draft: Draft, why?: string): boolean {
   return true;
 }
 
-/** The update, when nothing holds it any more: the caller applies it. */
+/**
+ * Records the dependencies' progress. Returns the update once all conditions are met, for the caller to
+ * apply.
+ */
 export function applyAwaited(
   draft: Draft,
   { versions, reached, reasons, failure }: Extract<StewardChange, { readonly kind: "awaited" }>,
@@ -87,7 +96,7 @@ function areSame(some: AwaitedVersions, others: AwaitedVersions): boolean {
   return Object.keys({ ...some, ...others }).every((name) => isSameAwaited(some[name], others[name]));
 }
 
-/** The version before may still be on trial, and stays so: the failure is not that of its rollout. */
+/** Cancels a held update. The current version's rollout may still be in progress and is not affected. */
 export function takeBack(draft: Draft, update: HeldUpdate, cause: string): void {
   const { templateHash, declaredMs, spec, pins } = update;
   const rollout = draft.rollout ?? firstRollout(draft);

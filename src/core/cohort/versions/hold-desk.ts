@@ -1,4 +1,6 @@
-/** The steward's side of a held update: what it has heard in its term of the versions that the update waits for. */
+/**
+ * The leader's controller for a held update. It evaluates the dependency versions received during its term.
+ */
 import type { DeploymentName } from "../../../model/ids.ts";
 import { waitingWords } from "../../../model/order.ts";
 import { verdictOn, type HeardVersion, type Verdict } from "../../../model/version-order.ts";
@@ -7,13 +9,16 @@ import { missingMs } from "../order.ts";
 import { earlier, type StewardStep } from "../steward-step.ts";
 import { heldFor, waitingUpdate } from "./held-update.ts";
 
-/** Longer than a listing may be out of date and count as fresh (N2): a deployment that is missing by then is gone. */
+/**
+ * A dependency that is still missing after this time has been deleted. This is longer than a stale endpoint
+ * list can count as fresh (N2).
+ */
 export const goneMs = 30_000;
 
 export class HoldDesk {
   #missingSince = new Map<string, Instant>();
 
-  /** Writes down what has become of the awaited versions; says when to look again. */
+  /** Proposes the progress of the awaited versions, and returns the time of the next check. */
   advance(
     step: StewardStep,
     heard: ReadonlyMap<DeploymentName, HeardVersion | "missing">,
@@ -33,7 +38,7 @@ export class HoldDesk {
       if (awaited === undefined) continue;
       let verdict = verdictOn(awaited, milestone, heard.get(name));
       if (verdict.kind === "missing") {
-        // Each declaration has its own time.
+        // Each new spec restarts the timeout.
         const key = `${name} ${update.declaredMs}`;
         const since = before.get(key) ?? now;
         this.#missingSince.set(key, since);
@@ -41,7 +46,8 @@ export class HoldDesk {
         againAt = earlier(againAt, dueAt);
         verdict = ofMissing(awaited.templateHash !== "", since, now);
       }
-      // A cause may name what those of another namespace are not to read.
+      // Omit the cause for another namespace, because it may contain details that this namespace must not
+      // read.
       const isNear = name.startsWith(`${state.spec.namespace}/`);
       if (verdict.kind === "failed")
         failure ??= `${name} ${verdict.words}${isNear && verdict.cause !== undefined ? `: ${verdict.cause}` : ""}`;

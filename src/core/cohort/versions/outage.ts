@@ -1,4 +1,7 @@
-/** Updates during which no replica serves: the warning before one, and the shorter wait for its new replica. */
+/**
+ * Updates during which no replica serves: the warning before such an update, and the shorter readiness
+ * timeout for its new replica.
+ */
 import { haveSameDigests } from "../../../model/images/pin.ts";
 import { stopsFirstWarning, updateStopsFirst } from "../../../model/stop-first.ts";
 import { hashAlone } from "../../../model/spec-version.ts";

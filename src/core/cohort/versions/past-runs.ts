@@ -1,11 +1,11 @@
-/** What the history tells of replicas that have run. */
+/** Derives facts about past replica runs from the history. */
 import type { HistoryEvent } from "../../../model/event.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 
-/** What ends sooner has not shown that it runs. */
+/** A replica that exits sooner than this has not shown that it works. */
 const runMsMin = 10_000;
 
-/** Slots in which a replica has gone on running, and was ready, for a while. */
+/** Returns the slots in which a replica has been running and ready for at least `runMsMin`. */
 export function slotsThatRan(history: readonly HistoryEvent[], atMs: number): ReadonlySet<number> {
   const ran = new Set<number>();
   const runs = new Map<PromiseId, HistoryEvent>();
@@ -35,7 +35,7 @@ export function slowestStartMs(history: readonly HistoryEvent[]): number | undef
       starts.delete(promise);
     }
     if (kind !== "running") continue;
-    // The entry that reports a start also adds `unready`, unless the replica is ready at once.
+    // The entry that reports a start also adds `unready`, unless the replica is ready immediately.
     const next = history[at + 1];
     if (next?.kind === "unready" && next.promise === promise) starts.set(promise, event);
     else times.push(0);

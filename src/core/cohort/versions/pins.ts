@@ -1,6 +1,7 @@
 /**
- * One version is one image. The first replica that has the image of a tag settles which one that is, unless the declaration says it; every
- * later award of the version names it.
+ * Pins image tags to digests, so that all replicas of a version run the same image. Unless the request
+ * provides the digest, the first replica that has the image determines it. Every later award of the version
+ * carries the pin.
  */
 import { defined } from "../../../model/assert.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
@@ -18,7 +19,7 @@ import { awardedHash, restartedHash, strayHash } from "../../../model/spec-versi
 import { note, type Draft } from "../draft.ts";
 import type { CohortState } from "../state.ts";
 
-/** What a version has pinned stays as it is; only where it is from may become known. */
+/** Adds pins to a version. An existing pin never changes, except that its origin may become known. */
 export function addPins(draft: Draft, templateHash: string, pins: readonly Pin[] = []): void {
   const before = draft.pins.get(templateHash) ?? [];
   const known = before.map((pin) => {
@@ -30,11 +31,14 @@ export function addPins(draft: Draft, templateHash: string, pins: readonly Pin[]
   const all = distinctPins([...known, ...pins]);
   if (all.every((pin, at) => pin === before[at])) return;
   draft.pins = new Map([...draft.pins, [templateHash, all]]);
-  // The guardians keep them with the declaration.
+  // The directory record includes the pins of the desired version.
   if (templateHash === draft.templateHash) draft.charterVersion += 1;
 }
 
-/** After a node has told which images a replica has. */
+/**
+ * Updates the pins after a node has reported a replica's images. A replica with a different digest is marked
+ * as outdated.
+ */
 export function settlePins(draft: Draft, id: PromiseId): void {
   const promise = defined(draft.promises.get(id), "a promise that was reported");
   const { templateHash, containers } = promise;
@@ -42,7 +46,7 @@ export function settlePins(draft: Draft, id: PromiseId): void {
   if (own.length === 0 || awardedHash(templateHash) !== templateHash) return;
   addPins(draft, templateHash, own);
   const template = draft.base.templates.get(templateHash) ?? draft.spec.template;
-  // What has done its work, or is to run once, does not run a second time for that.
+  // A completed or run-once replica does not run a second time because of its digest.
   if (promise.phase === "completed" || template.restart === "never" || draft.job !== undefined) return;
   for (const { image, digest, origin } of own) {
     const pin = pinFor(draft.pins.get(templateHash), image);
@@ -54,8 +58,9 @@ export function settlePins(draft: Draft, id: PromiseId): void {
 }
 
 /**
- * The version that a user's change leads to. `given`: what tags mean now. Other tags mean what they do in the wanted version. Where that
- * is not what they meant for this hash before, it is another version, as after a restart.
+ * Returns the hash and pins that result from a user's change. `given` has the current digests of some tags,
+ * and other tags keep their digests from the desired version. If a digest differs from this hash's earlier
+ * pin, the result is a new version, as after a restart.
  */
 export function pinnedVersion(
   draft: Draft,
@@ -69,7 +74,7 @@ export function pinnedVersion(
   const pins = distinctPins([...given, ...kept]).filter(({ image }) =>
     tagged.some((one) => one.image === image),
   );
-  // Whoever declares again what has failed may have mended its image.
+  // A user who applies a failed version again may have fixed its image.
   const hasFailed = draft.rollout?.former.some(
     (one) => one.templateHash === templateHash && one.outcome === "failed",
   );
@@ -93,13 +98,13 @@ export function pinsOfAward(
   return (pins.get(templateHash) ?? []).filter(({ image }) => !unpinned.includes(image));
 }
 
-/** References of the images of all versions but this one: whoever has them keeps them. */
+/** Returns the image references of all versions except `but`. Nodes that have these images keep them. */
 export function keptImages({ pins }: Pick<CohortState, "pins">, but?: string): readonly string[] {
   const others = [...pins].flatMap(([hash, all]) => (hash === but ? [] : all));
   return [...new Set(others.map(pinnedReference))];
 }
 
-/** A replica on this node has an image, and its version no pin for it. */
+/** Returns whether a replica on this node has an image that its version has not pinned. */
 export function lacksPins({ promises, templates, pins }: CohortState, node: NodeId): boolean {
   return [...promises.values()].some(({ node: holder, templateHash, containers }) => {
     const template = templates.get(templateHash);

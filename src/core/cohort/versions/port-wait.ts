@@ -1,13 +1,22 @@
-/** Which replicas are to be ready only once their port answers, and for how long their nodes wait for that. */
+/**
+ * Decides which replicas become ready only once their port accepts connections, and how long their nodes wait
+ * for that.
+ */
 import type { PromiseTerms } from "../../../model/promise.ts";
 import { readyWithinMsDefault } from "../../../model/update.ts";
 import { isRunning, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../steward-step.ts";
 
-/** With the trial after it, an update whose port never answers is over within the minute that a command waits. */
+/**
+ * Together with the trial that follows, this lets an update whose port never opens finish within the CLI's
+ * one-minute wait.
+ */
 const portWaitMsMax = 30_000;
 
-/** A first replica does not wait: it has nobody to serve in its place, and may need its own name before it listens. */
+/**
+ * Returns the port wait for an award. An initial replica does not wait: no other replica serves in its place,
+ * and it may need to resolve its own name before it listens.
+ */
 export function portWaitOf(
   { state }: StewardStep,
   { replica, templateHash }: PromiseRecord,
@@ -15,15 +24,17 @@ export function portWaitOf(
   const { rollout, replacements, promises, spec } = state;
   const isUpdate = rollout?.isUnderWay === true && rollout.former.length > 0;
   if (!isUpdate && ![...replacements.values()].includes(replica)) return {};
-  // One wait in vain is enough for a version.
+  // Skip the wait if it has already timed out for another replica of this version.
   for (const other of promises.values())
     if (other.templateHash === templateHash && isSilent(other)) return {};
-  // A silent port is no failure of the version.
+  // Wait for at most half of `readyWithin`, so that a closed port does not fail the version.
   const halfMs = Math.floor((spec.update?.readyWithinMs ?? readyWithinMsDefault) / 2);
   return { portWaitMs: Math.min(portWaitMsMax, halfMs) };
 }
 
-/** A ready container has nothing to say but that its port does not answer. */
+/**
+ * Returns whether the port wait timed out. That is the only reason for a ready container to have a message.
+ */
 function isSilent(promise: PromiseRecord): boolean {
   return (
     isRunning(promise) && promise.containers.some(({ ready, message }) => ready && message !== undefined)

@@ -8,7 +8,7 @@ import { Bench, running, specOf } from "../testing/bench.ts";
 
 const whole = ["g/1 0@b promised", "g/2 1@c promised"];
 
-/** What the steward wants of the nodes in this moment is prepared, and there is room. */
+/** Responds to all pending `prepare` requests with `ready`. */
 function prepare(bench: Bench): Bench {
   for (const { to, replaces } of bench.took("prepare"))
     bench.feed({ kind: "prepare-answer", node: to, replaces, answer: { kind: "ready" } });
@@ -21,7 +21,7 @@ function declare(bench: Bench, image: string, replicas = 2, update?: UpdatePolic
   return bench.feed({ kind: "request", requestId: `${image}/${replicas}`, change });
 }
 
-test("an old replica serves until one of the new version has proved itself, and so one after the other", () => {
+test("replicas are replaced one by one, and each serves until its replacement has proved itself", () => {
   const bench = prepare(declare(running(), "web:2"));
   expect(bench.places()).toEqual([...whole, "g/3 2@c awarded"]);
   bench.promiseAll().report("c", "g/3", 1, "running");
@@ -35,7 +35,7 @@ test("an old replica serves until one of the new version has proved itself, and 
   expect(bench.pass(options.backoffMaxMs).took("call")).toEqual([]);
 });
 
-/** `count` replicas on as many machines, all of which run. */
+/** Returns a harness with `count` running replicas, each on its own machine. */
 function many(count: number, update: UpdatePolicy = {}): Bench {
   const nodes = Array.from({ length: count }, (_, index) => `n${index}`);
   const spec = { ...specOf(count), update };
@@ -44,7 +44,7 @@ function many(count: number, update: UpdatePolicy = {}): Bench {
   return runAll(bench);
 }
 
-/** What was awarded is taken, and runs. */
+/** Accepts all awards and reports their replicas as running. */
 function runAll(bench: Bench): Bench {
   bench.promiseAll();
   const promises = [...defined(bench.machine.state, "a state").promises.values()];
@@ -57,7 +57,7 @@ function fresh({ machine }: Bench): number {
   return [...promises.values()].filter((one) => one.templateHash === templateHash).length;
 }
 
-test("once the first has proved itself a quarter of them is replaced at a time, or as many as is said", () => {
+test("after the first replica has proved itself, a quarter are replaced at a time, or `parallel` if set", () => {
   const seen = (update: UpdatePolicy): readonly number[] => {
     const bench = many(8, update);
     declare(bench, "web:2", 8, update);
@@ -73,12 +73,12 @@ test("once the first has proved itself a quarter of them is replaced at a time, 
   expect(seen({ parallel: 5 })).toEqual([1, 6]);
 });
 
-test("stop-first, the old one makes way although there is room", () => {
+test("with stop-first, the old replica stops first even if there is capacity", () => {
   const bench = prepare(declare(running(), "web:2", 2, { order: "stop-first" }));
   expect(bench.places()).toEqual(["g/1 0@b promised", "g/2 1@c releasing"]);
 });
 
-test("start-first, it waits for room where it would make way otherwise", () => {
+test("with start-first, the update waits for capacity instead of stopping the old replica", () => {
   const bench = prepare(declare(running(), "web:2", 2, { order: "start-first" }));
   const refusal = { node: "c", reason: "memory", detail: "not enough memory" } as const;
   bench.feed({ kind: "award-answer", node: "c", results: [{ promise: "g/3", refusal }] });
@@ -88,7 +88,7 @@ test("start-first, it waits for room where it would make way otherwise", () => {
   expect(bench.machine.state?.unplaced.reasons).not.toEqual([]);
 });
 
-test("beside a shared volume the next replica begins first where that is asked for, on the machine of the data", () => {
+test("with a shared volume and start-first, the new replica starts first on the data node", () => {
   const mounts = [{ kind: "volume", volume: "up", target: "/up", readOnly: false, shared: true }] as const;
   const updated = (update: UpdatePolicy): readonly string[] => {
     const sharing = (image: string) => ({
@@ -106,7 +106,7 @@ test("beside a shared volume the next replica begins first where that is asked f
   expect(updated({ order: "start-first" })).toEqual(["g/1 0@b promised", "g/2 1@b awarded"]);
 });
 
-test("a new version that does not run takes nothing away, and the next declaration goes on from there", () => {
+test("a failing version removes no old replica, and the next spec continues from there", () => {
   const bench = prepare(declare(running(), "web:2")).promiseAll().report("c", "g/3", 1, "backoff");
   expect(bench.pass(options.trialMs).places()).toEqual([...whole, "g/3 2@c promised"]);
   declare(bench, "web:1");
@@ -114,7 +114,7 @@ test("a new version that does not run takes nothing away, and the next declarati
   expect(bench.report("c", "g/3", 2, "stopped").places()).toEqual(whole);
 });
 
-test("where there is no room for one more the old replica makes way", () => {
+test("without capacity for an extra replica, the old replica stops first", () => {
   const bench = prepare(declare(running(), "web:2"));
   const refusal = { node: "c", reason: "memory", detail: "not enough memory" } as const;
   bench.feed({ kind: "award-answer", node: "c", results: [{ promise: "g/3", refusal }] });
@@ -124,7 +124,7 @@ test("where there is no room for one more the old replica makes way", () => {
   expect(bench.places()).toEqual(["g/1 0@b promised", "g/2 1@c releasing"]);
 });
 
-test("what serves on a node that leaves goes on until it serves elsewhere", () => {
+test("a replica on a leaving node serves until its replacement does", () => {
   const bench = running().members({ leaving: ["c"] });
   expect(bench.places()).toEqual(whole);
   bench.offers({ a: 1, b: 1 });
@@ -135,7 +135,7 @@ test("what serves on a node that leaves goes on until it serves elsewhere", () =
   expect(bench.places()).toEqual(["g/1 0@b promised", "g/3 2@a promised", "g/2 1@c releasing"].toSorted());
 });
 
-test("it stays when its node stays after all, and what was begun for it is given up", () => {
+test("cancelling a drain keeps the replica and releases its replacement", () => {
   const bench = running()
     .members({ leaving: ["c"] })
     .offers({ a: 1, b: 1 })
@@ -144,7 +144,7 @@ test("it stays when its node stays after all, and what was begun for it is given
   expect(bench.places()).toEqual([...whole, "g/3 2@a releasing"]);
 });
 
-test("without a place elsewhere it goes on, and the reason is said", () => {
+test("a replica on a leaving node keeps running if it fits nowhere else, and the reason is reported", () => {
   const bench = running()
     .members({ leaving: ["c"] })
     .offers({ a: 0, b: 0 });
@@ -155,7 +155,7 @@ test("without a place elsewhere it goes on, and the reason is said", () => {
   ]);
 });
 
-test("an update changes nothing about that, and begins nothing anew again and again", () => {
+test("an update does not make a blocked drain start replacements repeatedly", () => {
   const bench = running()
     .members({ leaving: ["c"] })
     .offers({ a: 0, b: 0 });
@@ -169,7 +169,7 @@ test("an update changes nothing about that, and begins nothing anew again and ag
   expect(bench.places()).toEqual(whole);
 });
 
-test("a successor that is alone because its node died first stays the only one", () => {
+test("no second replacement is scheduled if the old replica's node dies during a drain", () => {
   const bench = running()
     .members({ leaving: ["c"] })
     .offers({ a: 1, b: 1 })
@@ -179,7 +179,7 @@ test("a successor that is alone because its node died first stays the only one",
   expect(bench.took("call")).toEqual([]);
 });
 
-test("two may run at a time unless both would write to one place, or run once", () => {
+test("two replicas may overlap unless they write to the same location or run only once", () => {
   const withMount = (mount: object) => singleContainer({ image: "web", mounts: [mount as never] });
   const bind = { kind: "bind", source: "/srv", target: "/srv" };
   const volume = { kind: "volume", volume: "data", target: "/data", readOnly: false };
@@ -189,7 +189,7 @@ test("two may run at a time unless both would write to one place, or run once", 
   expect(canOverlap(withMount(volume))).toBe(false);
   expect(canOverlap(withMount({ ...volume, cache: true }))).toBe(true);
   expect(canOverlap(singleContainer({ image: "web" }, { restart: "never" }))).toBe(false);
-  // Whether they have a port of the machine is known only where it was declared.
+  // With host networking, a replica may use host ports that the spec does not declare.
   expect(canOverlap(singleContainer({ image: "web" }, { networkMode: "host" }))).toBe(false);
   expect(canOverlap(singleContainer({ image: "web" }, { networkMode: "internal" }))).toBe(true);
 });
@@ -202,7 +202,7 @@ function placed(bench: Bench, place: Place): Bench {
   return bench.feed({ kind: "request", requestId: JSON.stringify(place), change });
 }
 
-test("another place moves only what is in the wrong one, and its nodes are told", () => {
+test("new placement rules move only the replicas that violate them, and are sent to the nodes", () => {
   const bench = placed(running().members({ marks: { b: ssd, c: { labels: {}, taints: [] } } }), {
     on: ["disk=ssd"],
   });
@@ -216,7 +216,7 @@ test("another place moves only what is in the wrong one, and its nodes are told"
   expect(bench.machine.state?.history.map(({ cause }) => cause)).toContain("node-c is without disk=ssd");
 });
 
-test("a node that is tainted loses its replicas, and keeps them when the taint goes first", () => {
+test("a tainted node loses its replicas, unless the taint is removed first", () => {
   const bench = running()
     .members({ marks: { c: { labels: {}, taints: ["gpu"] } } })
     .pass(options.unfitGraceMs);
@@ -224,7 +224,7 @@ test("a node that is tainted loses its replicas, and keeps them when the taint g
   expect(bench.members().places()).toEqual([...whole, "g/3 2@a releasing"]);
 });
 
-test("of too many on one node the lowest stays", () => {
+test("if a node has too many replicas, the lowest slot stays", () => {
   const bench = new Bench(["a", "b", "c"], specOf(2), ["a", "b", "c"]).lead().offers({ a: 0, b: 2, c: 0 });
   bench.promiseAll().report("b", "g/1", 1, "running").report("b", "g/2", 1, "running");
   placed(bench, { perNode: 1 }).pass(options.unfitGraceMs);

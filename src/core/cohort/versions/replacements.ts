@@ -1,6 +1,7 @@
 /**
- * A replica that is to go serves until another one does in its place. The successor gets a slot of its own, because two of one slot
- * would share an address; once it serves, it keeps that slot and the old one is closed.
+ * Start-first replacement: the old replica serves until its successor does. The successor gets its own slot,
+ * because two replicas in one slot would share an address. Once it serves, it keeps that slot and the old
+ * slot is closed.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { canOverlap } from "../../../model/template.ts";
@@ -13,17 +14,20 @@ import { isAvailable, isOccupying, isServing, type CohortState, type PromiseReco
 type Change<Kind extends StewardChange["kind"]> = Extract<StewardChange, { readonly kind: Kind }>;
 
 export interface ReplacementSteps {
-  /** Replicas that serve, and are to go from their nodes. */
+  /** Serving replicas that must leave their nodes and need a successor first. */
   readonly begin: readonly PromiseRecord[];
-  /** Promises that are to go and serve nobody, or may have nobody beside them: they need no successor before. */
+  /**
+   * Replicas that must leave and are released without a successor, because they are not serving or are
+   * exclusive.
+   */
   readonly idle: readonly PromiseRecord[];
-  /** Slots whose successor takes their place now. */
+  /** Slots whose successor takes over now. */
   readonly done: readonly number[];
-  /** Slots whose replica may stay after all. */
+  /** Slots whose replacement is cancelled. */
   readonly kept: readonly number[];
 }
 
-/** `isGoing`: it is to go from its node. */
+/** Returns the next replacement steps. `isGoing` returns whether a replica must leave its node. */
 export function replacementSteps(
   state: CohortState,
   {
@@ -46,7 +50,7 @@ export function replacementSteps(
   for (const promise of state.promises.values()) {
     if (!isOccupying(promise) || isLost(promise.node)) continue;
     bySlot.set(promise.replica, promise);
-    // What has done its work is not to begin anew elsewhere.
+    // A completed replica must not run again on another node.
     const isResting = !isServing(promise) || promise.phase === "completed";
     if (isResting || !isGoing(promise) || !canLeave(state, promise)) continue;
     if (!isAvailable(promise) || state.spec.guarantee === "exclusive") steps.idle.push(promise);
@@ -69,7 +73,7 @@ function canLeave({ templates, spec }: CohortState, { templateHash }: PromiseRec
   return canOverlap(templates.get(templateHash) ?? spec.template) && canOverlap(spec.template);
 }
 
-/** The slot that the next successor gets. */
+/** Returns the slot for the next successor. */
 export function successorSlot(slots: Slots & Pick<CohortState, "promises">): number {
   const occupied = new Set([...slots.promises.values()].filter(isOccupying).map(({ replica }) => replica));
   let slot = 0;
@@ -83,7 +87,7 @@ export function applyReplace(draft: Draft, { replicas, reason }: Change<"replace
     const old = servingAt(draft, slot);
     if (old === undefined || !isOwnSlot(draft, slot) || draft.replacements.has(slot)) continue;
     draft.replacements = new Map([...draft.replacements, [slot, successorSlot(draft)]]);
-    // An update waits for what it has begun itself, and not for other slots that have no place.
+    // This replacement is not part of an update, so an update must not wait for its empty slot.
     if (old.templateHash === draft.templateHash) draft.emptyOtherwise += 1;
     note(draft, { kind: "replacing", cause: reason }, old);
   }
@@ -102,7 +106,7 @@ export function applyReplaced(draft: Draft, { replicas, reason }: Change<"replac
   }
 }
 
-/** What was begun for the successor is surplus now. */
+/** Cancels replacements. Any successor that has started becomes surplus. */
 export function applyKept(draft: Draft, { replicas, reason }: Change<"kept">): void {
   for (const slot of replicas) {
     if (!draft.replacements.has(slot)) continue;

@@ -1,6 +1,7 @@
 /**
- * The return to a version whose replicas still run. A restart, a new secret or a new image under the same tag gives one template
- * several hashes. The return must take the hash of the running replicas, or it would replace them.
+ * Handles a return to a version whose replicas are still running. A restart, a new secret or a new image
+ * under the same tag gives one template several hashes. The return must use the hash of the running replicas,
+ * or it would replace them.
  */
 import { haveSameDigests, type Pin } from "../../../model/images/pin.ts";
 import { hashAlone } from "../../../model/spec-version.ts";

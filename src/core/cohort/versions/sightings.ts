@@ -1,25 +1,29 @@
 /**
- * How long the replicas of the wanted template have been as they are, by the steward's own clock: the one observation by which
- * an update goes on (trial.ts), and a version settles or fails (version-watch.ts). A new steward begins it anew.
+ * Tracks how long each replica of the desired template has had its current health, on the leader's clock.
+ * These observations decide when an update continues (trial.ts) and when a version settles or fails
+ * (version-watch.ts). A new leader starts them from zero.
  */
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { isAvailable, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 
 export interface Sighting {
-  /** `waiting`: no program of it has begun, or it does not serve any more. */
+  /** `waiting` means that the replica has not started or has stopped serving. `well` means healthy. */
   readonly standing: "waiting" | "unwell" | "well";
-  /** Since when it stands so. A restart ends being well; one that never is ready is not so for longer by it. */
+  /**
+   * The time since which the replica has had this status. A restart resets the time of a healthy replica, but
+   * not of one that never became ready.
+   */
   readonly since: Instant;
-  /** Its restarts when it was last seen well or at its end. */
+  /** The restart count when the replica was last seen healthy or completed. */
   readonly wellAtRestarts: number | undefined;
-  /** It was started again after that. */
+  /** The replica has restarted since then. */
   readonly hasRelapsed: boolean;
 }
 
 export type Sightings = ReadonlyMap<PromiseId, Sighting>;
 
-/** What is seen now, after `before`. Empty while no version comes out. */
+/** Returns the observations updated from `before`. Empty if no rollout is in progress. */
 export function sightingsOf(state: CohortState, before: Sightings, now: Instant): Sightings {
   const sightings = new Map<PromiseId, Sighting>();
   if (state.rollout?.isUnderWay !== true && !isMixed(state)) return sightings;
@@ -29,7 +33,7 @@ export function sightingsOf(state: CohortState, before: Sightings, now: Instant)
   return sightings;
 }
 
-/** The wanted template serves, and something is left of another one. */
+/** Returns whether the desired template is serving while replicas of another template remain. */
 export function isMixed({ promises, templateHash }: CohortState): boolean {
   const all = [...promises.values()];
   const fresh = all.filter((promise) => promise.templateHash === templateHash);
@@ -54,7 +58,7 @@ function standingOf(promise: PromiseRecord): Sighting["standing"] {
   return isServing(promise) && hasBegun(promise) ? "unwell" : "waiting";
 }
 
-/** Its images are there, and its init containers have done their work. */
+/** Returns whether the replica's images are pulled and its init containers have finished. */
 function hasBegun({ phase, restarts, exitCode, imageDigest }: PromiseRecord): boolean {
   const hasStarted = restarts > 0 || exitCode !== undefined || imageDigest !== undefined;
   return phase === "running" || phase === "completed" || (phase === "backoff" && hasStarted);

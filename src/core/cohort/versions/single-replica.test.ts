@@ -43,7 +43,7 @@ function started(startMs = 2_000, update: UpdatePolicy = {}): Bench {
   return report(bench, "running").pass(options.trialMs);
 }
 
-/** Makes the change, and plays the node until the new replica runs without being ready. */
+/** Applies the change and simulates the node until the new replica is running but not ready. */
 function updated(bench: Bench, change: UserChange): Bench {
   for (const { to, replaces } of ask(bench, change).took("prepare"))
     bench.feed({ kind: "prepare-answer", node: to, replaces, answer: { kind: "ready" } });
@@ -89,18 +89,18 @@ test.each([
   expect(failureOf(bench.pass(1))).toContain(`is not ready after ${waitMs / 1_000} s`);
 });
 
-test("a new version whose replica ends for good with an unknown exit code has failed", () => {
+test("a new version fails if its replica completes with an unknown exit code", () => {
   const bench = report(updated(started(), newImage), "completed", unknownEnd);
   expect(failureOf(bench)).toBe("shop/web/0 has ended for good: its exit code is unknown");
 });
 
-test("a new secret replaces a replica that ended with an unknown exit code, once every node knows that rule", () => {
+test("a new secret replaces a replica that ended with an unknown exit code, once all nodes support that rule", () => {
   const hashAfter = (bench: Bench): string =>
     stateOf(ask(report(bench, "completed", unknownEnd), newSecret)).templateHash;
   expect([hashAfter(started()), hashAfter(withOldNode(started()))]).toEqual(["db:1+2", "db:1"]);
 });
 
-test("undo keeps the current secret, once every node knows that rule", () => {
+test("undo keeps the current secret, once all nodes support that rule", () => {
   const undone = (prepare: (bench: Bench) => Bench): readonly unknown[] => {
     const bench = ask(ask(prepare(started()), newImage), newSecret);
     const { templateHash, spec } = stateOf(ask(bench, { kind: "undo", to: 1 }));

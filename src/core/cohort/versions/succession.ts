@@ -1,4 +1,4 @@
-/** The steward's side of replacements that serve before the old replica stops: when one begins, and how it ends. */
+/** The leader's controller for start-first replacements. It decides when they begin and end. */
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Pace } from "../reconcile.ts";
 import { canUpdateBeside } from "../../../model/template.ts";
@@ -7,10 +7,10 @@ import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../steward-step.ts";
 
 export class Succession {
-  /** There was no room for another replica of this version beside the old ones. */
+  /** The template hash for which no node had capacity for an extra replica. */
   #crampedHash: string | undefined;
 
-  /** Whether an outdated replica that serves may go on until the next one does. */
+  /** Returns whether an outdated replica may keep serving until its successor does. */
   canBegin({ state }: StewardStep, { templateHash }: PromiseRecord): boolean {
     const old = state.templates.get(templateHash);
     const order = state.spec.update?.order;
@@ -23,7 +23,10 @@ export class Succession {
     );
   }
 
-  /** `toGo`: why promises are to go from their nodes. */
+  /**
+   * Proposes the next replacement steps. `toGo` has the promises that must leave their nodes, with the
+   * reasons.
+   */
   advance(
     step: StewardStep,
     pace: Pick<Pace, "isTried" | "isWatched">,
@@ -53,8 +56,10 @@ export class Succession {
 }
 
 /**
- * Slots of an update whose successors have no promise: the old replicas have to make room for them. While others have one,
- * room comes with the old replicas that these replace. What is to go from its node would make room for nobody: it serves until there is some.
+ * Returns the slots of an update whose successors cannot be scheduled, so that the old replicas must stop
+ * first. Returns none while another successor has a promise, because capacity frees up when its old replica
+ * stops. A replica that must leave its node is excluded: stopping it frees no usable capacity, so it keeps
+ * serving.
  */
 function crampedUpdates(
   { replacements, promises, templateHash, spec }: CohortState,

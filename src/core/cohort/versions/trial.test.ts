@@ -9,7 +9,7 @@ import { Trial, type Verdict } from "./trial.ts";
 
 const trialMs = 3_000;
 
-/** Three slots that shall run "new", by what each runs now. */
+/** Builds a state whose three slots should run "new", from what each slot runs now. */
 function stateOf(
   slots: readonly (readonly [hash: "old" | "new", phase: InstancePhase, restarts?: number])[],
   probes: Probes = {},
@@ -55,7 +55,7 @@ const begun = (phase: InstancePhase, restarts = 0, probes: Probes = {}) =>
     probes,
   );
 
-/** With the sightings that a steward keeps for it. */
+/** Returns a `Trial` together with the observations that a leader keeps for it. */
 function watchedTrial(): { look(state: CohortState, now: number): Verdict } {
   const trial = new Trial(trialMs);
   let sightings: Sightings = new Map();
@@ -76,18 +76,18 @@ function looked(
   return rest;
 }
 
-test("the first replica is replaced at once, and the next when that one has run for a while", () => {
+test("the first replica is replaced immediately, and the next after the first has run for a while", () => {
   const trial = watchedTrial();
   expect(looked(trial, untouched, 0)).toEqual({ isOver: true });
   expect(looked(trial, begun("starting"), 100)).toEqual({ isOver: false });
   expect(looked(trial, begun("running"), 200)).toEqual({ isOver: false, dueAt: 200 + trialMs });
   expect(looked(trial, begun("running"), 199 + trialMs)).toEqual({ isOver: false, dueAt: 200 + trialMs });
   expect(looked(trial, begun("running"), 200 + trialMs)).toEqual({ isOver: true });
-  // From then on an update is as quick as its replicas are.
+  // From then on, the update proceeds as fast as replicas start.
   expect(looked(trial, begun("starting"), 300 + trialMs)).toEqual({ isOver: true });
 });
 
-test("who crashes in between begins anew, also when nobody saw it down", () => {
+test("a crash restarts the trial, even if the replica was never seen down", () => {
   const trial = watchedTrial();
   trial.look(begun("running"), 0);
   expect(looked(trial, begun("running", 1), trialMs)).toEqual({ isOver: false, dueAt: 2 * trialMs });
@@ -95,7 +95,7 @@ test("who crashes in between begins anew, also when nobody saw it down", () => {
   expect(looked(trial, begun("running", 1), 2 * trialMs)).toEqual({ isOver: false, dueAt: 3 * trialMs });
 });
 
-test("a later crash takes the proof away, until all have run for as long", () => {
+test("a later crash revokes the proof until all new replicas have run for the trial time", () => {
   const trial = watchedTrial();
   const both = (first: number, second: number) =>
     stateOf([
@@ -111,7 +111,7 @@ test("a later crash takes the proof away, until all have run for as long", () =>
   expect(looked(trial, both(1, 1), 8_000 + trialMs)).toEqual({ isOver: true });
 });
 
-test("probes tell sooner, and so does work that is done", () => {
+test("a passing probe or a completed run ends the trial early", () => {
   const action = { kind: "tcp", port: 80 } as const;
   const probe = {
     action,
@@ -125,7 +125,7 @@ test("probes tell sooner, and so does work that is done", () => {
   expect(looked(watchedTrial(), begun("completed"), 0)).toEqual({ isOver: true });
 });
 
-test("with a time to be watched for, each one counts only after that, whatever its probes say", () => {
+test("with `watch`, each replica counts only after that time, regardless of its probes", () => {
   const trial = watchedTrial();
   const watched = (...slots: Parameters<typeof stateOf>[0]): CohortState => {
     const state = stateOf([...slots, ["old", "running"]]);
@@ -143,6 +143,6 @@ test("with a time to be watched for, each one counts only after that, whatever i
   expect(counts(two, 11_000)).toEqual([true, true, true]);
 });
 
-test("where nothing is to be replaced there is nothing to wait for", () => {
+test("there is no trial if no replica needs replacing", () => {
   expect(looked(watchedTrial(), stateOf([["new", "backoff"]]), 0)).toEqual({ isOver: true });
 });

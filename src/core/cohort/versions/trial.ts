@@ -1,10 +1,10 @@
 /**
- * A new template proves itself before an update goes on:
- * whoever crashes a moment after the start would otherwise be given slot after slot.
- * With a readiness or startup probe, being ready is the proof; without one, it is running for a while.
- * While the update goes on the others are watched, too: one that is started again takes the proof away,
- * until all of them have run for that long.
- * Where a deployment says for how long, each new one is watched before it counts.
+ * The trial in which a new template must prove itself before an update continues. Without it, a version that
+ * crashes shortly after starting would replace every replica.
+ *
+ * With a readiness or startup probe, becoming ready is the proof. Without one, the replica must run for a
+ * while. If a new replica restarts later in the update, the proof is revoked until all new replicas have run
+ * for that long. If the spec sets `watch`, each new replica counts only after that time.
  */
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
@@ -13,13 +13,13 @@ import { isMixed, type Sightings } from "./sightings.ts";
 import { isReturn } from "./versions.ts";
 
 export interface Verdict {
-  /** The wanted template may take the place of what runs. */
+  /** The desired template may replace running replicas. */
   readonly isOver: boolean;
-  /** And it has shown that it runs: several may be replaced at a time. */
+  /** The template has also shown that it runs, so several replicas may be replaced at a time. */
   readonly isProven: boolean;
-  /** Of one that is available: it has been so for as long as its deployment asks. */
+  /** Returns whether an available replica has been available for the spec's `watch` time. */
   readonly isWatched: (promise: PromiseRecord) => boolean;
-  /** When one of these may change by itself. */
+  /** The next time at which this verdict may change without a new input. */
   readonly dueAt?: Instant;
 }
 
@@ -30,18 +30,18 @@ export class Trial {
   #provenHash: string | undefined;
   #hasFailed = false;
 
-  /** `trialMs`: how long one replica without a probe has to run. */
+  /** `trialMs` is the time that a replica without a probe must run. */
   constructor(trialMs: number) {
     this.#trialMs = trialMs;
   }
 
   look(state: CohortState, sightings: Sightings, now: Instant): Verdict {
-    // The first one is the trial.
+    // The first replica is replaced without proof, because it is the trial.
     if (!isMixed(state)) {
       this.#hasFailed = false;
       return { isOver: true, isProven: false, isWatched: isAlwaysWatched };
     }
-    // It has run before, and is waited for.
+    // A rollback needs no trial: the version has run before, and the rollback should be fast.
     if (isReturn(state.rollout, state.templateHash))
       return { isOver: true, isProven: true, isWatched: isAlwaysWatched };
     if ([...sightings.values()].some(({ hasRelapsed }) => hasRelapsed)) {
@@ -63,7 +63,10 @@ export class Trial {
   }
 }
 
-/** Since when each one that is well has run; one that has ended for good has nothing left to show. */
+/**
+ * Returns the time since which each healthy replica has run. A completed replica counts as having run
+ * forever.
+ */
 function runsOf({ promises }: CohortState, sightings: Sightings): ReadonlyMap<PromiseId, Instant> {
   const runs = new Map<PromiseId, Instant>();
   for (const [id, { standing, since }] of sightings)
@@ -79,7 +82,7 @@ function watchOf(
 ): Pick<Verdict, "isWatched" | "dueAt"> {
   const left = [...runs.values()].map((since) => since + watchMs).filter((until) => until > now);
   return {
-    // What is available and has no run here is of another template.
+    // An available replica that is missing from `runs` has another template.
     isWatched: ({ id }) => (runs.get(id) ?? -Infinity) + watchMs <= now,
     ...(left.length === 0 ? {} : { dueAt: Math.min(...left) }),
   };

@@ -1,4 +1,4 @@
-/** The template and the hash that `rollout undo` leads to. */
+/** Computes the template and hash that `rollout undo` restores. */
 import { withCopies } from "../../../model/config.ts";
 import { haveSameDigests } from "../../../model/images/pin.ts";
 import { hashAlone, restartedHash } from "../../../model/spec-version.ts";
@@ -8,8 +8,9 @@ import { runningHash } from "./running-version.ts";
 import type { FormerVersion } from "./versions.ts";
 
 /**
- * Returns the former template. With `keepsCopies` it has the current secrets and configs, because an old password may be revoked.
- * When the two versions differ in nothing else, the former values return: the user undoes the change of a value.
+ * Returns the former template. With `keepsCopies` it gets the current secrets and configs, because an old
+ * password may have been revoked. If the two versions differ in nothing else, the former values are restored,
+ * because the user is undoing the change of a value.
  */
 export function undoTarget(
   draft: Draft,

@@ -1,9 +1,10 @@
 /**
- * What becomes of the wanted version while it comes out: it has settled when all that has a place has run for a while, and has failed when one of
- * its replicas ends again and again, has a program that cannot be started, or runs for too long without being ready.
+ * Decides the outcome of a rollout. A version has settled when all its scheduled replicas have run for a
+ * while. It has failed when one of them crash-loops, cannot start its program, or stays unready for too long.
  *
- * An image that cannot be had and a lack of room are no failure: nothing has changed by then, and the update waits. Nor is it one what happens
- * to a program that runs once: the one before it is not to run a second time.
+ * An image that cannot be pulled or a lack of capacity is not a failure: nothing has changed yet, and the
+ * update waits. A run-once program never fails its version either, because a rollback would run the previous
+ * version a second time.
  */
 import { startupAllowanceMs } from "../../../model/container/probe.ts";
 import { failedContainer } from "../../../model/promise.ts";
@@ -17,10 +18,10 @@ import { outageLimitMs } from "./outage.ts";
 import type { Sightings } from "./sightings.ts";
 import { mayFail } from "./versions.ts";
 
-/** A replica that was started again so often and ends once more has failed: once may be chance. */
+/** A replica that exits again after this many restarts has failed. A single exit may be chance. */
 const restartsMax = 3;
 
-/** Writes down what has become of it; says when to look again. */
+/** Proposes the rollout's outcome once it is known, and returns the time of the next check. */
 export function watchVersion(step: StewardStep, sightings: Sightings): Instant | undefined {
   const { state, now, options } = step;
   if (state.rollout?.isUnderWay !== true || state.status !== "active") return undefined;
@@ -73,7 +74,7 @@ function failureOf(
   return dueAt === undefined ? {} : { dueAt };
 }
 
-/** How it ended for good, or too often. */
+/** Describes a permanent failure or a crash loop. Returns undefined if there is neither. */
 function endOf({ phase, restarts, containers, message }: PromiseRecord): string | undefined {
   if (phase === "completed") {
     const failed = failedContainer(containers);
@@ -82,7 +83,7 @@ function endOf({ phase, restarts, containers, message }: PromiseRecord): string 
     return failed && `has ended for good: ${failed.lastEnd ?? how}`;
   }
   if (phase !== "backoff") return undefined;
-  // Where an image is missing, there is nothing yet that could fail.
+  // A missing image is not a failure of the version.
   const unfit = containers.find((one) => one.needsChange === true && one.imageDigest !== undefined);
   if (unfit !== undefined) return `cannot start: ${unfit.message ?? message ?? "its program is not there"}`;
   if (restarts < restartsMax) return undefined;

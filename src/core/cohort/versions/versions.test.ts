@@ -38,7 +38,7 @@ const container: ContainerReport = {
   ...{ lastEnd: "exited with 1", imageDigest: "sha256:1" },
 };
 
-/** The successor on c ends again and again. */
+/** Reports that the successor on c is crash-looping. */
 function crash(bench: Bench, promise = "g/3", restarts = 3): Bench {
   return bench.report("c", promise, 5, "backoff", { restarts, containers: [container] });
 }
@@ -48,7 +48,7 @@ const failure = {
   cause: "shop/web/2 has ended 4 times, the last time: exited with 1",
 };
 
-test("a version that ends again and again is taken back, and the old replicas have served all the time", () => {
+test("a crash-looping version is rolled back while the old replicas keep serving", () => {
   const bench = declare(running(), "web:2");
   expect(crash(bench, "g/3", 2).places()).toEqual([...whole, "g/3 2@c promised"]);
   bench.report("c", "g/3", 6, "backoff", { restarts: 3, containers: [container] });
@@ -69,7 +69,7 @@ test("a version that ends again and again is taken back, and the old replicas ha
   expect(bench.pass(600_000).effects).toEqual([]);
 });
 
-test("a failure is over when what came back is declared again, and there is still no to and fro", () => {
+test("applying the rolled-back version acknowledges the failure and causes no rollback loop", () => {
   const bench = crash(declare(running(), "web:2")).report("c", "g/3", 7, "stopped");
   ask(bench, { kind: "scale", replicas: 2 });
   expect(rolloutOf(bench).failure).toEqual(failure);
@@ -77,14 +77,14 @@ test("a failure is over when what came back is declared again, and there is stil
   expect(bench.places()).toEqual(whole);
 });
 
-test("what came back is not left again by itself, whatever becomes of it", () => {
+test("a version restored by a rollback is never rolled back automatically", () => {
   const bench = crash(declare(running(), "web:2"));
   bench.report("c", "g/3", 7, "stopped");
   bench.report("c", "g/2", 9, "backoff", { restarts: 9, containers: [container] }).pass(options.trialMs);
   expect(stateOf(bench).templateHash).toBe("web:1");
 });
 
-test("one that is not ready in time has failed, and its startup probe may take longer", () => {
+test("a version fails if it is not ready in time, and a startup probe extends that time", () => {
   const action = { kind: "tcp", port: 80 } as const;
   const startup = {
     ...{ action, initialDelayMs: 0, periodMs: 1_000, timeoutMs: 1, successThreshold: 1 },
@@ -100,7 +100,7 @@ test("one that is not ready in time has failed, and its startup probe may take l
   expect(rolloutOf(bench).failure?.cause).toBe("shop/web/2 is not ready after 90 s: connection refused");
 });
 
-test("a program that is not in its image has failed, an image that cannot be had has not", () => {
+test("a missing program fails the version, but an image that cannot be pulled does not", () => {
   const unfit = { ...container, restarts: 0, needsChange: true, message: "no such program: wbe" } as const;
   const { imageDigest: _digest, ...absent } = unfit;
   const bench = declare(running(), "web:2").report("c", "g/3", 1, "backoff", { containers: [absent] });
@@ -110,7 +110,7 @@ test("a program that is not in its image has failed, an image that cannot be had
   expect(rolloutOf(bench).failure?.cause).toBe("shop/web/2 cannot start: no such program: wbe");
 });
 
-test("without a version that ran there is nothing to go back to", () => {
+test("there is no rollback without an earlier version that ran", () => {
   const bench = running();
   for (const [node, promise] of [
     ["b", "g/1"],
@@ -125,7 +125,7 @@ test("without a version that ran there is nothing to go back to", () => {
   expect(stateOf(bench.pass(600_000)).templateHash).toBe("web:2");
 });
 
-test("once it has run for a while in all replicas, a crash is no failure of the version any more", () => {
+test("a crash after the version has settled causes no rollback", () => {
   const bench = declare(running(), "web:2").report("c", "g/3", 1, "running").pass(options.trialMs);
   bench.report("c", "g/2", 9, "stopped");
   prepare(bench).report("b", "g/4", 1, "running").report("b", "g/1", 9, "stopped");
@@ -136,7 +136,7 @@ test("once it has run for a while in all replicas, a crash is no failure of the 
   expect(stateOf(bench.pass(600_000)).templateHash).toBe("web:2");
 });
 
-test("where it is wanted so, a version that fails stays, and is tried anew when somebody says so", () => {
+test("with `onFailure: pause`, a failed version stays and is retried on resume", () => {
   const bench = crash(declare(running(), "web:2", { update: { onFailure: "pause" } }));
   expect(rolloutOf(bench)).toMatchObject({ version: 2, isPaused: true, failure });
   expect(bench.pass(600_000).places()).toEqual([...whole, "g/3 2@c promised"]);
@@ -146,20 +146,20 @@ test("where it is wanted so, a version that fails stays, and is tried anew when 
   expect(bench.places()).toEqual([...whole, "g/4 2@c promised"]);
   crash(bench, "g/4");
   expect(rolloutOf(bench).isPaused).toBe(true);
-  // What mends it is not held.
+  // The pause does not hold back the version that fixes the failure.
   declare(bench, "web:3");
   expect(rolloutOf(bench)).toMatchObject({ version: 3, former: [{ version: 1 }, { outcome: "failed" }] });
   expect(rolloutOf(bench).isPaused).toBeUndefined();
 });
 
-test("what is lost before the new version has shown that it runs, runs again as it was", () => {
+test("a replica that is lost before the new version has proved itself restarts in the old version", () => {
   const bench = declare(running(), "web:2").members({ dead: ["b"] });
   bench.offers({ a: 1, c: 0 }).promiseAll();
   const hashOf = (id: string) => stateOf(bench).promises.get(id)?.templateHash;
   expect([hashOf("g/3"), hashOf("g/4")]).toEqual(["web:2", "web:1"]);
 });
 
-test("while it is paused nothing gets the new version, and what is lost runs again as it was", () => {
+test("while an update is paused, no replica gets the new version, and a lost one restarts in the old version", () => {
   const bench = declare(running(), "web:2").report("c", "g/3", 1, "running");
   ask(bench, { kind: "pause" });
   expect(ask(bench, { kind: "pause" })).toMatchObject({ value: { changed: false } });
@@ -177,7 +177,7 @@ test("while it is paused nothing gets the new version, and what is lost runs aga
   expect(bench.took("prepare").map(({ replaces }) => replaces)).toEqual(["g/4"]);
 });
 
-test("a user goes back to what ran, or to the version that is named", () => {
+test("undo returns to the last version that ran, or to the given version", () => {
   const bench = declare(running(), "web:2");
   expect(ask(bench, { kind: "undo", to: 7 })).toMatchObject({
     error: { code: "not-found", message: "shop/web has no earlier version 7" },
@@ -197,7 +197,7 @@ test("a user goes back to what ran, or to the version that is named", () => {
   expect(ask(bench, { kind: "undo", to: 2 })).toMatchObject({ value: { templateHash: "web:2" } });
 });
 
-test("whoever declares the next one before this one has settled comes back to it all the same", () => {
+test("undo returns to a version that ran in all replicas but had not settled", () => {
   const bench = declare(running(), "web:2").report("c", "g/3", 1, "running").pass(options.trialMs);
   bench.report("c", "g/2", 9, "stopped");
   prepare(bench).report("b", "g/4", 1, "running").report("b", "g/1", 9, "stopped");
@@ -207,12 +207,12 @@ test("whoever declares the next one before this one has settled comes back to it
   expect(outcomes()).toEqual(["1 ran", "2 ran"]);
   ask(bench, { kind: "undo" });
   expect([stateOf(bench).templateHash, outcomes()]).toEqual(["web:2", ["1 ran", "3 replaced"]]);
-  // It is on its way once more, and still the last one that ran.
+  // The version is being rolled out again, and still counts as the last one that ran.
   declare(bench, "web:4");
   expect(outcomes()).toEqual(["1 ran", "3 replaced", "4 ran"]);
 });
 
-test("of former versions so many are kept, and so much, the last one that ran in any case", () => {
+test("the version history is bounded by count and size, and always keeps the last version that ran", () => {
   const version = (number: number, outcome: FormerVersion["outcome"], size = 1): FormerVersion => ({
     ...{ version: number, declaredMs: 0, templateHash: `${number}`, outcome },
     template: singleContainer({ image: "w".repeat(size) }),

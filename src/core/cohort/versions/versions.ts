@@ -1,13 +1,13 @@
 /**
- * Which versions of a deployment there were, and how far the wanted one is. A version is a template that was declared; its number is that
- * of the declaration.
+ * A deployment's version history and the rollout status of its desired version. A version is a template that
+ * was applied, numbered by the `specVersion` of that change.
  */
 import type { ReplicaTemplate } from "../../../model/spec.ts";
 import type { VersionOutcome } from "../../../model/views.ts";
 
 interface Version {
   readonly version: number;
-  /** Wall clock. */
+  /** Wall clock when the version was applied. */
   readonly declaredMs: number;
 }
 
@@ -15,7 +15,7 @@ export interface FormerVersion extends Version {
   readonly templateHash: string;
   readonly template: ReplicaTemplate;
   readonly outcome: VersionOutcome;
-  /** Why it failed. */
+  /** Reason why the version failed. */
   readonly cause?: string;
 }
 
@@ -23,25 +23,30 @@ export interface VersionFailure {
   readonly version: number;
   readonly templateHash: string;
   readonly cause: string;
-  /** The version that came back was declared again: nobody has to be told any more. */
+  /** The user has applied the rolled-back version, so the failure is not reported any more. */
   readonly isOver?: true;
 }
 
-/** Of the wanted template. */
+/** Rollout status of the desired template. */
 export interface Rollout extends Version {
-  /** It has not run for a while yet in all replicas. */
+  /** The version has not settled yet. */
   readonly isUnderWay: boolean;
-  /** It ran before, and comes back. */
+  /** The version has run before and is being restored. */
   readonly hasRun?: true;
-  /** No further replica gets it. */
+  /** The rollout is paused. */
   readonly isPaused?: true;
-  /** This version's own, which is paused for it; or that of the one in whose place it came back. */
+  /**
+   * The failure that paused this version, or the failure of the version that this one replaced in a rollback.
+   */
   readonly failure?: VersionFailure;
-  /** Oldest first; never the wanted template. */
+  /** Earlier versions, oldest first. Never includes the desired template. */
   readonly former: readonly FormerVersion[];
 }
 
-/** Former versions that are kept, and characters of their templates as JSON; the last one that ran is kept in any case. */
+/**
+ * Limits on the version history: the number of versions, and the total characters of their templates as JSON.
+ * The last version that ran is always kept.
+ */
 export const versionsMax = 10;
 export const versionLengthMax = 512 * 1024;
 
@@ -49,18 +54,21 @@ export function lastThatRan(rollout: Rollout | undefined): FormerVersion | undef
   return rollout?.former.findLast(({ outcome }) => outcome === "ran");
 }
 
-/** Something to go back to is there, and this is not the way back already: so there is no to and fro. */
+/**
+ * Returns whether the version can be rolled back: an earlier version ran, and this one is not itself a
+ * rollback. The latter prevents rollback loops.
+ */
 export function mayFail(rollout: Rollout | undefined): boolean {
   const isOpen = rollout?.isUnderWay === true && rollout.isPaused !== true && rollout.failure === undefined;
   return isOpen && lastThatRan(rollout) !== undefined;
 }
 
-/** It comes back because the one after it has failed. */
+/** Returns whether this version is being restored because its successor failed. */
 export function isReturn(rollout: Rollout | undefined, templateHash: string): boolean {
   return rollout?.failure !== undefined && rollout.failure.templateHash !== templateHash;
 }
 
-/** What is kept of them, oldest first. */
+/** Trims the version history to its limits, oldest first. */
 export function boundedVersions(former: readonly FormerVersion[]): readonly FormerVersion[] {
   const ran = former.findLast(({ outcome }) => outcome === "ran");
   let [count, length] = ran === undefined ? [0, 0] : [1, lengthOf(ran)];
