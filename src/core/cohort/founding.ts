@@ -90,7 +90,7 @@ export function firstAwards(state: CohortState): ReadonlyMap<NodeId, readonly Pr
 function declaredState(founding: Founding): CohortState {
   const { spec, templateHash, voters, lead, pins = [] } = founding;
   const awaits = founding.hasBegun === true ? {} : (spec.after ?? {});
-  assert(voters.length > 0, "a cohort is founded with at least one voter");
+  assert(voters.length > 0, "a new cohort has at least one voter");
   const order = spec.after === undefined ? "" : `, after ${prerequisiteWords(spec.after)}`;
   const stamp = {
     deployment: deploymentName(spec),

@@ -167,7 +167,7 @@ describe("offers and awards", () => {
     bench.lead().pass(options.callTimeoutMs);
     expect(bench.took("call")).toEqual([]);
     expect(defined(bench.machine.state, "a state").unplaced.reasons).toEqual([
-      "3 nodes: leaves the fleet; takes nothing new until muster node uncordon",
+      "3 nodes: is leaving the fleet; takes nothing new until muster node uncordon",
     ]);
   });
 
@@ -336,7 +336,7 @@ describe("requests", () => {
     bench.feed({ kind: "request", requestId: "r", change: scale(2) });
     expect(bench.took("reply")).toMatchObject([
       {
-        outcome: { ok: false, error: { code: "no-steward", message: "the steward of shop/web is node-b" } },
+        outcome: { ok: false, error: { code: "no-steward", message: "the leader of shop/web is node-b" } },
       },
     ]);
   });

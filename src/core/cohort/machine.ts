@@ -207,7 +207,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   }
 
   #takeCommitted({ index, term, command }: Extract<CohortInput, { kind: "committed" }>, now: Instant): void {
-    const before = defined(this.#state, "a state that the entry follows");
+    const before = defined(this.#state, "a state to apply the entry to");
     const { state, history } = applyCommand(before, command, index);
     if (state === before) return;
     this.#state = state;
@@ -244,7 +244,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     if (behind.length > 0) return this.#reply(requestId, refused(behindProblem(behind)));
     if (this.#waiting.size >= waitingRequestsMax)
       return this.#refuse(requestId, "too-many-requests", {
-        message: `${waitingRequestsMax} requests wait for this deployment`,
+        message: `${waitingRequestsMax} requests are already pending for this deployment`,
         next: "try again in a moment",
       });
     this.#waiting.add(requestId);
@@ -305,7 +305,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
 
   #stepOf(now: Instant, steward: Steward): StewardStep {
     const fleet = this.#fleet ?? nobody;
-    const state = defined(this.#state, "a steward's state");
+    const state = defined(this.#state, "the leader's state");
     const { group, deployment, epoch, founder } = state;
     const first = state.relations?.first;
     const { place } = state.spec;
@@ -385,9 +385,9 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     this.#refuse(requestId, "no-steward", {
       message:
         this.#leader === undefined || this.#leader === this.#self
-          ? `the cohort of ${name} has no steward at the moment`
-          : `the steward of ${name} is ${nodeName(this.#fleet ?? nobody, this.#leader)}`,
-      next: "ask again with the same request id",
+          ? `${name} has no leader at the moment`
+          : `the leader of ${name} is ${nodeName(this.#fleet ?? nobody, this.#leader)}`,
+      next: "retry with the same request id",
     });
   }
 

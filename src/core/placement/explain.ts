@@ -22,7 +22,7 @@ const detailsMax = 3;
 const lineMax = 500;
 
 export function explain(refusals: readonly Refusal[], request: PlacementRequest): Explanation {
-  if (refusals.length === 0) return { key: "none", lines: ["no node could be asked"], refusals: [] };
+  if (refusals.length === 0) return { key: "none", lines: ["no node is available"], refusals: [] };
   const groups = new Map<Refusal["reason"], Refusal[]>();
   for (const refusal of refusals) {
     const group = groups.get(refusal.reason);
@@ -73,7 +73,8 @@ function detailOf(group: readonly Refusal[], request: PlacementRequest): string 
 function roomWords(group: readonly Refusal[]): string {
   const names = group.flatMap(({ madeRoomFor }) => madeRoomFor ?? []);
   const isFirst = group.some(({ displaces }) => displaces !== undefined);
-  return `${isFirst ? "; less important replicas can make room" : ""}${names.length === 0 ? "" : `; made room for ${named(names)}`}`;
+  // The API's redaction finds other namespaces' names by the text "made room for", so it must not change.
+  return `${isFirst ? "; lower-priority replicas can be preempted" : ""}${names.length === 0 ? "" : `; made room for ${named(names)}`}`;
 }
 
 /** Joins the first few distinct texts, and counts the rest. */
@@ -101,24 +102,24 @@ export function exhaustion(offer: Offer, request: PlacementRequest): Refusal {
     return {
       node: offer.node,
       reason: "place",
-      detail: "with as many of its replicas as may be on a machine",
+      detail: "at the limit of replicas per node",
     };
   const port = request.ports.find((spec) => isFixed(spec.published));
   if (port !== undefined)
     return {
       node: offer.node,
       reason: "port-taken",
-      detail: `port ${port.published}/${port.protocol} serves one replica a node`,
+      detail: `port ${port.published}/${port.protocol} allows only one replica per node`,
     };
   if (request.holdsPorts === true)
     return {
       node: offer.node,
       reason: "port-taken",
-      detail: "its network is the machine's, which has one replica of it at most",
+      detail: "host networking allows only one replica per node",
     };
   return {
     node: offer.node,
     reason: "busy",
-    detail: `has ${offer.promises + offer.slots} promises, the most it makes`,
+    detail: `has reached the limit of ${offer.promises + offer.slots} replicas`,
   };
 }

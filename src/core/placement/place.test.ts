@@ -73,7 +73,9 @@ test("a node accepts no more replicas than the deployment allows per node", () =
   expect(answerTo(bookOf(marked), { on: ["runs!=shop/web"] }, 5)).toBe(1);
   expect(answerTo(bookOf(marked, [own]), { on: ["runs!=shop/web"] })).toBe("with runs=shop/web");
   expect(answerTo(bookOf(marked, [own]), { perNode: 3 }, 5)).toBe(2);
-  expect(answerTo(bookOf(marked, [own, own, own]), { perNode: 3 })).toMatch(/^with as many of its replicas/);
+  expect(answerTo(bookOf(marked, [own, own, own]), { perNode: 3 })).toMatch(
+    /^at the limit of replicas per node/,
+  );
 });
 
 function offerOf(node: string, more: Partial<Offer>): Offer {

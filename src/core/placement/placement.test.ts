@@ -169,7 +169,7 @@ describe("quote", () => {
     const offer = quote(bookOf({}), request, true);
     expect(offer).toMatchObject({ offer: { slots: 1 } });
     if (offer.kind === "offer")
-      expect(exhaustion(offer.offer, request).detail).toContain("one replica of it");
+      expect(exhaustion(offer.offer, request).detail).toContain("only one replica per node");
     const held = bookOf({ lines: [lineOf({ deployment: "d", holdsPorts: true })] });
     expect(refusalIn(held, request)).toMatchObject({ reason: "port-taken" });
     expect(refusalIn(held, { ...request, deployment: "e" })).toBeUndefined();
@@ -361,18 +361,18 @@ describe("explain", () => {
       "not enough memory (needs 512Mi, 300Mi free)",
     );
     expect(exhaustion(offer, requestOf({ ports: [http] })).detail).toBe(
-      "port 8080/tcp serves one replica a node",
+      "port 8080/tcp allows only one replica per node",
     );
     expect(exhaustion(offerOf({ promises: 480, slots: 20 }), requestOf({})).detail).toBe(
-      "has 500 promises, the most it makes",
+      "has reached the limit of 500 replicas",
     );
     const policy = createSpreadPolicy(createRng(1));
     expect(policy.explain([], [offer], requestOf({ ports: [http] })).lines).toEqual([
-      "1 node: port 8080/tcp serves one replica a node",
+      "1 node: port 8080/tcp allows only one replica per node",
     ]);
   });
 
   test("reports when there was no node to query", () => {
-    expect(explain([], requestOf({})).lines).toEqual(["no node could be asked"]);
+    expect(explain([], requestOf({})).lines).toEqual(["no node is available"]);
   });
 });

@@ -1,6 +1,9 @@
 /**
  * The node's side of scheduling. `quote` makes an offer and reserves nothing, and `admit` accepts an award
  * atomically. Both apply the same rules, so an award is never refused while its offer is still accurate.
+ *
+ * The API's redaction finds other namespaces' names in refusals by the text around them, so a detail that names a deployment must not
+ * be reworded here. `formatCause` rewords such details for display.
  */
 import { formatMemory } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
@@ -94,7 +97,7 @@ export function admit(book: BookSummary, terms: PromiseTerms, place?: Place): Re
     detail,
   });
   if (book.released.has(terms.id))
-    return refuse("stale-epoch", `promise ${terms.id} was released here already`);
+    return refuse("stale-epoch", `promise ${terms.id} was already released on this node`);
   for (const line of book.lines)
     if (line.deployment === terms.deployment && line.epoch > terms.epoch)
       return refuse(
@@ -132,9 +135,7 @@ function placeRefusal(book: BookSummary, need: Need): Refusal | undefined {
   const other = book.lines.find((line) => line.deployment !== need.deployment && isApart(line.place, name));
   if (other !== undefined) return refuse(`with ${other.holder}, which is to be apart from ${name}`);
   const most = mostPerNode(place, name);
-  return heldOf(book, need) < most
-    ? undefined
-    : refuse("with as many of its replicas as may be on a machine");
+  return heldOf(book, need) < most ? undefined : refuse("at the limit of replicas per node");
 }
 
 function closedRefusal({ node, isClosed }: BookSummary): Refusal | undefined {
@@ -174,7 +175,7 @@ function refusalOf(book: BookSummary, free: Resources, need: Need): Refusal | un
     return {
       node,
       reason: "busy",
-      detail: `has ${book.lines.length} promises, the most it makes`,
+      detail: `has reached the limit of ${book.lines.length} replicas`,
     };
   return undefined;
 }

@@ -126,14 +126,14 @@ test("each obstacle is a reason in one shape, with the replicas that it holds up
   const memory = { reason: "memory", nodes: ["node-a"], needs: 12, most: 9, detail: "too little" } as const;
   const obstacles = [
     { kind: "no-place", reasons: ["words"], isLasting: false, refusals: [memory] },
-    { kind: "no-place", reasons: ["no node could be asked"], isLasting: false },
+    { kind: "no-place", reasons: ["no node is available"], isLasting: false },
     { kind: "data-away", nodeName: "node-b", replicas: [4] },
     { kind: "no-image", nodeName: "node-c", detail: "not found" },
   ] as const;
   const state = { ...stateWith(3, [promise(1)]), unplaced: { key: "k", reasons: ["words"], obstacles } };
   expect(deploymentView(state, everybody, a, freshness).why).toMatchObject([
     { replicas: 2, ...memory },
-    { replicas: 2, reason: "no-place", nodes: [], detail: "no node could be asked" },
+    { replicas: 2, reason: "no-place", nodes: [], detail: "no node is available" },
     { replicas: 1, reason: "data-away", nodes: ["node-b"], next: expect.stringMatching(/^start node-b/) },
     { replicas: 0, reason: "no-image", nodes: ["node-c"], detail: "not found" },
   ]);

@@ -41,7 +41,7 @@ function onTrial(state: CohortState, fallback: Fallback): Pick<CohortState, "rol
 export function reminderOf(charter: Charter, node: NodeId): UserChange {
   const { group, deleted } = charter;
   if (deleted) return { kind: "delete" };
-  const declaration = defined(charter.declaration, "what the guardians know to be declared");
+  const declaration = defined(charter.declaration, "the declaration in the directory record");
   const { spec, templateHash, specVersion } = declaration;
   const from = { group, specVersion, line: [] };
   return {

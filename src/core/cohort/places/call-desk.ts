@@ -303,21 +303,21 @@ export class CallDesk {
         refusals.push({
           node,
           reason: "busy",
-          detail: "still has to stop what was replaced while it was lost",
+          detail: "must first stop replicas that were replaced while it was down",
         });
     for (const node of step.fleet.alive.values())
       if (!knows(node, protocolOfReplica(step.state.spec)))
         refusals.push({
           node: node.id,
           reason: "policy",
-          detail: "runs an earlier release, which does not know all of the spec",
+          detail: "runs an older release that does not support this spec",
         });
     for (const { id, isClosed, isLeaving } of step.fleet.alive.values())
       if ((isClosed === true || isLeaving === true) && !refusals.some(({ node }) => node === id))
         refusals.push(
           isClosed === true
             ? closedRefusalOf(id)
-            : { node: id, reason: "policy", detail: "leaves the fleet" },
+            : { node: id, reason: "policy", detail: "is leaving the fleet" },
         );
     const explained = this.#policy.explain(refusals, round.offers, round.request);
     const helps = refusals

@@ -90,7 +90,7 @@ export class CallRound {
         silent.push({
           node,
           reason: "unreachable",
-          detail: "no answer to the call",
+          detail: "did not respond to the request for offers",
         });
     return [...this.#refusals.values(), ...silent];
   }

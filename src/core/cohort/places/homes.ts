@@ -98,7 +98,7 @@ export function homesAmong(
     ({ node, replica }) => replica === undefined && ![...homes.values()].includes(node),
   );
   for (let slot = 0; slot < replicas && rest.length > 0; slot++)
-    if (!homes.has(slot)) homes.set(slot, defined(rest.shift(), "a place").node);
+    if (!homes.has(slot)) homes.set(slot, defined(rest.shift(), "a node with data").node);
   return homes;
 }
 

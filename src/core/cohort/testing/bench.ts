@@ -101,7 +101,7 @@ export class Bench {
       next !== undefined && next <= until;
       next = this.machine.deadline()
     ) {
-      assert(++timers < 10_000, "time passes, and no deadline is always now");
+      assert(++timers < 10_000, "time advances: no deadline fires forever at the same instant");
       this.now = Math.max(this.now, next);
       this.feed({ kind: "timeout" });
     }

@@ -18,7 +18,7 @@ export class Timeline {
       if (next.at > untilMs) break;
       this.#queue.splice(this.#queue.indexOf(next), 1);
       eventsNow = next.at === this.now ? eventsNow + 1 : 0;
-      assert(eventsNow < 10_000, "time passes, and no deadline is always now");
+      assert(eventsNow < 10_000, "time advances: no deadline fires forever at the same instant");
       this.now = next.at;
       next.run();
     }

@@ -59,7 +59,7 @@ export function endFailure(draft: Draft): void {
 export function pauseNote(state: CohortState | undefined): Advised | undefined {
   if (state?.rollout?.isPaused !== true || !state.rollout.isUnderWay) return undefined;
   const deployment = deploymentName(state.spec);
-  return advise`updates are paused: ${{ kind: "resume", deployment }} lets them go on`;
+  return advise`updates are paused: run ${{ kind: "resume", deployment }} to continue`;
 }
 
 /** Pauses the rollout, and returns whether anything changed. */

@@ -151,7 +151,7 @@ test("a replica on a leaving node keeps running if it fits nowhere else, and the
   expect(bench.places()).toEqual(whole);
   expect(bench.machine.state?.unplaced.reasons).toEqual([
     "2 nodes: port 80/tcp is taken by nginx",
-    "1 node: leaves the fleet",
+    "1 node: is leaving the fleet",
   ]);
 });
 

@@ -91,7 +91,7 @@ test.each([
 
 test("a new version fails if its replica completes with an unknown exit code", () => {
   const bench = report(updated(started(), newImage), "completed", unknownEnd);
-  expect(failureOf(bench)).toBe("shop/web/0 has ended for good: its exit code is unknown");
+  expect(failureOf(bench)).toBe("shop/web/0 exited and will not restart: its exit code is unknown");
 });
 
 test("a new secret replaces a replica that ended with an unknown exit code, once all nodes support that rule", () => {

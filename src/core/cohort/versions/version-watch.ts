@@ -80,13 +80,13 @@ function endOf({ phase, restarts, containers, message }: PromiseRecord): string 
     const failed = failedContainer(containers);
     const how =
       failed?.exitCode === undefined ? "its exit code is unknown" : `exited with ${failed.exitCode}`;
-    return failed && `has ended for good: ${failed.lastEnd ?? how}`;
+    return failed && `exited and will not restart: ${failed.lastEnd ?? how}`;
   }
   if (phase !== "backoff") return undefined;
   // A missing image is not a failure of the version.
   const unfit = containers.find((one) => one.needsChange === true && one.imageDigest !== undefined);
-  if (unfit !== undefined) return `cannot start: ${unfit.message ?? message ?? "its program is not there"}`;
+  if (unfit !== undefined) return `cannot start: ${unfit.message ?? message ?? "its program was not found"}`;
   if (restarts < restartsMax) return undefined;
   const end = containers.find(({ lastEnd }) => lastEnd !== undefined)?.lastEnd ?? message;
-  return `has ended ${restarts + 1} times${end === undefined ? "" : `, the last time: ${end}`}`;
+  return `exited ${restarts + 1} times${end === undefined ? "" : `, most recently: ${end}`}`;
 }

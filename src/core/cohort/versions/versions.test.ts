@@ -45,7 +45,7 @@ function crash(bench: Bench, promise = "g/3", restarts = 3): Bench {
 
 const failure = {
   ...{ version: 2, templateHash: "web:2" },
-  cause: "shop/web/2 has ended 4 times, the last time: exited with 1",
+  cause: "shop/web/2 exited 4 times, most recently: exited with 1",
 };
 
 test("a crash-looping version is rolled back while the old replicas keep serving", () => {
