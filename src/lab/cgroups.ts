@@ -1,11 +1,14 @@
-/** The control groups that a lab's containers are in, in every tree: version 1, hybrid or version 2 alone. */
+/** Finds and removes the cgroups of a lab's containers, with cgroup v1, hybrid or v2. */
 import { existsSync, readFileSync, readdirSync, rmdirSync } from "node:fs";
 import { join } from "node:path";
 
 const top = "/sys/fs/cgroup";
 const goneWaitMs = 2_000;
 
-/** Removes what a lab or a machine of it left behind, once its processes are out of it; at most 2 s. */
+/**
+ * Removes the cgroups of a lab or one of its machines. Waits up to 2 s for their processes to exit, and
+ * returns whether it succeeded.
+ */
 export async function removeCgroups(group: string): Promise<boolean> {
   const until = performance.now() + goneWaitMs;
   for (;;) {
@@ -16,7 +19,10 @@ export async function removeCgroups(group: string): Promise<boolean> {
   }
 }
 
-/** Processes by container, of one machine's group: what runs, whatever an agent may say. */
+/**
+ * Returns the pids in each container of one machine's cgroup. This shows what really runs, independently of
+ * the agent.
+ */
 export function processesByContainer(group: string): ReadonlyMap<string, readonly number[]> {
   const found = new Map<string, readonly number[]>();
   const tree = [join(top, "unified", group), join(top, group), join(top, "pids", group)].find((path) =>
@@ -35,7 +41,7 @@ function processesBelow(path: string): number[] {
   try {
     own = readFileSync(join(path, "cgroup.procs"), "utf8");
   } catch {
-    // Removed while we looked.
+    // The cgroup was removed during the scan.
   }
   const pids = own
     .split("\n")
@@ -54,7 +60,7 @@ function subdirectories(path: string): string[] {
   }
 }
 
-/** True when nothing is there any more. */
+/** Returns true if the cgroup no longer exists. */
 function removeTree(path: string): boolean {
   if (!existsSync(path)) return true;
   for (const name of subdirectories(path)) removeTree(join(path, name));

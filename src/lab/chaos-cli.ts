@@ -1,4 +1,4 @@
-/** `muster chaos`: breaks a lab's deployment again and again, and prints how long it was not whole. */
+/** `muster chaos`: repeatedly injects failures into a lab's deployment, and prints the recovery times. */
 import { Option } from "@commander-js/extra-typings";
 import type { CliContext } from "../cli/terminal/console.ts";
 import { usageFailure } from "../cli/terminal/failure.ts";

@@ -1,6 +1,6 @@
 /**
- * Breaks things on purpose and measures how long a deployment is not whole. What counts is what runs:
- * the answer of a node that lives must agree with the processes that are on the machines.
+ * Injects failures and measures how long a deployment takes to recover. A deployment counts as recovered only
+ * when a live node's report matches the processes that really run on the machines.
  */
 import type { DeploymentKey } from "../api/deployments.ts";
 import { LabError } from "./errors.ts";
@@ -10,11 +10,15 @@ import type { CohortView, DeploymentView } from "../model/views.ts";
 import { until } from "./until.ts";
 import { Witness, type LiveContainer } from "./witness.ts";
 
-/** `replica`: a container's first process. `holder`, `steward`: the power of a machine that is one. */
+/**
+ * `replica` kills a container's first process. `holder` cuts the power of a replica's node, and `steward`
+ * that of the deployment's leader.
+ */
 export const singleVictims = ["replica", "holder", "steward"] as const;
 /**
- * `agent`: the agent alone, of a machine that runs replicas. `majority`: the power of most voters at once.
- * `all-but-one`: of all machines but a voter or learner that does not lead.
+ * `agent` kills only the agent of a machine that runs replicas. `majority` cuts the power of a majority of
+ * the voters simultaneously. `all-but-one` cuts the power of all machines except one voter or learner that is
+ * not the leader.
  */
 export const victims = [...singleVictims, "agent", "majority", "all-but-one"] as const;
 export type Victim = (typeof victims)[number];
@@ -24,28 +28,37 @@ export interface ChaosRound {
   /** The first of `machines`. */
   readonly machine: string;
   readonly machines: readonly string[];
-  /** From the moment of the kill until all desired replicas run on machines that have power. */
+  /** Time from the kill until all desired replicas run on powered machines. */
   readonly wholeAfterMs: number;
-  /** How much of that the machines were told to wait; absent where a majority of the voters was left. */
+  /**
+   * The part of that time that is the configured `--recover-after` wait. Omitted if a majority of the voters
+   * survived.
+   */
   readonly recoverAfterMs?: number;
-  /** From giving the machine power again until fleet, cohort and deployment are as before. */
+  /** Time from restoring power until the fleet, cohort and deployment are back in their original state. */
   readonly restoredAfterMs: number;
-  /** Of a killed agent: how long its machine was without one, and how many containers of the deployment ran on there. */
+  /**
+   * For a killed agent: how long it was down, and how many of the deployment's containers kept running on its
+   * machine.
+   */
   readonly agent?: { readonly awayMs: number; readonly containers: number };
 }
 
 export interface ChaosOptions {
   readonly key: DeploymentKey;
   readonly victim: Victim;
-  /** How long to wait for whole, and then again for restored, before giving up. */
+  /** Timeout for recovery, and separately for the return to the original state. */
   readonly timeoutMs: number;
-  /** A number in [0, 1) that chooses among the candidates. */
+  /** Returns a random number in [0, 1), used to choose the victim. */
   readonly dice: () => number;
-  /** Ends the waiting; the machine gets its power back all the same. */
+  /** Aborts the wait. The machine's power is still restored. */
   readonly signal: AbortSignal;
 }
 
-/** Resolves when nothing is missing: every machine, every voter with the whole log, exactly the desired replicas. */
+/**
+ * Resolves when all machines are alive, every voter has the complete log, and exactly the desired replicas
+ * run.
+ */
 export async function waitRestored(
   lab: Lab,
   { key, timeoutMs, signal }: Pick<ChaosOptions, "key" | "timeoutMs" | "signal">,
@@ -70,7 +83,7 @@ export async function waitRestored(
   });
 }
 
-/** Kills once, waits until whole, gives power back, waits until all is as before. */
+/** Runs one round: kills a victim, waits for recovery, restores power, and waits for the original state. */
 export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<ChaosRound> {
   const { key, victim } = options;
   const witness = new Witness(lab, key);
@@ -81,7 +94,7 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
     throw new LabError(`${key.name} has no steward`, { code: "unsuitable", what: "steward" });
   if (victim === "agent") {
     const holders = holdersOf(view);
-    // The steward's is the worst to lose.
+    // Prefer the leader's agent, because losing it is the worst case.
     return agentRound(lab, holders.includes(steward) ? steward : pick(holders, options.dice), options);
   }
   const strike = chooseStrike(lab, view, { ...options, cohort, steward });
@@ -99,7 +112,8 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
       { next: "in a lab of three or more --kill holder takes one machine only" },
     );
   const startedAt = performance.now();
-  // Clearing away what a machine leaves behind takes as long as its work needs to come back elsewhere.
+  // The kill is not awaited here, because cleaning up after a machine takes as long as the failover that is
+  // being measured.
   let failure: unknown;
   const struck = strike.act().catch((error: unknown) => {
     failure = error;
@@ -107,13 +121,13 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
   try {
     await until(`${key.namespace}/${key.name} is whole`, options, async () => {
       if (failure !== undefined) throw failure;
-      // What runs is cheap to see, and answers are only asked for when they can be yes.
+      // Checking processes is cheap, so query the nodes only once the processes suggest recovery.
       if (!strike.hasHit()) return "it has not died yet";
       if (witness.live().length < view.desired) return `${witness.live().length} of ${view.desired} run`;
       const now = await witness.deployment();
       const missing = now === undefined ? "no node answers" : witness.missing(now);
       if (missing !== undefined) return missing;
-      // A steward takes a moment to notice that it has lost the majority.
+      // A leader takes a moment to notice that it has lost its quorum.
       const led = await witness.cohort();
       return led !== undefined && hasMajority(led, (name) => lab.isOn(name))
         ? undefined
@@ -141,10 +155,16 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
   };
 }
 
-/** Longer than it takes to find a machine dead, and shorter than the grace that one has whose agent alone is gone. */
+/**
+ * Longer than failure detection takes, but shorter than the grace period for a machine that lost only its
+ * agent.
+ */
 const agentAwayMs = 3_000;
 
-/** Nothing is to be waited for here: the round fails when any container of the deployment has ended, or another one begun. */
+/**
+ * Kills an agent and restarts it. There is no recovery to wait for: the round fails if any container of the
+ * deployment stopped or a new one started.
+ */
 async function agentRound(lab: Lab, machine: string, options: ChaosOptions): Promise<ChaosRound> {
   const witness = new Witness(lab, options.key);
   const before = witness.live();
@@ -186,7 +206,7 @@ async function agentRound(lab: Lab, machine: string, options: ChaosOptions): Pro
   };
 }
 
-/** A container that is started again has another name. */
+/** Compares by container name, which changes when a container is restarted. */
 function without(some: readonly LiveContainer[], others: readonly LiveContainer[]): readonly LiveContainer[] {
   const names = new Set(others.map(({ container }) => container));
   return some.filter(({ container }) => !names.has(container));
@@ -197,12 +217,12 @@ function holdersOf({ replicas }: DeploymentView): readonly string[] {
 }
 
 interface Strike {
-  /** Where it strikes. */
+  /** The affected machines. */
   readonly machines: readonly [string, ...string[]];
-  /** Those of them that lose their power. */
+  /** The affected machines that lose power. */
   readonly darkened: readonly string[];
   readonly hasHit: () => boolean;
-  /** May take longer than its effect. */
+  /** Injects the failure. May resolve well after the failure has taken effect. */
   readonly act: () => Promise<void>;
   readonly mend: () => Promise<void>;
 }
@@ -223,7 +243,7 @@ function chooseStrike(
   }
   if (victim === "majority") {
     const voters = votersOf(cohort).map(({ name }) => name);
-    // Without these the others are no majority.
+    // Kill just enough voters that the rest have no quorum.
     return powerCut(lab, sample(voters, Math.ceil(voters.length / 2), dice));
   }
   if (victim === "all-but-one") {
@@ -239,7 +259,7 @@ function chooseStrike(
   return powerCut(lab, [victim === "steward" ? steward : pick(others.length > 0 ? others : holders, dice)]);
 }
 
-/** All of them at once. */
+/** Cuts the power of all the named machines simultaneously. */
 function powerCut(lab: Lab, names: readonly string[]): Strike {
   const [first, ...rest] = names;
   if (first === undefined) throw new LabError("no machine to kill", { code: "unsuitable", what: "victim" });
@@ -278,7 +298,7 @@ function votersOf({ members }: CohortView): readonly CohortMember[] {
   return members.filter(({ roles }) => roles.includes("voter"));
 }
 
-/** Who has the log, with a vote or without. */
+/** Returns the members that have the log: voters and learners. */
 function logKeepers({ members }: CohortView): readonly CohortMember[] {
   return members.filter(({ roles }) => roles.includes("voter") || roles.includes("learner"));
 }
@@ -291,7 +311,7 @@ function hasMajority(cohort: CohortView, isUp: (machine: string) => boolean): bo
 function missingVoters(cohort: CohortView, machines: number): string | undefined {
   const voters = votersOf(cohort);
   const keepers = logKeepers(cohort);
-  // Of two machines one has the vote, and the other a copy of the log.
+  // With two machines, one is the voter and the other keeps a copy of the log.
   if (voters.length < (machines < 3 ? 1 : 3)) return `${voters.length} voters`;
   if (keepers.length < Math.min(3, machines)) return `${keepers.length} machines have its log`;
   const behind = keepers.find(

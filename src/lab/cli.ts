@@ -1,4 +1,4 @@
-/** `muster lab`: the commands around a fleet on one machine. */
+/** `muster lab`: commands that run a test fleet on a single machine. */
 import { rmdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { CliContext } from "../cli/terminal/console.ts";
@@ -43,7 +43,7 @@ export function parseLabName(text: string) {
     : ({ ok: false, error: "is not a name of 1 to 8 lower-case letters and digits" } as const);
 }
 
-/** `n3=dist/muster`: a machine, and the program that it runs. */
+/** Parses `n3=dist/muster` into a machine name and the binary that it runs. */
 function parseMachineProgram(text: string) {
   const [, machine, path] = /^(n\d+)=(.+)$/.exec(text) ?? [];
   return machine !== undefined && path !== undefined
@@ -51,7 +51,7 @@ function parseMachineProgram(text: string) {
     : ({ ok: false, error: "is not of the form MACHINE=PATH, as in n3=/opt/muster-0.1" } as const);
 }
 
-/** Makes a sub-command of `lab`, with the options that say which lab. */
+/** Returns a function that creates a `lab` subcommand with the options that select the lab. */
 function labCommands(program: Program) {
   const lab = program.command("lab");
   return (name: string, description: string) =>
@@ -162,13 +162,13 @@ function removeEmpty(directory: string): void {
   try {
     rmdirSync(directory);
   } catch {
-    // It was never made, or another lab is in it.
+    // The directory does not exist, or contains another lab.
   }
 }
 
-/** The commands that break machines and links, and mend them. */
+/** Registers the commands that break and repair machines and links. */
 function registerChanges(command: ReturnType<typeof labCommands>, context: CliContext): void {
-  /** A command that changes machines, and says that it is done. */
+  /** Runs a change on the lab and prints `done`. */
   const change = async (
     given: LabFlags & { readonly json?: true },
     done: string,

@@ -1,14 +1,14 @@
-/** Runs the system's own tools (ip, nft, nsenter) with argument arrays, never through a shell. */
+/** Runs system tools (ip, nft, nsenter) with argument arrays, never through a shell. */
 import { runProgram } from "../linux/run-program.ts";
 import { LabError } from "./errors.ts";
 
 export interface CommandOptions {
   readonly input?: string;
-  /** Failure is an answer, not an error: the result is undefined then. */
+  /** Return undefined on failure instead of throwing. */
   readonly mayFail?: boolean;
 }
 
-/** Standard output of the command; LabError `command-failed` when it exits with another code than 0. */
+/** Returns the command's standard output. Throws LabError `command-failed` on a non-zero exit code. */
 export async function command(
   args: readonly string[],
   options: CommandOptions & { readonly mayFail: true },

@@ -1,4 +1,4 @@
-/** What can go wrong around a lab; messages are for people. */
+/** The errors of a lab. Their messages are written for users. */
 export type LabErrorInfo =
   | { readonly code: "exists"; readonly lab: string }
   | { readonly code: "no-lab"; readonly lab: string }
@@ -12,11 +12,11 @@ export type LabErrorInfo =
   | { readonly code: "interrupted"; readonly what: string }
   | { readonly code: "timeout"; readonly what: string; readonly afterMs: number };
 
-/** Thrown by everything that makes, breaks or looks into a lab. */
+/** Thrown by all code that creates, breaks or inspects a lab. */
 export class LabError extends Error {
   override readonly name = "LabError";
   readonly info: LabErrorInfo;
-  /** One sentence for the user: what to do about it. */
+  /** A one-sentence hint on what the user should do. */
   readonly next: string | undefined;
   constructor(message: string, info: LabErrorInfo, options?: { next?: string; cause?: unknown }) {
     super(message, options);

@@ -1,4 +1,4 @@
-/** A lab's errors as the command line reports them. */
+/** Maps lab errors to CLI problem codes. */
 import { CommandFailure, type ReportedProblem } from "../client/failures.ts";
 import { LabError, type LabErrorInfo } from "./errors.ts";
 
@@ -16,7 +16,7 @@ const codes: Readonly<Record<LabErrorInfo["code"], ReportedProblem["code"]>> = {
   timeout: "timeout",
 };
 
-/** Runs the command; what a lab throws becomes a failure with its code and next step. */
+/** Runs the command, and converts a LabError to a CommandFailure with its code and hint. */
 export async function reportLabErrors(run: () => Promise<void>): Promise<void> {
   try {
     await run();

@@ -1,20 +1,20 @@
-/** What is written down of a lab: one file that `up` makes, and the pid of each machine that has power. */
+/** A lab's state on disk: one file written by `up`, and a pid file for each powered machine. */
 import { chmodSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
 import { LabError } from "./errors.ts";
 
 export interface LabPlace {
-  /** Where the lab's file, disks, sockets and logs are. */
+  /** The directory of the lab's file, disks, sockets and logs. */
   readonly directory: string;
-  /** Part of the names of namespaces and control groups; `[a-z0-9]{1,8}`. */
+  /** Used in the names of namespaces and cgroups. Matches `[a-z0-9]{1,8}`. */
   readonly name: string;
 }
 
 const labSchema = v.object({
   name: v.string(),
   machines: v.number(),
-  /** The words that run the agent: the binary, or the runtime and the entry file. */
+  /** The command that runs the agent: the binary, or the runtime and its entry file. */
   binary: v.array(v.string()),
   plainHttpRegistries: v.array(v.string()),
   metricsListen: v.exactOptional(v.string()),
@@ -34,7 +34,7 @@ export function writeLabFile(directory: string, lab: LabFile): void {
   replaceFile(labFilePath(directory), JSON.stringify(lab, undefined, 2));
 }
 
-/** Undefined when there is none. */
+/** Returns undefined if the file does not exist. */
 export function readLabFile(directory: string): LabFile | undefined {
   const path = labFilePath(directory);
   if (!existsSync(path)) return undefined;
@@ -65,7 +65,7 @@ export function removePid(directory: string, machine: string): void {
   rmSync(join(directory, `${machine}.pid`), { force: true });
 }
 
-/** The program that a machine runs, by its absolute path; undefined for the lab's own. */
+/** Returns the absolute path of a machine's binary, or undefined if it runs the lab's default. */
 export function readProgram(directory: string, machine: string): string | undefined {
   const path = programPath(directory, machine);
   return existsSync(path) ? readFileSync(path, "utf8").trimEnd() : undefined;

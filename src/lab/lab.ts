@@ -1,7 +1,7 @@
 /**
- * A fleet on one machine: every machine of the lab runs the very binary that users run, in namespaces
- * of its own, on one switch. Machines go on when the process that made them ends; any later process
- * finds the lab by its directory.
+ * A fleet on one computer. Every lab machine runs the real binary in its own namespaces, and all are
+ * connected to one switch. Machines outlive the process that created them, and later processes find the lab
+ * by its directory.
  */
 import { accessSync, constants, existsSync, mkdirSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -39,7 +39,7 @@ import {
 
 export interface LabMachine {
   readonly name: string;
-  /** From 1. */
+  /** Starts at 1. */
   readonly index: number;
 }
 
@@ -47,15 +47,15 @@ export interface LabUpOptions {
   readonly machines: number;
   readonly binary: readonly string[];
   readonly plainHttpRegistries: readonly string[];
-  /** As in `docker.io=10.99.255.254:5000`. */
+  /** For example, `docker.io=10.99.255.254:5000`. */
   readonly registryMirrors?: readonly string[];
-  /** Where each machine serves its metrics, as in `[::]:9440`. */
+  /** The address on which each machine serves its metrics, such as `[::]:9440`. */
   readonly metricsListen?: string | undefined;
-  /** The setting of every agent. Undefined: the flag is not passed, so that earlier releases can run. */
+  /** Passed to every agent. If undefined, the flag is omitted so that older releases can run. */
   readonly failureTimeoutFactor?: number | undefined;
-  /** Machines that run another program than `binary`, by name; an absolute path each. */
+  /** Absolute paths of the binaries that override `binary`, by machine name. */
   readonly programs?: ReadonlyMap<string, string>;
-  /** Ends the making early; what was made is taken away again. */
+  /** Aborts the setup and removes everything created so far. */
   readonly signal?: AbortSignal;
 }
 
@@ -65,17 +65,17 @@ export interface MachineStatus {
   readonly power: "on" | "off";
   readonly agent: "running" | "stopped";
   readonly containers: number;
-  /** Machines it is cut off from. */
+  /** The machines that this one is partitioned from. */
   readonly cutFrom: readonly string[];
   readonly socket: string;
   readonly log: string;
 }
 
 const agentPort = 7440;
-/** For all to know all; more machines on one computer take longer. */
+/** Timeout until every machine sees all others. More machines on one computer take longer. */
 const metWaitMs = (machines: number): number => 10_000 + 1_000 * machines;
 export const machinesMax = 64;
-/** The machine in commands that stands for the switch's network. */
+/** The machine name that selects the switch's network namespace in commands. */
 export const switchName = "switch";
 
 export class Lab {
@@ -87,7 +87,7 @@ export class Lab {
     this.#file = file;
   }
 
-  /** The lab that `up` made; LabError `no-lab` without one. */
+  /** Opens a lab that `up` created. Throws LabError `no-lab` if none exists. */
   static open(place: LabPlace): Lab {
     const file = readLabFile(place.directory);
     if (file !== undefined) return new Lab(place.directory, file);
@@ -98,7 +98,9 @@ export class Lab {
     );
   }
 
-  /** Makes the switch, boots the machines, founds the fleet on the first and joins the others to it. */
+  /**
+   * Creates the switch, boots the machines, creates the fleet on the first one, and joins the others to it.
+   */
   static async up(place: LabPlace, up: LabUpOptions): Promise<Lab> {
     if (readLabFile(place.directory) !== undefined) {
       throw new LabError(
@@ -141,13 +143,13 @@ export class Lab {
   }
 
   /**
-   * Ends everything and leaves nothing behind: half-made labs, labs whose file is lost, and no lab at
-   * all included. Resolves with true when there was something.
+   * Stops and removes a lab, even if it is half created, has lost its file, or does not exist. Resolves with
+   * true if anything was removed.
    */
   static async down(place: LabPlace): Promise<boolean> {
     const file = readLabFile(place.directory);
     const hasFound = await removeLeftovers(file?.name ?? place.name);
-    // A directory without the file is not ours to remove.
+    // A directory without the lab file may belong to someone else, so it is kept.
     if (file !== undefined) rmSync(place.directory, { recursive: true, force: true });
     return hasFound || file !== undefined;
   }
@@ -160,7 +162,7 @@ export class Lab {
     return Array.from({ length: this.#file.machines }, (_, at) => ({ name: `n${at + 1}`, index: at + 1 }));
   }
 
-  /** The words that run the agent of a machine and its command line. */
+  /** Returns the command that runs a machine's agent and CLI. */
   binaryOf(name: string): readonly string[] {
     const program = readProgram(this.#directory, this.machine(name).name);
     return program === undefined ? this.#file.binary : [program];
@@ -180,12 +182,15 @@ export class Lab {
     return this.#pidOf(this.machine(name)) !== undefined;
   }
 
-  /** How long its machines wait before they found a deployment anew: as any that is told nothing. */
+  /**
+   * How long the lab's machines wait before they recover a deployment after quorum loss. Labs use the
+   * default.
+   */
   get recoverAfterMs(): number | undefined {
     return nodeOptions({}, this.#directory).recoverAfterMs;
   }
 
-  /** The agent's socket, reachable from outside the machine too. */
+  /** Returns the agent's socket, which is also reachable from outside the machine. */
   socketOf(name: string): string {
     return join(this.#diskOf(this.machine(name)), "muster.sock");
   }
@@ -194,7 +199,7 @@ export class Lab {
     return join(this.#directory, `${this.machine(name).name}.log`);
   }
 
-  /** Containers with a live process on the machine, and those processes as seen from outside. */
+  /** Returns the machine's running containers, each with its pids as seen from the host. */
   containersOf(name: string): ReadonlyMap<string, readonly number[]> {
     return processesByContainer(this.#cgroupOf(this.machine(name)));
   }
@@ -218,8 +223,8 @@ export class Lab {
   }
 
   /**
-   * The words that run a command on a machine, or in the switch's network for `switch`. As the first
-   * word, `muster` is the very binary that the machine runs, and it finds the machine's agent.
+   * Returns the command line that runs `args` on a machine, or in the switch's namespace for `switch`. A
+   * leading `muster` is replaced by the machine's own binary, which connects to that machine's agent.
    */
   wordsFor(name: string, args: readonly string[], workingDirectory = "/"): readonly string[] {
     const [first = "sh", ...rest] = args;
@@ -241,7 +246,10 @@ export class Lab {
     ]);
   }
 
-  /** Power loss: the link goes first, so that no closing packet tells the others; then everything dies at once. */
+  /**
+   * Simulates a power loss. The link goes down first, so that no FIN or RST reaches the others, and then all
+   * processes die simultaneously.
+   */
   async kill(name: string): Promise<void> {
     const one = this.machine(name);
     const pid = this.#mustBeOn(one);
@@ -252,7 +260,7 @@ export class Lab {
     await removeCgroups(this.#cgroupOf(one));
   }
 
-  /** Power on again, with the disk as it was; resolves when the agent answers. */
+  /** Powers a machine on with its disk preserved. Resolves when the agent responds. */
   async start(name: string): Promise<void> {
     const one = this.machine(name);
     if (this.#pidOf(one) !== undefined) {
@@ -266,7 +274,7 @@ export class Lab {
     await this.#startAgent(one, []);
   }
 
-  /** Only the agent dies, by SIGKILL; its containers go on. */
+  /** Kills only the agent, with SIGKILL. Its containers keep running. */
   async killAgent(name: string): Promise<void> {
     const one = this.machine(name);
     if (await killAgent(this.#agentPlace(one, this.#mustBeOn(one)))) return;
@@ -277,7 +285,10 @@ export class Lab {
     );
   }
 
-  /** With a program, the machine runs that one from now on, also after a loss of power. */
+  /**
+   * Starts a machine's agent. If `program` is given, the machine runs that binary from then on, even after a
+   * power loss.
+   */
   async startAgent(name: string, program?: string): Promise<void> {
     const one = this.machine(name);
     if (agentPids(this.#agentPlace(one, this.#mustBeOn(one))).length > 0) {
@@ -291,12 +302,12 @@ export class Lab {
     await this.#startAgent(one, []);
   }
 
-  /** Cuts the link between two machines, or between one and all others. */
+  /** Partitions two machines, or one machine from all others. */
   async cut(name: string, from: string | undefined): Promise<void> {
     await setCuts(this.#switch, this.#pairs(name, from), true);
   }
 
-  /** Mends what was cut: between two machines, between one and all others, or everywhere. */
+  /** Heals partitions between two machines, between one and all others, or everywhere. */
   async heal(name: string | undefined, from: string | undefined): Promise<void> {
     if (name === undefined) await healAll(this.#switch);
     else await setCuts(this.#switch, this.#pairs(name, from), false);
@@ -378,7 +389,10 @@ export class Lab {
     await this.#waitUntilMet();
   }
 
-  /** An agent answers before the others have heard of it: resolves when each knows all. */
+  /**
+   * Resolves when every machine sees all others. An agent responds before gossip has announced it to the
+   * rest.
+   */
   async #waitUntilMet(): Promise<void> {
     const waitMs = metWaitMs(this.machines.length);
     const until = performance.now() + waitMs;
@@ -397,7 +411,7 @@ export class Lab {
 
   async #boot(one: LabMachine): Promise<void> {
     const namespace = this.#namespaceOf(one);
-    // A new network namespace each time: what the last run left in it was lost with the power.
+    // Use a new network namespace on each boot, because a power loss discards all network state.
     await this.#removeNetwork(one);
     await command(["ip", "netns", "add", namespace]);
     await plug(this.#switch, one.index, namespace);
@@ -418,7 +432,7 @@ export class Lab {
     await startAgent(place, [
       ...this.binaryOf(one.name),
       "up",
-      // The settings of the machine that the lab stands on are not those of its machines.
+      // The host's settings file must not apply to the lab's machines.
       "--config",
       "/dev/null",
       ...["--data-dir", place.dataDirectory, "--name", one.name],

@@ -1,6 +1,6 @@
 /**
- * Takes a lab away by the names of its parts alone, so that it also works for what a killed `lab up`
- * left half made. Nothing else on the machine has such names.
+ * Removes a lab using only the names of its parts, so that this also works after `lab up` was killed halfway.
+ * Nothing else on the host has such names.
  */
 import { existsSync, readdirSync } from "node:fs";
 import { removeCgroups } from "./cgroups.ts";
@@ -9,7 +9,10 @@ import { LabError } from "./errors.ts";
 import { findMarked, machineMark, powerOffMarked } from "./machine.ts";
 import { killProcess } from "./processes.ts";
 
-/** A command that the killed process had started may still be making something: then there is one more pass. */
+/**
+ * A command started by the killed process may still be creating something, so cleanup repeats until a pass
+ * finds nothing.
+ */
 const passesMax = 20;
 const pauseMs = 20;
 
@@ -17,13 +20,16 @@ export function labPrefix(name: string): string {
   return `muster-${name}`;
 }
 
-/** True while machines or networks of a lab with this name are there, whatever its directory. */
+/** Returns whether machines or network namespaces of a lab with this name exist, in any directory. */
 export function isLabThere(name: string): boolean {
   const mark = machineMark(name, "");
   return networkNamespaces(name).length > 0 || findMarked((argument) => argument.startsWith(mark)).length > 0;
 }
 
-/** Resolves with true when there was anything. */
+/**
+ * Removes the lab's processes, namespaces and cgroups. Resolves with true if any process or namespace
+ * existed.
+ */
 export async function removeLeftovers(name: string): Promise<boolean> {
   const mark = machineMark(name, "");
   let hasFound = false;
@@ -48,12 +54,16 @@ export async function removeLeftovers(name: string): Promise<boolean> {
   return hasFound;
 }
 
-/** Such as a registry on the switch: it would keep the network, where nobody could reach or find it any more. */
+/**
+ * Kills the processes in a network namespace. A process such as a registry on the switch would otherwise keep
+ * the namespace alive, unreachable and unnamed.
+ */
 async function endProcessesIn(namespace: string): Promise<void> {
   for (let pass = 0; pass < passesMax; pass++) {
     const listed = (await command(["ip", "netns", "pids", namespace], { mayFail: true })) ?? "";
     const pids = (listed.match(/\d+/g) ?? []).map(Number);
-    // From inside, this process and its own `ip` would be among them.
+    // Do nothing if this process is itself inside the namespace, because it would kill itself and its own
+    // `ip`.
     if (pids.length === 0 || pids.includes(process.pid)) return;
     for (const pid of pids) killProcess(pid);
     await Bun.sleep(pauseMs);

@@ -1,4 +1,4 @@
-/** The agent of one machine: started, found and killed from outside of it. */
+/** Starts, finds and kills a lab machine's agent from the host. */
 import { openSync, closeSync, existsSync, readFileSync } from "node:fs";
 import { agentEnvironment } from "../cli/machine/agent-environment.ts";
 import { LabError } from "./errors.ts";
@@ -7,7 +7,7 @@ import { allPids, argumentsOf, isAlive, killProcess, pidNamespace } from "./proc
 
 export interface AgentPlace {
   readonly machine: string;
-  /** Process 1 of the machine. */
+  /** The host pid of the machine's init process. */
   readonly pid: number;
   readonly dataDirectory: string;
   readonly socketPath: string;
@@ -19,7 +19,7 @@ const answerWaitMs = 1_000;
 const pollMs = 5;
 const logTailChars = 1_500;
 
-/** Starts the agent and resolves when its API answers. It outlives this process. */
+/** Starts the agent and resolves when its API responds. The agent outlives this process. */
 export async function startAgent(place: AgentPlace, words: readonly string[]): Promise<void> {
   const log = openSync(place.logPath, "a", 0o600);
   const child = Bun.spawn(inMachine(place.pid, words), {
@@ -48,12 +48,12 @@ export async function startAgent(place: AgentPlace, words: readonly string[]): P
   }
 }
 
-/** Muster's variables are meant for an agent of the machine that the lab stands on. */
+/** Returns the environment without `MUSTER_` variables, which are meant for the host's own agent. */
 function machineEnvironment(): Readonly<Record<string, string | undefined>> {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("MUSTER_")));
 }
 
-/** Kills the agent and nothing else; resolves when it is gone. False when none ran. */
+/** Kills only the agent and waits for it to exit. Resolves with false if none was running. */
 export async function killAgent(place: AgentPlace): Promise<boolean> {
   const pids = agentPids(place);
   for (const pid of pids) killProcess(pid);
@@ -61,7 +61,7 @@ export async function killAgent(place: AgentPlace): Promise<boolean> {
   return pids.length > 0;
 }
 
-/** Found by what they are, not by what was noted down: users may start an agent by hand too. */
+/** Finds agents by their command line instead of a pid file, because users may also start one manually. */
 export function agentPids(place: AgentPlace): readonly number[] {
   const namespace = pidNamespace(place.pid);
   if (namespace === undefined) return [];
@@ -71,7 +71,7 @@ export function agentPids(place: AgentPlace): readonly number[] {
   });
 }
 
-/** How many nodes the agent knows to live, itself among them; 0 when it does not answer. */
+/** Returns the number of live nodes that the agent sees, including itself, or 0 if it does not respond. */
 export async function membersAlive(socketPath: string): Promise<number> {
   if (!existsSync(socketPath)) return 0;
   try {

@@ -1,8 +1,8 @@
 /**
- * One machine of a lab: its own network, process, mount, host-name and IPC namespaces, a private /run,
- * and a directory that is its disk. Its process 1 stands for its kernel: when that is killed, every
- * process of the machine dies in the same instant, containers included, and its mounts are gone. The
- * disk stays, as after a power cut.
+ * A lab machine: its own network, PID, mount, UTS and IPC namespaces, a private /run, and a directory as its
+ * disk. Its init process (PID 1) plays the role of the kernel. Killing it instantly kills all of the
+ * machine's processes, including containers, and removes its mounts. The disk is preserved, as after a power
+ * cut.
  */
 import { readFileSync } from "node:fs";
 import { LabError } from "./errors.ts";
@@ -10,7 +10,7 @@ import { allPids, argumentsOf, isAlive, killProcess, parentOf } from "./processe
 
 export interface MachineOptions {
   readonly name: string;
-  /** One of the arguments of process 1, by which it is found again; `LAB/NAME`. */
+  /** An argument of the init process that identifies it later. Contains `LAB/NAME`. */
   readonly mark: string;
   readonly networkNamespace: string;
 }
@@ -18,7 +18,8 @@ export interface MachineOptions {
 const bootWaitMs = 10_000;
 const pollMs = 2;
 
-// Process 1 must adopt and reap what daemonises (conmon): a shell that waits for a child reaps all.
+// PID 1 must adopt and reap daemonized processes such as conmon. A shell that waits for a child reaps them
+// all.
 const bootScript = [
   "mount -t tmpfs -o mode=755 tmpfs /run",
   'hostname "$1"',
@@ -27,12 +28,14 @@ const bootScript = [
   "while :; do sleep 86400; done",
 ].join("\n");
 
-/** The argument that no process has but those of this machine's start. */
+/** Returns a marker argument that only this machine's boot processes have. */
 export function machineMark(lab: string, name: string): string {
   return `muster-machine=${lab}/${name}`;
 }
 
-/** Boots the machine; resolves with the pid, as seen from outside, of its process 1. Nothing is left of one that fails. */
+/**
+ * Boots the machine and resolves with the host pid of its init process. A failed boot leaves nothing behind.
+ */
 export async function boot(options: MachineOptions): Promise<number> {
   const outer = Bun.spawn(
     [
@@ -40,7 +43,7 @@ export async function boot(options: MachineOptions): Promise<number> {
       ...["unshare", "--mount", "--pid", "--uts", "--ipc", "--fork", "--kill-child=SIGKILL", "--mount-proc"],
       ...["--", "sh", "-ec", bootScript, options.mark, options.name],
     ],
-    // A session of its own: the terminal's signals are not for machines.
+    // Use a new session, so that terminal signals do not reach the machine.
     { cwd: "/", stdin: "ignore", stdout: "pipe", stderr: "pipe", detached: true },
   );
   const reader = outer.stdout.getReader();
@@ -72,31 +75,31 @@ function childOf(pid: number): number | undefined {
   }
 }
 
-/** True while process 1 of the machine is the one that `boot` returned. */
+/** Returns whether `pid` is still the init process that `boot` returned. */
 export function isMachine(pid: number, mark: string): boolean {
   return isAlive(pid) && argumentsOf(pid)?.includes(mark) === true;
 }
 
 /**
- * The power goes: everything on the machine dies at once. Resolves when the last process is gone, and
- * with it whatever held its namespaces.
+ * Cuts the power, killing all of the machine's processes simultaneously. Resolves when the last process has
+ * exited, including the one that held its namespaces.
  */
 export async function powerOff(pid: number): Promise<void> {
   const outer = parentOf(pid);
   killProcess(pid);
   endEntries(pid);
-  // A namespace's process 1 is not waited for before all others of the namespace are gone.
+  // A PID namespace's init process exits only after all other processes in the namespace have.
   while (isAlive(pid)) await Bun.sleep(pollMs);
   if (outer !== undefined && outer > 1)
     while (argumentsOf(outer)?.[0] === "unshare" && isAlive(outer)) await Bun.sleep(pollMs);
 }
 
-/** Processes, other than this one, that have such an argument. */
+/** Returns the processes, except this one, that have a matching argument. */
 export function findMarked(isMark: (argument: string) => boolean): readonly number[] {
   return allPids().filter((pid) => pid !== process.pid && argumentsOf(pid)?.some(isMark) === true);
 }
 
-/** Ends all that carries the mark, half-booted machines included. Resolves with how many it found. */
+/** Kills all processes with the marker, including half-booted machines. Resolves with their number. */
 export async function powerOffMarked(isMark: (argument: string) => boolean): Promise<number> {
   const found = findMarked(isMark);
   for (const pid of found) killProcess(pid);
@@ -106,8 +109,9 @@ export async function powerOffMarked(isMark: (argument: string) => boolean): Pro
 }
 
 /**
- * Ends what stands outside of the machine and waits for a command inside.
- * It stops along with a command that is stopped, and would then never reap it: process 1 could not end.
+ * Kills the nsenter processes that wait on the host for a command inside the machine. nsenter suspends itself
+ * when its command is suspended. It would then never reap the command, and the machine's init process could
+ * not exit.
  */
 function endEntries(machine: number): void {
   const entry = inMachine(machine, []);
@@ -115,7 +119,7 @@ function endEntries(machine: number): void {
   for (const pid of allPids()) if (isEntry(argumentsOf(pid) ?? [])) killProcess(pid);
 }
 
-/** The words that run a command inside the machine. */
+/** Returns the command line that runs `args` inside the machine. */
 export function inMachine(pid: number, args: readonly string[]): string[] {
   return ["nsenter", "-t", String(pid), "-m", "-p", "-u", "-i", "-n", "--", ...args];
 }

@@ -1,4 +1,4 @@
-/** What /proc says about the processes of a lab, as seen from outside its machines. */
+/** Reads a lab's processes from the host's /proc. */
 import { readFileSync, readdirSync, readlinkSync } from "node:fs";
 
 export function allPids(): number[] {
@@ -7,15 +7,16 @@ export function allPids(): number[] {
     .map(Number);
 }
 
-/** Undefined when the process is gone; empty for one that has ended and is not yet waited for. */
+/** Returns a process's arguments: undefined if it does not exist, and empty for a zombie. */
 export function argumentsOf(pid: number): readonly string[] | undefined {
   const text = read(`/proc/${pid}/cmdline`);
   return text?.split("\0").slice(0, -1);
 }
 
 /**
- * Neither gone nor a zombie, with any of its threads: the first one of a killed process is a zombie before the last
- * has let go of its files, and a socket that it listened on takes connections until then.
+ * Returns whether any thread of the process is still running. The main thread of a killed process becomes a
+ * zombie before the last thread has closed its files, and its listening sockets accept connections until
+ * then.
  */
 export function isAlive(pid: number): boolean {
   let threads: readonly string[];
@@ -26,7 +27,8 @@ export function isAlive(pid: number): boolean {
   }
   return threads.some((thread) => {
     const stat = read(`/proc/${pid}/task/${thread}/stat`);
-    // The program's name is in parentheses and may hold anything; the state letter follows the last one.
+    // The process name is in parentheses and may contain any character, so the state follows the last closing
+    // parenthesis.
     return stat !== undefined && !["Z", "X"].includes(stat.charAt(stat.lastIndexOf(")") + 2));
   });
 }
@@ -36,13 +38,15 @@ export function parentOf(pid: number): number | undefined {
   return match === null ? undefined : Number(match[1]);
 }
 
-/** The pid in the innermost process namespace: 1 for a container's or a machine's first process. */
+/**
+ * Returns the pid in the innermost PID namespace, which is 1 for the first process of a container or machine.
+ */
 export function innerPid(pid: number): number | undefined {
   const match = /^NSpid:.*\s(\d+)$/m.exec(read(`/proc/${pid}/status`) ?? "");
   return match === null ? undefined : Number(match[1]);
 }
 
-/** Identity of the process namespace. */
+/** Returns the identifier of the process's PID namespace. */
 export function pidNamespace(pid: number): string | undefined {
   try {
     return readlinkSync(`/proc/${pid}/ns/pid`);
@@ -51,12 +55,12 @@ export function pidNamespace(pid: number): string | undefined {
   }
 }
 
-/** Harmless when the process is gone. */
+/** Sends SIGKILL. Does nothing if the process no longer exists. */
 export function killProcess(pid: number): void {
   try {
     process.kill(pid, "SIGKILL");
   } catch {
-    // It was faster.
+    // The process has already exited.
   }
 }
 

@@ -1,22 +1,25 @@
 /**
- * The lab's network: a bridge in a network namespace of its own, so that the machine's own stack is
- * never touched. Cuts drop frames between two ports with the carrier left up, as a broken switch does.
+ * The lab's network: a bridge in its own network namespace, so that the host's network is never modified. A
+ * partition drops frames between two ports while the carrier stays up, as a faulty switch does.
  */
 import { command } from "./command.ts";
 
 export interface SwitchOptions {
-  /** Network namespace of the bridge. */
+  /** The bridge's network namespace. */
   readonly namespace: string;
 }
 
-/** Two machines that do not hear each other, lower index first. */
+/** The indexes of two partitioned machines, lower index first. */
 export type Cut = readonly [number, number];
 
-/** The switch's own addresses; servers shared by all machines (a registry) listen there. */
+/** The switch's own addresses. Servers shared by all machines, such as a registry, listen on them. */
 export const switchAddress4 = "10.99.255.254";
 export const switchAddress6 = "fd99::fe";
 
-/** Fixed: a bridge takes over the lowest of its ports, and nobody finds it for half a minute when that port goes. */
+/**
+ * The bridge needs a fixed MAC address. By default it uses the lowest address among its ports, and becomes
+ * unreachable for half a minute when that port is removed.
+ */
 const switchHardwareAddress = hardwareAddress(0);
 
 export function machineAddress4(index: number): string {
@@ -27,13 +30,13 @@ export function machineAddress6(index: number): string {
   return `fd99::1:${index.toString(16)}`;
 }
 
-/** A machine keeps it through a loss of power, as its card would. */
+/** Returns a machine's MAC address, which is stable across power losses like that of a real NIC. */
 function hardwareAddress(index: number): string {
   return `02:00:00:00:99:${index.toString(16).padStart(2, "0")}`;
 }
 
 export function inNamespace(namespace: string, args: readonly string[]): string[] {
-  // Not `ip netns exec`: it remounts /sys and hides the cgroup file systems.
+  // `ip netns exec` cannot be used, because it remounts /sys and hides the cgroup file systems.
   return ["nsenter", `--net=/run/netns/${namespace}`, "--", ...args];
 }
 
@@ -62,7 +65,7 @@ export async function createSwitch({ namespace }: SwitchOptions): Promise<void> 
   });
 }
 
-/** Plugs a machine's namespace into the switch; its end is `eth0`. */
+/** Connects a machine's namespace to the switch with a veth pair. The machine's end is `eth0`. */
 export async function plug(options: SwitchOptions, index: number, machineNamespace: string): Promise<void> {
   const port = portName(index);
   await command([
@@ -84,22 +87,25 @@ export async function plug(options: SwitchOptions, index: number, machineNamespa
   });
 }
 
-/** Pulls the plug, before anything else of a machine ends: nobody hears a closing packet. */
+/**
+ * Takes the machine's link down. Called before its processes are killed, so that no FIN or RST reaches the
+ * others.
+ */
 export async function unplug(options: SwitchOptions, index: number): Promise<void> {
   await command(["ip", "-n", options.namespace, "link", "set", portName(index), "down"], { mayFail: true });
 }
 
-/** Takes the machine's cable away, both ends of it. */
+/** Deletes the machine's veth pair. */
 export async function removeCable(options: SwitchOptions, index: number): Promise<void> {
   await command(["ip", "-n", options.namespace, "link", "del", portName(index)], { mayFail: true });
 }
 
-/** Drops or restores all frames between the two machines of each pair, both ways and in one stroke. */
+/** Atomically drops or restores all frames, in both directions, between the machines of each pair. */
 export async function setCuts(options: SwitchOptions, pairs: readonly Cut[], isCut: boolean): Promise<void> {
   const changes = pairs.flatMap(([a, b]) => [element(a, b), element(b, a)]);
   if (changes.length === 0) return;
   const elements = `bridge lab cut { ${changes.join(", ")} }`;
-  // Deleting what is not there fails: it is added first, in the same transaction.
+  // Deleting a missing element fails, so it is first added in the same transaction.
   const lines = [`add element ${elements}`, ...(isCut ? [] : [`delete element ${elements}`]), ""];
   await command(inNamespace(options.namespace, ["nft", "-f", "-"]), { input: lines.join("\n") });
 }

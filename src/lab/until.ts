@@ -1,4 +1,4 @@
-/** Waiting for a lab to be as it should. */
+/** Polls until a lab reaches an expected state. */
 import { LabError } from "./errors.ts";
 
 export interface Patience {
@@ -8,7 +8,7 @@ export interface Patience {
 
 const pauseMs = 5;
 
-/** Asks until `missing` says undefined: nothing. */
+/** Polls until `missing` returns undefined. Throws with its last reason on timeout or abort. */
 export async function until(
   what: string,
   { timeoutMs, signal }: Patience,

@@ -1,4 +1,4 @@
-/** What a lab shows of one deployment: by the answers of nodes that live, and by the processes that run. */
+/** Observes one deployment in a lab, through both the responses of live nodes and the running processes. */
 import type { DeploymentKey } from "../api/deployments.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { LabError } from "./errors.ts";
@@ -7,7 +7,7 @@ import { isAlive } from "./processes.ts";
 import { ProblemError } from "../model/problem.ts";
 import type { CohortView, DeploymentView, NodeView, ReplicaView } from "../model/views.ts";
 
-/** A node that does not answer in this time is passed over. */
+/** A node that does not respond within this time is skipped. */
 const answerWaitMs = 1_000;
 
 export interface LiveContainer {
@@ -26,9 +26,9 @@ export class Witness {
     this.#key = key;
   }
 
-  /** Containers of deployments with this name that have a live process, on machines that have power. */
+  /** Returns the running containers of deployments with this name, on powered machines. */
   live(): readonly LiveContainer[] {
-    // Name, replica, hash of the promise, container, attempt.
+    // A container name consists of the deployment name, replica, promise hash, container index and attempt.
     const pattern = new RegExp(`^${this.#key.name}-(\\d+)-[0-9a-f]{16}-\\d+-\\d+$`);
     return this.#lab.machines.flatMap(({ name: machine }) =>
       [...this.#lab.containersOf(machine)].flatMap(([container, all]) => {
@@ -47,7 +47,10 @@ export class Witness {
       .flatMap(({ pids }) => pids);
   }
 
-  /** What is not as desired, in words; undefined when a steward says that each replica runs, and processes agree. */
+  /**
+   * Returns why the deployment is not healthy, or undefined if its leader reports all replicas as running and
+   * each has a process.
+   */
   missing(view: DeploymentView): string | undefined {
     if (view.freshness.source !== "steward") return `known from a ${view.freshness.source} only`;
     const running = view.replicas.filter((replica) => replica.phase === "running");
@@ -58,7 +61,7 @@ export class Witness {
     return slots.size < view.desired ? `${slots.size} of ${view.desired} have a process` : undefined;
   }
 
-  /** What runs besides the desired replicas, in words. */
+  /** Returns a message if more containers run than desired. */
   surplus(view: DeploymentView): string | undefined {
     const live = this.live().length;
     return live > view.desired ? `${live} containers run, ${view.desired} shall` : undefined;
@@ -70,7 +73,7 @@ export class Witness {
     throw this.#unknown();
   }
 
-  /** Rejects when a node says that there is no such deployment; one that cannot say is no reason. */
+  /** Rejects if a node reports that the deployment does not exist. A node that cannot tell is ignored. */
   async mustExist(): Promise<void> {
     const isMissing = await this.#ask((client) =>
       client.inspect(this.#key).then(
@@ -104,7 +107,7 @@ export class Witness {
     return answer(new MusterClient(this.#lab.socketOf(machine)).nodes());
   }
 
-  /** The answer of the first machine that gives one. */
+  /** Returns the response of the first machine that provides one. */
   async #ask<T>(question: (client: MusterClient) => Promise<T>): Promise<T | undefined> {
     for (const { name } of this.#lab.machines) {
       if (!this.#lab.isOn(name)) continue;
@@ -115,7 +118,7 @@ export class Witness {
   }
 }
 
-/** Undefined when the node does not answer, or not in time, or not with what was asked for. */
+/** Returns the response, or undefined on an error or timeout. */
 async function answer<T>(asked: Promise<T>): Promise<T | undefined> {
   let timer: Timer | undefined;
   const late = new Promise<undefined>((resolve) => {
