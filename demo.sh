@@ -163,7 +163,7 @@ muster lab exec n1 -- muster events web | sed -n '/founded anew/,$p'
 
 say "done in $((SECONDS - started)) s; times until all three replicas ran again"
 for what in replica holder steward; do
-  grep ': whole after' "$work/$what" | sed 's/^/  /'
+  grep ': recovered after' "$work/$what" | sed 's/^/  /'
 done
 echo "  $alone"
 if [ "$stay" = yes ]; then

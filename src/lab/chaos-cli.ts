@@ -28,28 +28,28 @@ interface Summary {
 export function registerChaos(program: Program, context: CliContext): void {
   program
     .command("chaos")
-    .argument("<name>", "deployment of the lab: NAME or NAMESPACE/NAME")
-    .option("--rounds <number>", "how often each kind is killed", flag(parseCount), 1)
+    .argument("<name>", "deployment in the lab: NAME or NAMESPACE/NAME")
+    .option("--rounds <number>", "number of rounds for each kind of failure", flag(parseCount), 1)
     .addOption(
       new Option(
         "--kill <kind...>",
-        "what to kill: a replica's process, an agent, or (by a power cut) a replica's node, the leader's node or most nodes; steward is the same as leader",
+        "what to kill: a replica's process, an agent, or (by a power cut) a replica's node (holder), the leader's node or most nodes; steward is the same as leader",
       )
         .choices([...victims, "leader"] as const)
         .default(singleVictims, "replica, holder and leader in turn"),
     )
     .option(
       "--timeout <span>",
-      "how long a deployment may take to be whole",
+      "how long to wait for the deployment to recover",
       flag(parseSpan),
       timeoutMsDefault,
     )
-    .option("--lab <name>", "which lab (default: $MUSTER_LAB, or lab)", flag(parseLabName))
-    .option("--dir <dir>", "where the lab's disks are")
+    .option("--lab <name>", "lab name (default: $MUSTER_LAB, or lab)", flag(parseLabName))
+    .option("--dir <dir>", "directory of the lab's disks")
     .action(async (name, options, self) => {
       const given = self.optsWithGlobals();
       if (options.rounds < 1 || options.rounds > roundsMax)
-        throw usageFailure(`--rounds is 1 to ${roundsMax}`);
+        throw usageFailure(`--rounds must be between 1 and ${roundsMax}`);
       const key = deploymentTarget(name, given.namespace);
       // `leader` is another name for `steward`, which the JSON output keeps.
       const chosen: readonly Victim[] = options.kill.map((kind) => (kind === "leader" ? "steward" : kind));
@@ -93,15 +93,15 @@ function describe(round: ChaosRound): string {
   if (round.agent !== undefined) {
     const { awayMs, containers } = round.agent;
     const its = containers === 1 ? "its container" : `its ${containers} containers`;
-    return `the agent of ${round.machine} killed, away for ${awayMs} ms: nothing stopped, ${its} ran on`;
+    return `the agent of ${round.machine} killed, down for ${awayMs} ms: nothing stopped, ${its} kept running`;
   }
   const what =
     round.killed === "replica"
       ? `a replica on ${round.machine} killed`
-      : `${round.killed} ${round.machines.join(", ")} without power`;
+      : `${round.killed === "steward" ? "leader" : round.killed} ${round.machines.join(", ")} without power`;
   const wait = round.recoverAfterMs;
-  const waited = wait === undefined ? "" : `, with the set wait of ${wait} ms (--recover-after)`;
-  return `${what}: whole after ${Math.round(round.wholeAfterMs)} ms${waited}`;
+  const waited = wait === undefined ? "" : `, including the configured wait of ${wait} ms (--recover-after)`;
+  return `${what}: recovered after ${Math.round(round.wholeAfterMs)} ms${waited}`;
 }
 
 function rounded(round: ChaosRound): ChaosRound {

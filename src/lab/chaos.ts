@@ -64,18 +64,18 @@ export async function waitRestored(
   { key, timeoutMs, signal }: Pick<ChaosOptions, "key" | "timeoutMs" | "signal">,
 ): Promise<void> {
   const witness = new Witness(lab, key);
-  const what = `${key.namespace}/${key.name} and its cohort are whole`;
+  const what = `${key.namespace}/${key.name} and its cohort are healthy`;
   await until(what, { timeoutMs, signal }, async () => {
     for (const { name } of lab.machines) {
       const nodes = await witness.nodesSeenBy(name);
-      if (nodes === undefined) return `${name} does not answer`;
+      if (nodes === undefined) return `${name} does not respond`;
       const missing = nodes.filter((node) => node.status !== "alive" && node.status !== "left");
       if (missing.length > 0 || nodes.length < lab.machines.length)
         return `${name} does not see all machines`;
     }
     const view = await witness.deployment();
     const cohort = await witness.cohort();
-    if (view === undefined || cohort === undefined) return "no steward answers";
+    if (view === undefined || cohort === undefined) return "no leader responds";
     const other = view.replicas.find((replica) => replica.phase !== "running");
     if (other !== undefined)
       return `replica ${other.replica} is ${other.phase}${other.message === undefined ? "" : `: ${other.message}`}`;
@@ -91,7 +91,7 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
   const cohort = await witness.cohort();
   const steward = cohort?.members.find((member) => member.roles.includes("steward"))?.name;
   if (cohort === undefined || steward === undefined)
-    throw new LabError(`${key.name} has no steward`, { code: "unsuitable", what: "steward" });
+    throw new LabError(`${key.name} has no leader`, { code: "unsuitable", what: "steward" });
   if (victim === "agent") {
     const holders = holdersOf(view);
     // Prefer the leader's agent, because losing it is the worst case.
@@ -101,15 +101,15 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
   const isMajorityLost = !hasMajority(cohort, (name) => !strike.darkened.includes(name));
   if (strike.darkened.length === lab.machines.length)
     throw new LabError(
-      `the lab has ${lab.machines.length === 1 ? "one machine" : `${lab.machines.length} machines`}: none would be left to go on`,
+      `the lab has ${lab.machines.length === 1 ? "one machine" : `${lab.machines.length} machines`}: none would be left running`,
       { code: "unsuitable", what: victim },
-      { next: "make a larger one: muster lab down, muster lab up 3" },
+      { next: "create a larger lab: muster lab down, then muster lab up 3" },
     );
   if (isMajorityLost && view.spec.guarantee === "exclusive")
     throw new LabError(
-      `${key.name} is exclusive: without most of its voters it waits until they are back`,
+      `${key.name} is exclusive: without a majority of its voters, it waits until they are back`,
       { code: "unsuitable", what: victim },
-      { next: "in a lab of three or more --kill holder takes one machine only" },
+      { next: "in a lab of three or more machines, --kill holder powers off only one" },
     );
   const startedAt = performance.now();
   // The kill is not awaited here, because cleaning up after a machine takes as long as the failover that is
@@ -119,13 +119,14 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
     failure = error;
   });
   try {
-    await until(`${key.namespace}/${key.name} is whole`, options, async () => {
+    await until(`${key.namespace}/${key.name} has recovered`, options, async () => {
       if (failure !== undefined) throw failure;
       // Checking processes is cheap, so query the nodes only once the processes suggest recovery.
-      if (!strike.hasHit()) return "it has not died yet";
-      if (witness.live().length < view.desired) return `${witness.live().length} of ${view.desired} run`;
+      if (!strike.hasHit()) return "the victim has not died yet";
+      if (witness.live().length < view.desired)
+        return `${witness.live().length} of ${view.desired} replicas are running`;
       const now = await witness.deployment();
-      const missing = now === undefined ? "no node answers" : witness.missing(now);
+      const missing = now === undefined ? "no node responds" : witness.missing(now);
       if (missing !== undefined) return missing;
       // A leader takes a moment to notice that it has lost its quorum.
       const led = await witness.cohort();
@@ -172,7 +173,7 @@ async function agentRound(lab: Lab, machine: string, options: ChaosOptions): Pro
   await lab.killAgent(machine);
   try {
     const patience = { timeoutMs: Infinity, signal: options.signal };
-    await until(`the agent of ${machine} had been away for ${agentAwayMs / 1000} s`, patience, async () =>
+    await until(`the agent of ${machine} had been down for ${agentAwayMs / 1000} s`, patience, async () =>
       performance.now() - killedAt < agentAwayMs ? "it is too early" : undefined,
     );
   } finally {
@@ -182,12 +183,12 @@ async function agentRound(lab: Lab, machine: string, options: ChaosOptions): Pro
   await waitRestored(lab, options);
   const after = witness.live();
   const changes = [
-    ...without(before, after).map((one) => `replica ${one.replica} ended on ${one.machine}`),
-    ...without(after, before).map((one) => `replica ${one.replica} began on ${one.machine}`),
+    ...without(before, after).map((one) => `replica ${one.replica} stopped on ${one.machine}`),
+    ...without(after, before).map((one) => `replica ${one.replica} started on ${one.machine}`),
   ];
   if (changes.length > 0)
     throw new LabError(
-      `while the agent of ${machine} was away, ${changes.join(", ")}`,
+      `while the agent of ${machine} was down, ${changes.join(", ")}`,
       { code: "disturbed", machine },
       {
         next: `muster lab exec ${machine} -- muster events ${options.key.namespace}/${options.key.name} says why`,
@@ -236,7 +237,8 @@ function chooseStrike(
     const replica = pick(view.replicas, dice);
     const pids = new Witness(lab, view).processesOf(replica);
     const first = pids.find((pid) => innerPid(pid) === 1) ?? pids[0];
-    if (first === undefined) throw new LabError("no process of it", { code: "unsuitable", what: "replica" });
+    if (first === undefined)
+      throw new LabError("the replica has no running process", { code: "unsuitable", what: "replica" });
     const act = async (): Promise<void> => killProcess(first);
     const hasHit = (): boolean => !isAlive(first);
     return { machines: [replica.nodeName], darkened: [], hasHit, act, mend: async () => {} };

@@ -58,30 +58,30 @@ function labCommands(program: Program) {
     lab
       .command(name)
       .description(description)
-      .option("--name <name>", `which lab (default: $MUSTER_LAB, or ${defaultName})`, flag(parseLabName))
-      .option("--dir <dir>", `where its disks are (default: ${labsDirectory}/NAME)`);
+      .option("--name <name>", `lab name (default: $MUSTER_LAB, or ${defaultName})`, flag(parseLabName))
+      .option("--dir <dir>", `directory of the lab's disks (default: ${labsDirectory}/NAME)`);
 }
 
 export function registerLab(program: Program, context: CliContext): void {
   const command = labCommands(program);
 
-  command("up", "boot machines on this one and form a fleet of them")
-    .argument("[machines]", "how many", flag(parseCount), machinesDefault)
+  command("up", "start simulated machines on this computer and join them into a fleet")
+    .argument("[machines]", "number of machines", flag(parseCount), machinesDefault)
     .option(
       "--plain-http-registry <host:port>",
-      "registry that is spoken to without TLS; may be repeated",
+      "registry to access over HTTP without TLS; may be repeated",
       flags(parseRegistry),
       [],
     )
     .option(
       "--registry-mirror <registry=host:port>",
-      "who is asked first for a registry's images; may be repeated",
+      "mirror to try first for a registry's images; may be repeated",
       flags(parseMirror),
       [],
     )
     .option(
       "--metrics-listen <address>",
-      "where each machine serves its metrics, such as [::]:9440",
+      "address on which each machine serves its metrics, such as [::]:9440",
       flag(parseListen),
     )
     .option(
@@ -91,14 +91,15 @@ export function registerLab(program: Program, context: CliContext): void {
     )
     .option(
       "--program <machine=path>",
-      "a machine that runs another build of muster than this one; may be repeated",
+      "run a different muster binary on this machine; may be repeated",
       flags(parseMachineProgram),
       [],
     )
     .action(async (machines, options, self) => {
       if (machines < 1 || machines > machinesMax)
         throw usageFailure(`a lab has 1 to ${machinesMax} machines`);
-      if (process.getuid?.() !== 0) throw usageFailure("a lab needs root: network namespaces and mounts");
+      if (process.getuid?.() !== 0)
+        throw usageFailure("a lab needs root to create network namespaces and mounts");
       const given = self.optsWithGlobals();
       await reportLabErrors(async () => {
         const signal = context.console.interrupted;
@@ -116,7 +117,7 @@ export function registerLab(program: Program, context: CliContext): void {
           if (!signal.aborted) throw error;
           throw new CommandFailure({
             code: "interrupted",
-            message: "interrupted; nothing is left of the lab",
+            message: "interrupted; the lab was removed",
           });
         });
         await show(context, given, await up.status(), formatStatus);
@@ -130,7 +131,7 @@ export function registerLab(program: Program, context: CliContext): void {
     });
   });
 
-  command("down", "end the lab and leave nothing behind").action(async (_options, self) => {
+  command("down", "stop the lab and remove all its data").action(async (_options, self) => {
     const given = self.optsWithGlobals();
     await reportLabErrors(async () => {
       const place = placeOf(given, context.env);
@@ -144,7 +145,7 @@ export function registerLab(program: Program, context: CliContext): void {
 
   command("exec", "run a command on a machine of the lab")
     .argument("<machine>", `such as n1, or ${switchName} for the network between the machines`)
-    .argument("<command...>", "what to run; put -- before it. muster as the first word is this program")
+    .argument("<command...>", "the command to run; put -- before it. muster runs the machine's own binary")
     .action(async (machine, words, _options, self) => {
       const given = self.optsWithGlobals();
       await reportLabErrors(async () => {
@@ -179,48 +180,48 @@ function registerChanges(command: ReturnType<typeof labCommands>, context: CliCo
       await show(context, given, { done }, () => `${done}\n`);
     });
 
-  command("kill", "cut a machine's power: agent and containers die at once")
+  command("kill", "cut a machine's power, killing its agent and containers immediately")
     .argument("<machine>")
     .action(async (machine, _options, self) =>
       change(self.optsWithGlobals(), `${machine} is off`, (lab) => lab.kill(machine)),
     );
-  command("start", "give a machine power again, with its disk as it was")
+  command("start", "power a machine on again, with its disk preserved")
     .argument("<machine>")
     .action(async (machine, _options, self) =>
-      change(self.optsWithGlobals(), `${machine} is on, its agent answers`, (lab) => lab.start(machine)),
+      change(self.optsWithGlobals(), `${machine} is on, and its agent is ready`, (lab) => lab.start(machine)),
     );
-  command("kill-agent", "kill only a machine's agent; its containers go on")
+  command("kill-agent", "kill only a machine's agent; its containers keep running")
     .argument("<machine>")
     .action(async (machine, _options, self) =>
       change(self.optsWithGlobals(), `the agent of ${machine} is dead`, (lab) => lab.killAgent(machine)),
     );
   command("start-agent", "start a machine's agent again")
     .argument("<machine>")
-    .option("--program <path>", "the build of muster that the machine runs from now on")
+    .option("--program <path>", "the muster binary that the machine runs from now on")
     .action(async (machine, { program }, self) =>
-      change(self.optsWithGlobals(), `the agent of ${machine} answers`, (lab) =>
+      change(self.optsWithGlobals(), `the agent of ${machine} is ready`, (lab) =>
         lab.startAgent(machine, program === undefined ? undefined : resolve(program)),
       ),
     );
-  command("cut", "cut a machine off from another, or from all")
+  command("cut", "partition a machine from another machine, or from all others")
     .argument("<machine>")
     .argument("[other]")
     .action(async (machine, other, _options, self) =>
       change(
         self.optsWithGlobals(),
-        `${machine} and ${other ?? "all others"} do not hear each other`,
+        `${machine} and ${other ?? "all others"} cannot reach each other`,
         (lab) => lab.cut(machine, other),
       ),
     );
-  command("heal", "mend what was cut: between two machines, around one, or everywhere")
+  command("heal", "heal network partitions: between two machines, around one machine, or everywhere")
     .argument("[machine]")
     .argument("[other]")
     .action(async (machine, other, _options, self) =>
       change(
         self.optsWithGlobals(),
         machine === undefined
-          ? "all machines hear each other"
-          : `${machine} and ${other ?? "all others"} hear each other`,
+          ? "all machines can reach each other"
+          : `${machine} and ${other ?? "all others"} can reach each other`,
         (lab) => lab.heal(machine, other),
       ),
     );

@@ -43,7 +43,7 @@ export function readLabFile(directory: string): LabFile | undefined {
     return v.parse(labSchema, JSON.parse(text));
   } catch (cause) {
     throw new LabError(
-      `${path} is not a lab's file`,
+      `${path} is not a valid lab file`,
       { code: "unsuitable", what: path },
       { cause, next: "remove it if nothing else needs it, then: muster lab down" },
     );

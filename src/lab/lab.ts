@@ -104,16 +104,16 @@ export class Lab {
   static async up(place: LabPlace, up: LabUpOptions): Promise<Lab> {
     if (readLabFile(place.directory) !== undefined) {
       throw new LabError(
-        `there is a lab in ${place.directory} already`,
+        `a lab already exists in ${place.directory}`,
         { code: "exists", lab: place.name },
-        { next: "muster lab status shows it, muster lab down ends it" },
+        { next: "show it with muster lab status, or remove it with muster lab down" },
       );
     }
     if (isLabThere(place.name)) {
       throw new LabError(
-        `a lab named ${place.name} is there already, in another directory`,
+        `a lab named ${place.name} already exists in another directory`,
         { code: "exists", lab: place.name },
-        { next: `take another --name, or end it with: muster lab down --name ${place.name}` },
+        { next: `choose another --name, or remove it with: muster lab down --name ${place.name}` },
       );
     }
     const { machines, binary, plainHttpRegistries, registryMirrors = [], signal } = up;
@@ -292,7 +292,7 @@ export class Lab {
   async startAgent(name: string, program?: string): Promise<void> {
     const one = this.machine(name);
     if (agentPids(this.#agentPlace(one, this.#mustBeOn(one))).length > 0) {
-      throw new LabError(`the agent of ${one.name} runs already`, {
+      throw new LabError(`the agent of ${one.name} is already running`, {
         code: "agent-state",
         machine: one.name,
         isRunning: true,
@@ -317,9 +317,9 @@ export class Lab {
     const one = this.machine(name);
     if (!isProgram(program))
       throw new LabError(
-        `${program} is not a program that can be run`,
+        `${program} is not an executable file`,
         { code: "unsuitable", what: program },
-        { next: "name a built muster, such as dist/muster" },
+        { next: "specify a muster binary, such as dist/muster" },
       );
     writeProgram(this.#directory, one.name, program);
   }
@@ -355,9 +355,9 @@ export class Lab {
     const others = from === undefined ? this.machines : [this.machine(from)];
     if (name === from)
       throw new LabError(
-        `${name} always hears itself`,
+        `${name} can always reach itself`,
         { code: "unsuitable", what: "pair" },
-        { next: "name another machine, or none for all others" },
+        { next: "specify another machine, or omit it to mean all others" },
       );
     return others.filter((other) => other.index !== one.index).map((other) => [one.index, other.index]);
   }

@@ -46,9 +46,9 @@ export async function removeLeftovers(name: string): Promise<boolean> {
   }
   if (!(await removeCgroups(labPrefix(name)))) {
     throw new LabError(
-      `control groups of lab ${name} are still in use`,
+      `the cgroups of lab ${name} are still in use`,
       { code: "unsuitable", what: `/sys/fs/cgroup/*/${labPrefix(name)}` },
-      { next: "look who is in them (cgroup.procs), then: muster lab down" },
+      { next: "check their processes (cgroup.procs), then run: muster lab down" },
     );
   }
   return hasFound;

@@ -37,7 +37,7 @@ export async function startAgent(place: AgentPlace, words: readonly string[]): P
     const hasEnded = child.exitCode !== null || child.signalCode !== null;
     if (hasEnded || performance.now() > until) {
       const logTail = tailOf(place.logPath);
-      const what = hasEnded ? "ended while it was starting" : `does not answer after ${readyWaitMs / 1000} s`;
+      const what = hasEnded ? "exited during startup" : `did not respond within ${readyWaitMs / 1000} s`;
       throw new LabError(`the agent of ${place.machine} ${what}:\n${logTail}`, {
         code: "agent-failed",
         machine: place.machine,

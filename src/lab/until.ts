@@ -21,7 +21,7 @@ export async function until(
     if (signal.aborted)
       throw new LabError(`interrupted before ${what}; ${reason}`, { code: "interrupted", what });
     if (performance.now() > giveUpAt) {
-      const message = `not so after ${timeoutMs / 1000} s: ${what}; ${reason}`;
+      const message = `timed out after ${timeoutMs / 1000} s waiting until ${what}; ${reason}`;
       throw new LabError(message, { code: "timeout", what, afterMs: timeoutMs });
     }
     await Bun.sleep(pauseMs);

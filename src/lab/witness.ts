@@ -52,19 +52,23 @@ export class Witness {
    * each has a process.
    */
   missing(view: DeploymentView): string | undefined {
-    if (view.freshness.source !== "steward") return `known from a ${view.freshness.source} only`;
+    if (view.freshness.source !== "steward")
+      return `no leader responds; the only source is a ${view.freshness.source}`;
     const running = view.replicas.filter((replica) => replica.phase === "running");
-    if (running.length < view.desired) return `${running.length} of ${view.desired} are said to run`;
+    if (running.length < view.desired)
+      return `${running.length} of ${view.desired} replicas are reported as running`;
     const slots = new Set(
       running.filter((replica) => this.processesOf(replica).length > 0).map(({ replica }) => replica),
     );
-    return slots.size < view.desired ? `${slots.size} of ${view.desired} have a process` : undefined;
+    return slots.size < view.desired ? `${slots.size} of ${view.desired} replicas have a process` : undefined;
   }
 
   /** Returns a message if more containers run than desired. */
   surplus(view: DeploymentView): string | undefined {
     const live = this.live().length;
-    return live > view.desired ? `${live} containers run, ${view.desired} shall` : undefined;
+    return live > view.desired
+      ? `${live} containers are running, but ${view.desired} are desired`
+      : undefined;
   }
 
   async mustSee(): Promise<DeploymentView> {
@@ -91,7 +95,7 @@ export class Witness {
     return new LabError(
       `no machine of the lab knows ${this.#key.namespace}/${this.#key.name}`,
       { code: "unsuitable", what: "deployment" },
-      { next: "muster lab exec n1 -- muster ps -A lists what there is" },
+      { next: "list the deployments with: muster lab exec n1 -- muster ps -A" },
     );
   }
 

@@ -38,7 +38,7 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
     const count = fleet.containers("web").filter(({ machine }) => said.out.includes(machine)).length;
     const its = count === 1 ? "its container" : `its ${count} containers`;
     expect(said.out).toMatch(
-      new RegExp(`^the agent of n\\d killed, away for \\d+ ms: nothing stopped, ${its} ran on\\n$`),
+      new RegExp(`^the agent of n\\d killed, down for \\d+ ms: nothing stopped, ${its} kept running\\n$`),
     );
     expect(await fleet.text("n1", "events", "web")).not.toContain("broken");
   });
@@ -97,7 +97,7 @@ describe.skipIf(missing.length > 0)("chaos on one machine", () => {
     for (const pid of fleet.containers("web").flatMap(({ pids }) => pids)) killProcess(pid);
     rmSync(hold);
     const said = await round;
-    expect([said.code, said.errors]).toEqual([1, expect.stringContaining("replica 0 ended on n1")]);
+    expect([said.code, said.errors]).toEqual([1, expect.stringContaining("replica 0 stopped on n1")]);
     expect((await fleet.status())[0]?.agent).toBe("running");
   });
 });

@@ -150,7 +150,7 @@ describe.skipIf(missing.length > 0)("lab", () => {
     await copyFile(binaryPath, other);
     await mustLab("kill-agent", "n1");
     const wrong = await lab("start-agent", "n1", "--program", join(directory, "none"));
-    expect(wrong).toMatchObject({ code: 1, errors: expect.stringContaining("is not a program") });
+    expect(wrong).toMatchObject({ code: 1, errors: expect.stringContaining("is not an executable file") });
     await mustLab("start-agent", "n1", "--program", other);
     expect([await programOf("n1"), await programOf("n2")]).toEqual([other, binaryPath]);
     await mustLab("kill", "n1");
