@@ -1,4 +1,7 @@
-/** Makes the fleet have what is declared. What is refused for one declaration does not keep it from the others, but a quota judges all of them first. */
+/**
+ * Applies declarations to the fleet. Quotas are checked for all of them first; after that, one rejected
+ * declaration does not block the others.
+ */
 import type { MusterClient } from "../client/muster-client.ts";
 import { refuseBlindPrune, type Declared } from "./declared.ts";
 import type { ApplyOptions, AreRunning, Key, Write } from "./kind.ts";
@@ -11,11 +14,14 @@ import { deploymentName } from "../model/spec.ts";
 const pruneWaitMs = 60_000;
 
 export interface Applied extends SeveralWrites {
-  /** Left over, and not pruned. */
+  /** Deployments that the files do not declare any more and that were not pruned. */
   readonly left: readonly Key[];
 }
 
-/** Throws only before the first write. Unless it has to prune, it resolves once the writes are accepted: `waitForAll` waits for more. */
+/**
+ * Throws only before the first write. Without pruning, resolves as soon as the writes are accepted; use
+ * `waitForAll` to wait for the rollout.
+ */
 export async function apply(
   client: MusterClient,
   declared: Declared,

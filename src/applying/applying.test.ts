@@ -1,4 +1,4 @@
-/** From files to a fleet as a program does it: with `model`, `edge/client` and this room alone. */
+/** Tests applying files to a fleet through the library alone, without the CLI. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { existsSync, mkdirSync, renameSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -24,7 +24,7 @@ beforeEach(async () => {
 });
 afterEach(() => node.close());
 
-/** As a web page has it: text that lies on no disk. */
+/** Reads declarations from in-memory text, as a web page would. */
 const read = (...documents: readonly string[]): Promise<Declared> =>
   readDeclarations([{ file: "pasted", open: () => new Blob([documents.join("\n---\n")]).stream() }], {
     signal,
@@ -68,7 +68,7 @@ test("an application is planned, applied, changed and pruned", async () => {
   expect(await reached(pruned.writes)).toEqual(["web running", "migrate gone"]);
 });
 
-test("what only the caller can settle is a question, and an option answers it", async () => {
+test("a decision that needs the caller is raised as an OpenQuestion, and an option resolves it", async () => {
   const publishing = (name: string): string =>
     `{ name: ${name}, image: web, application: shop, ports: ["8080:80"] }`;
   const part = await read(publishing("old"));
@@ -87,7 +87,7 @@ test("what only the caller can settle is a question, and an option answers it", 
   expect(await reached(writes)).toEqual(["new running", "old gone"]);
 });
 
-test("a refusal keeps no other declaration back, and nothing is pruned after it", async () => {
+test("a rejected declaration does not block the others, but prevents pruning", async () => {
   await apply(client, await shop("{ name: old, image: web }"));
   const declared = await shop(
     "{ name: huge, image: web, resources: { memory: 900Gi } }",
@@ -100,7 +100,7 @@ test("a refusal keeps no other declaration back, and nothing is pruned after it"
   });
 });
 
-test("more tags than one request takes are all asked for", async () => {
+test("all tags are resolved when they exceed the limit of one request", async () => {
   const containersOf = (deployment: number): readonly { name: string; image: string; pull: string }[] =>
     Array.from({ length: 8 }, (_, at) => ({
       name: `c${at}`,
@@ -115,7 +115,7 @@ test("more tags than one request takes are all asked for", async () => {
   expect(unknown).toHaveLength(tagsAskedMax + 8);
 });
 
-test("a checkout is read where it lies, with the variables that are given, and notes are data", async () => {
+test("a checkout is read in place with the given variables, and notes are returned as data", async () => {
   const folder = join(node.directory, "checkout");
   const service = '{ image: "${IMAGE}", restart: always, volumes: ["files:/files", "./logs:/logs"] }';
   await Bun.write(
@@ -137,7 +137,7 @@ test("a checkout is read where it lies, with the variables that are given, and n
   });
 });
 
-test("a folder's manifests are read whatever the case of their ending", async () => {
+test("a folder's manifests are read regardless of the case of their extension", async () => {
   const folder = join(node.directory, "checkout");
   for (const file of ["a.yaml", "b.YAML", "c.Yml", "d.JSON", "e.txt", ".f.YAML"])
     await Bun.write(join(folder, file), JSON.stringify({ name: file.match(/[a-z]/)?.[0], image: "web" }));
@@ -174,7 +174,7 @@ test("plan and apply refuse to prune a deployment whose file is skipped, and cha
   expect((await plan(client, await declared())).left).toEqual([]);
 });
 
-test("a Compose file that another usual name displaces keeps its services from being pruned", async () => {
+test("services are not pruned when their Compose file is shadowed by another default file name", async () => {
   const options = { folder: join(node.directory, "shop"), areSourcesFound: true, signal };
   const declared = (): Promise<Declared> => readDeclarations(usualComposeFiles(options), options);
   await Bun.write(join(options.folder, "docker-compose.yml"), "services: { my_db: { image: web } }");

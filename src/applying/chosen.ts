@@ -1,15 +1,15 @@
-/** A part of what the files declare, chosen by names. */
+/** Selects declarations by name. */
 import type { Declaration } from "../model/declaration.ts";
 import { deploymentName } from "../model/spec.ts";
 import type { Declared } from "./declared.ts";
 import { unusable } from "./failures.ts";
 
-/** Most names that a refusal lists. */
+/** Maximum number of names listed in an error. */
 const namedMax = 12;
 
 /**
- * The named declarations, and unless `only` all that they wait for. A part says nothing of what is left over.
- * Throws CommandFailure for a name that means none or several.
+ * Returns the named declarations and, unless `only` is set, their dependencies. The result is partial, so it
+ * cannot be used for pruning. Throws CommandFailure for an unknown or ambiguous name.
  */
 export function chosen(
   { declarations, composed }: Declared,
@@ -18,7 +18,7 @@ export function chosen(
 ): Declared {
   const byName = new Map(declarations.map((one) => [deploymentName(one.spec), one]));
   const taken = new Set(names.map((name) => named(declarations, name)));
-  // A set's loop comes to what is added meanwhile.
+  // Iterating over a Set also visits the entries added during the loop.
   for (const { spec } of only ? [] : taken)
     for (const other of Object.keys(spec.after ?? {}).flatMap((name) => byName.get(name) ?? []))
       taken.add(other);
@@ -28,7 +28,10 @@ export function chosen(
   };
 }
 
-/** A Compose service whose name is none for a deployment has it as an alias. */
+/**
+ * Finds a declaration by name or alias. A Compose service whose name is not a valid deployment name keeps it
+ * as an alias.
+ */
 function named(declarations: readonly Declaration[], name: string): Declaration {
   const own = declarations.filter(({ spec }) => spec.name === name || deploymentName(spec) === name);
   const found =

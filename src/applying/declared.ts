@@ -1,4 +1,4 @@
-/** What is applied in one go, and which applications it is all of. */
+/** The input of one apply: the declarations, and the applications that they define completely. */
 import type { Declaration } from "../model/declaration.ts";
 import { deploymentName } from "../model/spec.ts";
 import type { Composed } from "../manifest/compose/compose.ts";
@@ -9,21 +9,27 @@ import type { Coverage } from "./unread.ts";
 export interface Declared {
   readonly declarations: readonly Declaration[];
   /**
-   * Applications that the declarations are all of, as `NAMESPACE/NAME`: only of these is anything left over.
-   * A declaration that names an application is a part of it, and says nothing of the other parts.
+   * Applications that the declarations define completely, as `NAMESPACE/NAME`. Only these can be pruned.
+   * Setting `application` in a declaration is not enough, because other files may hold other members.
    */
   readonly whole?: ReadonlySet<string>;
-  /** Parts of these applications that are not declared this time, and stay as they are. */
+  /** Members of these applications that are not declared this time but must not be pruned. */
   readonly kept?: readonly Key[];
-  /** What Compose files say besides, with the notes of their reading. Their services are among the declarations. */
+  /** Extra data and notes from Compose files. Their services are included in `declarations`. */
   readonly composed?: Composed;
-  /** In place of `composed.routed`, for the services of several Compose projects. */
+  /** Overrides `composed.routed` when the services come from several Compose projects. */
   readonly routed?: Composed["routed"];
-  /** Which files were read, and where others may lie. Nothing is pruned that one of the others may declare. */
+  /**
+   * The files that were read and the paths that were skipped. A deployment that a skipped file may declare is
+   * never pruned.
+   */
   readonly coverage?: Coverage;
 }
 
-/** The declarations as all parts of an application; a Compose project stays one of its own. Throws CommandFailure. */
+/**
+ * Marks the declarations as the complete set of an application. A Compose project remains a separate
+ * application. Throws CommandFailure.
+ */
 export function asApplication(declared: Declared, application: string): Declared {
   const services = new Set<Declaration["spec"]>(declared.composed?.specs);
   const parts = declared.declarations.map(({ spec }) => spec).filter((spec) => !services.has(spec));
@@ -44,7 +50,7 @@ export function asApplication(declared: Declared, application: string): Declared
   };
 }
 
-/** Throws OpenQuestion where nothing says what all of the application is. */
+/** Throws OpenQuestion if the declarations are not known to define a complete application. */
 export function refuseBlindPrune({ declarations, whole = new Set() }: Declared): void {
   if (whole.size > 0) return;
   const application = declarations.map(({ spec }) => spec.application).find((name) => name !== undefined);

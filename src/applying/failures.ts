@@ -1,16 +1,22 @@
-/** How applying fails other than by the agent's answer. */
+/** Client-side errors of `apply`. */
 import { CommandFailure } from "../client/failures.ts";
 
-/** What only the caller can settle, by its options. */
+/** A decision that the caller must make by passing an option. */
 export type Question =
-  /** Are the declarations all of an application? `asApplication` says so; `application` is the first that they name. */
+  /**
+   * Do the declarations define a complete application? Confirmed by `asApplication`. `application` is the
+   * first one they name.
+   */
   | { readonly kind: "is-whole"; readonly application: string | undefined }
-  /** May `holder`, which is left over, give its published port to the new deployment `name`? `prune` says so. */
+  /** May the orphan `holder` give its published port to the new deployment `name`? Confirmed by `prune`. */
   | { readonly kind: "may-give-way"; readonly name: string; readonly port: string; readonly holder: string }
-  /** Variables or profiles are given: which Compose file are they for? */
+  /** Variables or profiles were given, but no Compose file. */
   | { readonly kind: "which-compose-file" };
 
-/** Each caller asks the question in its own terms: by a flag, a setting, a dialog. The message is for logs. */
+/**
+ * Thrown when the caller must decide. Each caller presents it in its own way, such as a flag, setting or
+ * dialog. The message is for logs.
+ */
 export class OpenQuestion extends Error {
   override readonly name = "OpenQuestion";
   readonly question: Question;
@@ -31,7 +37,7 @@ function messageOf(question: Question): string {
   }
 }
 
-/** Of what the caller has handed in. */
+/** Returns a usage error for invalid input from the caller. */
 export function unusable(message: string, next?: string): CommandFailure {
   return new CommandFailure({ code: "usage", message, ...(next === undefined ? {} : { next }) });
 }

@@ -1,6 +1,6 @@
 /**
- * Compose services that 0.1.0 declared as ordinary deployments, and that are jobs today. As a job such a service would run again,
- * so it becomes a job only when its template changes.
+ * Compatibility for Compose services that 0.1.0 declared as ordinary deployments and later releases declare
+ * as jobs. Converting one would run it again, so it becomes a job only when its template changes.
  */
 import { hasSecrets } from "../../model/container/secret-file.ts";
 import { deploymentsIn } from "../../model/declaration.ts";

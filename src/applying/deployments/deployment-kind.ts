@@ -1,4 +1,4 @@
-/** Deployments as a kind of declaration. Each lives in the log of its cohort. */
+/** The `Kind` implementation for deployments. Each deployment is stored in the Raft log of its cohort. */
 import type { JobSpec } from "../../model/jobs/job.ts";
 import { nextRunWords } from "../../format/next-run.ts";
 import { deploymentsIn } from "../../model/declaration.ts";

@@ -1,4 +1,7 @@
-/** Notes on host names that would lead nowhere: the fleet has no ingress, or somebody else has the name. */
+/**
+ * Warnings about host names that would not be routed, because the fleet has no ingress or another deployment
+ * owns the name.
+ */
 import { claimsOfSpec } from "../../model/entrance/claims.ts";
 import { blockOf, namespaceOf, settle, type Owners } from "../../model/entrance/owners.ts";
 import { entranceProgram } from "../../model/entrance/site.ts";
@@ -62,7 +65,10 @@ function undefinedIfRefused(error: unknown): undefined {
   throw error;
 }
 
-/** Predicts the owners as the ingress will settle them. `stored` is undefined if the caller cannot read them. */
+/**
+ * Predicts which owners the ingress controller will assign. `stored` is undefined if the caller cannot read
+ * the current owners.
+ */
 function blockedNotes(facts: MoveFacts, stored: Owners | undefined): HostSurvey["notesOf"] {
   const { specs, live, pruned } = facts;
   const namespaces = new Set(specs.map(({ namespace }) => namespace));
@@ -77,7 +83,7 @@ function blockedNotes(facts: MoveFacts, stored: Owners | undefined): HostSurvey[
       if (owners.get(host)?.namespace === from.namespace) owners.set(host, { namespace, places: {} });
   const replaced = new Set([...specs, ...pruned].map(deploymentName));
   const after = settled(owners, [...before.filter((spec) => !replaced.has(deploymentName(spec))), ...specs]);
-  // Without the stored owners, nobody knows which of two old claims came first.
+  // Without the stored owners, the order of two existing claims is unknown.
   const doubtful = new Set(
     stored === undefined
       ? before.flatMap(claimsOfSpec).map((one) => `${one.deployment} ${one.site.host}`)

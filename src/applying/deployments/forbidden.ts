@@ -1,4 +1,7 @@
-/** What the caller may not do is refused before the first change, and by a plan as well. So is a config that is not there. */
+/**
+ * Throws if the caller lacks a permission or a referenced config does not exist. Runs before the first write,
+ * and also for a plan.
+ */
 import { ProblemError } from "../../model/problem.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -8,7 +11,8 @@ export async function refuseForbidden(client: MusterClient, specs: readonly Depl
   for (const spec of specs) if (configNamesOf(spec.template).length > 0) await client.sealed(spec);
   if ((await client.self()).role === "operator") return;
   for (const spec of specs)
-    // Sealing judges a spec as a declaration does, and changes nothing. Other faults are told where root hears of them.
+    // Sealing validates a spec like a declaration but changes nothing. Other errors are reported later, at
+    // the same point as for an operator.
     await client.sealed(spec).catch((error: unknown) => {
       if (!(error instanceof ProblemError) || ["forbidden", "unplaceable"].includes(error.problem.code))
         throw error;

@@ -1,4 +1,7 @@
-/** A shared volume is on one machine, and so is whoever mounts it, and whoever shares another volume with one of these. */
+/**
+ * Notes on co-location. A shared volume lives on one node, so all deployments that are linked by shared
+ * volumes must run on that node.
+ */
 import { isEverywhere } from "../../model/place.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { sharedVolumesOf } from "../../model/template.ts";
@@ -6,7 +9,9 @@ import type { Key } from "../kind.ts";
 import type { Note } from "../note.ts";
 import type { ThereAlready } from "./there-already.ts";
 
-/** By the names of deployments: each gathering is told once, with the first of `specs` that is in it. */
+/**
+ * Returns notes by deployment name. Each co-located group is reported once, on its first member in `specs`.
+ */
 export function gatherings(
   specs: readonly DeploymentSpec[],
   there: ThereAlready,
@@ -25,7 +30,7 @@ export function gatherings(
     if (told.has(first) || first.replicas === 0 || sharedVolumesOf(first).length === 0) continue;
     const members = new Set([first]);
     const binding = new Set<string>();
-    // A set's loop comes to what is added meanwhile.
+    // Iterating over a Set also visits the entries added during the loop.
     for (const member of members) {
       told.add(member);
       for (const volume of sharedVolumesOf(member)) {

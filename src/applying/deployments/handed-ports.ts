@@ -1,6 +1,6 @@
 /**
- * Deployments that cannot run beside one that is pruned, because they take over its published port, its volume or its quota.
- * A new one is declared without replicas, the old one is deleted, and then the new one gets its replicas.
+ * Handover from a pruned deployment to one that needs its published port, volume or quota. The new deployment
+ * is created with zero replicas, the old one is deleted, and then the new one is scaled up.
  */
 import { tagsToAsk } from "../../model/images/pin.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -19,7 +19,7 @@ import { deletion, type DeploymentWrite } from "./writes.ts";
 type Declare = (spec: DeploymentSpec) => Promise<DeploymentWrite>;
 
 export interface Handover {
-  /** Left over, and deleted before their successors start. */
+  /** Deployments to prune before their successors can start. */
   readonly blockers: readonly DeploymentView[];
   /** New deployments that need the port or the volume of a blocker. */
   readonly successors: readonly DeploymentSpec[];
@@ -30,7 +30,7 @@ export interface Handover {
 interface Facts {
   readonly specs: readonly DeploymentSpec[];
   readonly left: readonly DeploymentView[];
-  /** These need the quota of what is pruned. */
+  /** Deployments that fit the quota only after pruning. */
   readonly afterDeletions: readonly DeploymentSpec[];
   readonly isPruning: boolean;
 }
@@ -91,8 +91,8 @@ async function newAmong(
 }
 
 /**
- * Returns the refusals of the deployments that are not tried, because their blockers stay. The fleet would take one that waits for
- * another deployment or for data before it looks for room, and that one would wait for good.
+ * Returns errors for the deployments that are not submitted because their blockers remain. The fleet checks
+ * dependencies and data before capacity, so it could accept such a deployment, which would then wait forever.
  */
 export function heldUp(
   { blockers, successors, last }: Handover,
@@ -115,7 +115,10 @@ export function heldUp(
   });
 }
 
-/** A successor cannot be tried beside its blocker. So at least its image has to exist before the blocker is deleted. */
+/**
+ * Returns errors for missing images. A successor cannot be started next to its blocker, so at least its image
+ * is checked before the blocker is deleted.
+ */
 async function missingImages(
   client: MusterClient,
   { blockers, successors, last }: Handover,
@@ -148,7 +151,7 @@ async function missingImages(
   return refusals;
 }
 
-/** Deletes the blockers, and then starts their successors. While one of them is refused, all stays as it was. */
+/** Deletes the blockers, then starts their successors. Changes nothing if any successor is rejected. */
 export async function handOver(
   client: MusterClient,
   handover: Handover,

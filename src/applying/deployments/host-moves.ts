@@ -27,9 +27,9 @@ const propagationMs = 2_000;
 
 /** The names that one deployment hands over. */
 export interface HostMove {
-  /** The old deployment as it is declared at the end. A pruned one has no hosts here. */
+  /** The final spec of the old deployment. It has no hosts if the deployment is pruned. */
   readonly from: DeploymentSpec;
-  /** The same with the names that it hands over. */
+  /** The final spec plus the host names that are being handed over. */
   readonly interim: DeploymentSpec;
   readonly to: readonly DeploymentSpec[];
   readonly hosts: readonly string[];
@@ -66,7 +66,8 @@ export function hostMovesOf({
   const before = new Set(live.flatMap(({ spec }) => claimsOfSpec(spec)).map(keyOf));
   const after = [...finals.values()].flatMap(claimsOfSpec);
   const staying = new Set(after.map(keyOf));
-  // A claim that an interrupted apply has left waiting is not new, but has the very place that is given up.
+  // A claim left pending by an interrupted apply is not new. It still counts if it has exactly the host and
+  // path being released.
   const heirsOf = (lost: Claim): readonly DeploymentSpec[] => {
     const { host } = lost.site;
     const namespace = namespaceOf(lost.deployment);
@@ -120,7 +121,10 @@ function interimReplicas(from: DeploymentSpec, view: DeploymentView, to: readonl
 
 type Declare = (spec: DeploymentSpec) => Promise<DeploymentWrite>;
 
-/** Carries out the moves of one apply. The names of a move whose successor does not get ready stay where they are. */
+/**
+ * Performs the host moves of one apply. If a successor does not become ready, the names stay with the old
+ * deployment.
+ */
 export class HostMoves {
   readonly #client: MusterClient;
   readonly #pending: Map<string, HostMove>;
@@ -227,7 +231,10 @@ async function untilServing(
   throw staying("cannot start");
 }
 
-/** Skips the time for which a namespace keeps a dropped name. */
+/**
+ * Transfers host names to their new namespace, skipping the grace period for which a namespace keeps a
+ * dropped name.
+ */
 async function transfer(client: MusterClient, { from, transfers }: HostMove): Promise<void> {
   if (transfers.size === 0) return;
   await new OwnersStore(client.stores, entranceKey).update((owners) => {

@@ -1,4 +1,7 @@
-/** The port of a host that names none, in a deployment without TCP ports: the one that its image exposes. */
+/**
+ * Default port for a host: if neither the host nor the deployment gives a TCP port, the image's exposed port
+ * is used.
+ */
 import { claimsOfSpec, hostItemsOf, lacksPort, withHosts } from "../../model/entrance/claims.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
@@ -12,9 +15,12 @@ export interface PortsFromImage {
 }
 
 export interface ImagePortOptions {
-  /** The lowest of several ports counts, as in Traefik, and a missing port is only a note. */
+  /**
+   * Use the lowest of several ports, as Traefik does, and report a missing port as a note instead of an
+   * error.
+   */
   readonly isFromTraefik?: boolean;
-  /** The files are unchanged, so a host keeps its port even if the tag means another image now. */
+  /** The files are unchanged, so a host keeps its port even if the tag points to a different image. */
   readonly keepsPort?: boolean;
 }
 

@@ -1,4 +1,4 @@
-/** What an application had, and has no more: the deployments that its files named once. */
+/** Finds orphans: deployments of an application that its files do not declare any more. */
 import { deploymentsIn } from "../../model/declaration.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -7,7 +7,10 @@ import { readAll } from "../../client/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Declared } from "../declared.ts";
 
-/** Of applications that the files are all of. What somebody has declared by other means carries another name, or none, and is never among them. */
+/**
+ * Returns the orphans of completely declared applications. Deployments created by other means have a
+ * different `application`, or none, and are never included.
+ */
 export async function leftOver(
   client: MusterClient,
   { declarations, composed, kept = [], whole = new Set() }: Declared,

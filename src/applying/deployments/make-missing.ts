@@ -1,11 +1,11 @@
-/** Folders and files that services mount and that are not there yet: made on the machine that applies, as Compose does it. */
+/** Creates missing bind mount sources on the machine that runs `apply`, as Compose does. */
 import { chmod, mkdir, rmdir, unlink, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { ProblemError, type ProblemCode } from "../../model/problem.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import type { MissingPath } from "../../manifest/compose/volumes/brought-files.ts";
 
-/** With these the agent has not said that nothing was changed. */
+/** Error codes after which the write may still have taken effect. */
 const unsureCodes: ReadonlySet<ProblemCode> = new Set([
   "no-quorum",
   "no-steward",
@@ -14,10 +14,13 @@ const unsureCodes: ReadonlySet<ProblemCode> = new Set([
   "internal",
 ]);
 
-/** Takes away what was made. */
+/** Removes the created file or directory. */
 type Undo = () => Promise<void>;
 
-/** Of `missing`, what the deployment mounts is there when it is declared, and is taken away again when it is refused. */
+/**
+ * Creates the paths in `missing` that the deployment mounts, then calls `declare`. Removes them again if the
+ * declaration is rejected.
+ */
 export async function withMissing<T>(
   spec: DeploymentSpec,
   missing: readonly MissingPath[],
@@ -40,14 +43,14 @@ function isMounted({ template }: DeploymentSpec, path: string): boolean {
   );
 }
 
-/** Throws ProblemError. */
+/** Creates the path and returns the steps that undo it. Throws ProblemError. */
 async function make({ path, file }: MissingPath): Promise<readonly Undo[]> {
   try {
     const folder = file === undefined ? path : dirname(path);
     const first = await mkdir(folder, { recursive: true });
     const undo = first === undefined ? [] : [() => removeUpTo(folder, first)];
     if (file === undefined || !(await isWritten(path, file.content))) return undo;
-    // The shell's mask takes bits away from those that a file is made with.
+    // The umask clears bits of the mode given at creation.
     await chmod(path, file.mode);
     return [...undo, () => unlink(path)];
   } catch (error) {
@@ -62,7 +65,7 @@ async function make({ path, file }: MissingPath): Promise<readonly Undo[]> {
   }
 }
 
-/** False when another service has it by now, and may have written to it. */
+/** Creates the file. Returns false if it exists, because another service may have written to it already. */
 async function isWritten(path: string, content: string): Promise<boolean> {
   try {
     await writeFile(path, content, { flag: "wx" });
@@ -73,7 +76,7 @@ async function isWritten(path: string, content: string): Promise<boolean> {
   }
 }
 
-/** Only folders that are empty still: somebody may have found a use for them. */
+/** Removes the created directories, but only those that are still empty. */
 async function removeUpTo(folder: string, first: string): Promise<void> {
   for (let path = folder; path.length >= first.length; path = dirname(path)) {
     try {

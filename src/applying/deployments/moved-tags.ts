@@ -1,4 +1,7 @@
-/** Tags that mean another image than the one that runs: what is said of them, and which of them a change brings. */
+/**
+ * Detects image tags that point to a different digest than the running one, and decides which of them an
+ * update pulls.
+ */
 import {
   pinFor,
   shortDigest,
@@ -17,14 +20,14 @@ import type { MovedTag, Note } from "../note.ts";
 type PullOptions = Pick<ApplyOptions, "pull">;
 
 export interface MovedTags {
-  /** What goes along with the change. */
+  /** The digests to send with the write. */
   readonly pins: readonly Pin[];
-  /** Those of them that are other images than the wanted version has. */
+  /** The pinned tags whose digest differs from that of the current version. */
   readonly moved: readonly MovedTag[];
   readonly notes: readonly Note[];
 }
 
-/** For planning and applying. */
+/** Resolves the tags of specs for `plan` and `apply`. */
 export async function tagsOfSpecs(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
@@ -38,7 +41,7 @@ export async function tagsOfSpecs(
     ),
   );
   const heldBy = (spec: DeploymentSpec): readonly Pin[] => held.get(deploymentName(spec)) ?? [];
-  // No registry hears of an image that came from an archive.
+  // Images loaded from an archive are never looked up in a registry.
   const running = (spec: DeploymentSpec): readonly string[] =>
     tagsToAsk(spec.template, false).filter((tag) => (pinFor(heldBy(spec), tag)?.origin ?? "node") !== "node");
   const asked = (spec: DeploymentSpec): readonly string[] => [...wantedOf(spec, options), ...running(spec)];
@@ -49,7 +52,7 @@ export async function tagsOfSpecs(
   };
 }
 
-/** For restarts: where a registry is silent, what ran runs again. */
+/** Resolves tags for restarts. If a registry does not respond, the current digest is kept. */
 export async function tagsOfRestarts(
   client: MusterClient,
   views: readonly DeploymentView[],
@@ -71,7 +74,10 @@ export async function tagsOfRestarts(
   };
 }
 
-/** The same for one. What keeps it from being read is the restart's to say, unless somebody insists on a pull. */
+/**
+ * Like `tagsOfRestarts`, for one deployment. Unless `pull` is set, a read error is ignored here and reported
+ * by the restart itself.
+ */
 export async function tagsOfRestart(
   client: MusterClient,
   key: Key,
@@ -82,7 +88,7 @@ export async function tagsOfRestart(
   return view === undefined ? judged([], [], []) : (await tagsOfRestarts(client, [view], options))(view);
 }
 
-/** What a write says beside its own notes. */
+/** Returns the notes about tags to attach to a write. */
 export function tagNotes({ moved, notes }: MovedTags): readonly Note[] {
   return [...moved.map((tag): Note => ({ kind: "image-brought", ...tag })), ...notes];
 }
@@ -99,7 +105,7 @@ async function ask(
 ): Promise<readonly TagAnswer[]> {
   const distinct = [...new Set(tags)];
   const answers: TagAnswer[] = [];
-  // One batch after the other: the node asks the registries for a whole batch at once.
+  // Batches are sent sequentially, because the node resolves all tags of a batch concurrently.
   for (let from = 0; from < distinct.length; from += tagsAskedMax) {
     const asking = client.tags(distinct.slice(from, from + tagsAskedMax));
     answers.push(...((await (pull === undefined ? asking.catch(unlessRefused) : asking)) ?? []));

@@ -1,4 +1,7 @@
-/** Declarations that name the versions which they wait for. The stewards see to the rest, so an apply may die at any point. */
+/**
+ * Writes declarations together with the dependency versions that they wait for. The deployment leaders
+ * enforce the order, so `apply` can safely be interrupted at any point.
+ */
 import type { WriteAnswer } from "../../api/writes.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -15,10 +18,10 @@ export class OrderedWrites {
   readonly #declare: Declare;
   readonly #differs: (spec: DeploymentSpec) => Promise<boolean>;
   readonly #answers = new Map<DeploymentName, WriteAnswer | "refused">();
-  /** Declared before one of their prerequisites was. */
+  /** Deployments that were declared before one of their prerequisites. */
   readonly #early = new Set<DeploymentName>();
 
-  /** `differs`: whether declaring it would begin a new version. */
+  /** `differs` returns whether declaring a spec would start a new version. */
   constructor(sequence: Sequence, declare: Declare, differs: (spec: DeploymentSpec) => Promise<boolean>) {
     this.#sequence = sequence;
     this.#declare = declare;
@@ -26,8 +29,9 @@ export class OrderedWrites {
   }
 
   /**
-   * Before `spec` is written: a deployment that has had one of its shared volumes alone is declared first, also when it waits for `spec`.
-   * Else the volume would begin empty.
+   * Call before writing `spec`. If an existing deployment is about to share one of its volumes with `spec`,
+   * declares that deployment first, even if it depends on `spec`. Otherwise the shared volume would start
+   * empty.
    */
   async shareFirst(spec: DeploymentSpec, all: readonly DeploymentSpec[]): Promise<void> {
     const wanted = sharedVolumesOf(spec);
@@ -53,7 +57,10 @@ export class OrderedWrites {
     }
   }
 
-  /** It is to be declared once more when its prerequisites are, and so are all that wait for it. */
+  /**
+   * Returns whether `spec` must be declared again after its prerequisites. This also holds for everything
+   * that depends on such a spec.
+   */
   isEarly(spec: DeploymentSpec): boolean {
     return this.#early.has(deploymentName(spec));
   }
@@ -83,7 +90,7 @@ export class OrderedWrites {
     if (isEarly) this.#early.add(deploymentName(spec));
     else this.#early.delete(deploymentName(spec));
     if (before === undefined || before.templateHash === write.answer.templateHash) return write;
-    // A migrated schema does not go back, nor does data that a newer program has written.
+    // A schema migration cannot be rolled back, and neither can data written by a newer version.
     const isLasting = sequence.isJob(spec) || spec.template.restart !== "always" || keepsData(spec.template);
     const undoTo = before.rollout?.version;
     return {
@@ -97,7 +104,7 @@ export class OrderedWrites {
     return this.#sequence.prerequisitesOf(spec).some((other) => !this.#answers.has(deploymentName(other)));
   }
 
-  /** Also when that is not known yet. */
+  /** Returns true if the deployment got a new version, or if that is not known yet. */
   #hasNewVersion(spec: DeploymentSpec): boolean {
     const answer = this.#answers.get(deploymentName(spec));
     return typeof answer !== "object" || answer.templateHash !== this.#sequence.viewOf(spec)?.templateHash;

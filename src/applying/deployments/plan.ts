@@ -1,4 +1,4 @@
-/** What applying would do to each deployment. */
+/** Computes the change that `apply` would make to each deployment. */
 import type { JobSpec } from "../../model/jobs/job.ts";
 import { configNamesOf } from "../../model/config.ts";
 import { haveSameDigests } from "../../model/images/pin.ts";
@@ -28,7 +28,7 @@ export interface DeploymentChange {
   readonly namespace: string;
   readonly name: string;
   readonly action: "create" | "change" | "delete" | "none";
-  /** Replicas that would end and be started anew, because what they run changes. */
+  /** Number of replicas that would be replaced because their template changes. */
   readonly replaced: number;
   readonly desired: number;
   readonly images: string;
@@ -37,11 +37,11 @@ export interface DeploymentChange {
   /** Published ports that another deployment has. */
   readonly takenPorts?: readonly { readonly port: string; readonly holder: string }[];
   readonly notes: readonly Note[];
-  /** Where changes wait for each other: from 1, and those of one step go on side by side. */
+  /** Step number, from 1, if changes depend on each other. Changes in the same step run in parallel. */
   readonly step?: number;
-  /** What its new version waits for. */
+  /** The dependencies that the new version waits for. */
   readonly awaits?: Prerequisites;
-  /** Of a job: its new version runs, or the one that has failed runs again. */
+  /** For a job: `once` if its new version will run, `again` if a failed run will be repeated. */
   readonly runs?: "once" | "again";
 }
 
@@ -61,7 +61,7 @@ export async function planDeployments(
     }));
   const refusals = [...quota.refusals];
   const changes = new Map<DeploymentSpec, DeploymentChange>();
-  /** Of those that get a new version. */
+  /** The step of each deployment that gets a new version. */
   const steps = new Map<string, number>();
   for (const written of sequence.inOrder(specs)) {
     const spec = await asDeclared(client, written);
@@ -124,7 +124,10 @@ export async function asDeclared(client: MusterClient, spec: DeploymentSpec): Pr
   return hasSecrets(spec.template) ? client.sealed(spec) : spec;
 }
 
-/** Not by the hash that the deployment has: a restart is in it and in no declaration. */
+/**
+ * Returns whether `spec` starts a new version. Recomputes the current hash, because the stored one also
+ * covers restarts.
+ */
 export function isOtherVersion(spec: DeploymentSpec, view: DeploymentView, { moved }: MovedTags): boolean {
   return moved.length > 0 || templateHashOf(spec.template) !== templateHashOf(view.spec.template);
 }
@@ -159,7 +162,7 @@ function outageNotes(
   return isInterrupted ? [{ kind: "stops-first" }] : [];
 }
 
-/** Deployments that may have a published port everywhere; none where each machine has its own. */
+/** Returns the deployments that may hold a fleet-wide published port. Returns none if ports are per node. */
 async function sharersOf(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
@@ -170,7 +173,7 @@ async function sharersOf(
     : (await client.deployments(undefined)).filter(isKnown);
 }
 
-/** What nobody in reach knows applying would create, too. */
+/** Looks up a deployment. If no quorum is reachable, it is treated as absent and a note is returned. */
 export async function existing(
   client: MusterClient,
   spec: DeploymentSpec,

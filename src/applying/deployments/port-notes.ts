@@ -1,4 +1,7 @@
-/** Published ports that are declared rightly and not reached: no machine has their address, or a firewall drops what comes for them. */
+/**
+ * Warnings about valid but unreachable published ports: no node has their address, or a firewall drops their
+ * traffic.
+ */
 import { absentPlaces, placeOf, type PortPlace } from "../../model/network/port-place.ts";
 import type { NetworkView } from "../../model/network/network-views.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
@@ -10,7 +13,7 @@ import type { Note } from "../note.ts";
 
 type Publisher = Pick<DeploymentSpec, "namespace" | "name" | "template">;
 
-/** How all machines stand, where it matters to any of these. */
+/** Returns the network state of all nodes, or undefined if no spec publishes a port. */
 export async function networkFor(
   client: MusterClient,
   specs: readonly Publisher[],

@@ -1,4 +1,7 @@
-/** A label `metrics` that makes no targets gets a note and no refusal: labels are free text, and it may mean something else to its writer. */
+/**
+ * Returns a note if the `metrics` label yields no scrape target. This is not an error, because labels are
+ * free text and the user may mean something else.
+ */
 import { scrapePlaceOf } from "../../model/usage/scrape-target.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 import type { Note } from "../note.ts";

@@ -1,4 +1,4 @@
-/** Order within one apply: which declarations wait for which, judged from one look at the fleet before the first write. */
+/** Dependency order within one apply, based on one snapshot of the fleet taken before the first write. */
 import type { DeploymentName } from "../../model/ids.ts";
 import type { Milestone, Prerequisites } from "../../model/order.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -9,7 +9,7 @@ import { isKnown } from "../../model/listed-deployment.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 
 export class Sequence {
-  /** Some declaration has another one in its `after`. */
+  /** True if a declaration lists another one in `after`. */
   readonly hasOrder: boolean;
   readonly #specs: ReadonlyMap<DeploymentName, DeploymentSpec>;
   readonly #views: ReadonlyMap<DeploymentName, DeploymentView>;
@@ -20,12 +20,15 @@ export class Sequence {
     this.hasOrder = specs.some((spec) => this.prerequisitesOf(spec).length > 0);
   }
 
-  /** As it was before the first write; undefined also where it has no part in any order. */
+  /**
+   * Returns the deployment as it was before the first write. May be undefined if it takes no part in any
+   * ordering.
+   */
   viewOf(spec: DeploymentSpec): DeploymentView | undefined {
     return this.#views.get(deploymentName(spec));
   }
 
-  /** Of its `after`, those that are declared with it and are to run. */
+  /** Returns the deployments in `after` that are part of this apply and have replicas. */
   prerequisitesOf({ after = {} }: DeploymentSpec): readonly DeploymentSpec[] {
     return Object.keys(after).flatMap((name) => {
       const other = this.#specs.get(name);
@@ -33,7 +36,7 @@ export class Sequence {
     });
   }
 
-  /** Each after its prerequisites, and else as they are given. */
+  /** Sorts specs topologically, and otherwise keeps their order. */
   inOrder(specs: readonly DeploymentSpec[]): readonly DeploymentSpec[] {
     const left = new Set(specs);
     const ordered: DeploymentSpec[] = [];
@@ -46,7 +49,10 @@ export class Sequence {
     return ordered;
   }
 
-  /** What a new version of it waits for: prerequisites that get a new version, and those that an earlier apply has left on their way. */
+  /**
+   * Returns the prerequisites that a new version waits for: those that get a new version, and those still
+   * rolling out from an earlier apply.
+   */
   awaitedBy(spec: DeploymentSpec, getsVersion: (other: DeploymentSpec) => boolean): Prerequisites {
     return Object.fromEntries(
       this.prerequisitesOf(spec).flatMap((other) => {
@@ -58,26 +64,26 @@ export class Sequence {
     );
   }
 
-  /** A job, or a deployment whose end another one waits for. */
+  /** Returns true for a job, or for a deployment that another one waits for with `ended`. */
   isJob(spec: DeploymentSpec): boolean {
     if (spec.job !== undefined) return true;
     const name = deploymentName(spec);
     return [...this.#specs.values()].some(({ after }) => after?.[name] === "ended");
   }
 
-  /** Declaring a new version of it begins a run; with a schedule only the clock does. */
+  /** Returns whether declaring a new version starts a run. A scheduled job runs only on its schedule. */
   runsWhenDeclared(spec: DeploymentSpec): boolean {
     return this.isJob(spec) && spec.job?.schedule === undefined && spec.replicas > 0;
   }
 
-  /** A job that has failed runs again, and a good one does not. */
+  /** Returns true for a failed job, which `apply` runs again. A successful job is not repeated. */
   runsAgain(spec: DeploymentSpec): boolean {
     const view = this.viewOf(spec);
     return view !== undefined && this.runsWhenDeclared(spec) && hasFailed(view);
   }
 }
 
-/** Nobody is asked where nothing depends on it. */
+/** Builds the sequence. Queries the fleet only if there are dependencies or jobs. */
 export async function sequenceOf(client: MusterClient, specs: readonly DeploymentSpec[]): Promise<Sequence> {
   const blind = new Sequence(specs, []);
   const concerned = blind.hasOrder ? specs : specs.filter((spec) => blind.runsWhenDeclared(spec));
@@ -93,16 +99,19 @@ export async function sequenceOf(client: MusterClient, specs: readonly Deploymen
   return new Sequence(specs, active);
 }
 
-/** The writes say what is wrong, and an unknown prerequisite is waited for. */
+/** Ignores API errors: the writes report them later, and an unknown prerequisite is waited for. */
 function noneWhenRefused(error: unknown): readonly DeploymentView[] {
   if (error instanceof ProblemError) return [];
   throw error;
 }
 
-/** A service that ran and is down now has got there: it keeps no update from others that may mend it. */
+/**
+ * Returns whether the deployment has reached the milestone. A service that ran and is down counts, so that it
+ * does not block updates that may repair it.
+ */
 function hasGotThere(view: DeploymentView | undefined, milestone: Milestone): boolean {
   if (view?.freshness.source !== "steward" || view.awaits !== undefined) return false;
-  // Last night's run says nothing of this apply.
+  // The result of an earlier scheduled run is irrelevant to this apply.
   if (view.spec.job?.schedule !== undefined) return true;
   if (view.job !== undefined) return resultOf(view) === "ok";
   const replicas = view.replicas.filter(({ phase }) => phase !== "broken");
@@ -112,14 +121,17 @@ function hasGotThere(view: DeploymentView | undefined, milestone: Milestone): bo
   return isAlone && ended.length >= view.desired && !hasFailed(view);
 }
 
-/** Of the last run of a job's version; undefined while a run is at work or to come. */
+/**
+ * Returns the result of the last run of the job's current version, or undefined while a run is active or
+ * pending.
+ */
 function resultOf({ job, templateHash }: DeploymentView): string | undefined {
   const isOver = job?.working === undefined && job?.waiting === undefined;
   return isOver && job?.last?.templateHash === templateHash ? job.last.result : undefined;
 }
 
 export function hasFailed(view: DeploymentView): boolean {
-  // One that was stopped runs because it is started.
+  // A stopped job does not count as failed, because starting it runs it anyway.
   if (view.job !== undefined) return view.spec.replicas > 0 && (resultOf(view) ?? "ok") !== "ok";
   return troublesOf(view, { nowMs: Date.now() }).some(
     ({ kind, needs }) => kind === "failed" && needs === "person",

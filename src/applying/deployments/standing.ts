@@ -1,6 +1,6 @@
 /**
- * How deployments stand against their declarations, for a caller that looks again and again. Unlike a plan it asks no registry,
- * and it tells a version that has failed from one that was never tried.
+ * Sync status of deployments against their declarations, for callers that poll. Unlike a plan, it queries no
+ * registry, and it distinguishes a failed version from one that was never tried.
  */
 import { hashAlone } from "../../model/spec-version.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
@@ -14,9 +14,11 @@ export interface Standing {
   /** The hash of the declared template. */
   readonly version: string;
   /**
-   * What the fleet has. `other-fields`: the same template, with other fields or with the failure of a reverted version.
-   * `held`: the version waits for other deployments.
-   * `unknown`: its steward does not answer.
+   * The state of the deployment in the fleet.
+   * - `other-fields`: same template, but other fields differ or the failure of a reverted version is still
+   *   reported.
+   * - `held`: the version waits for other deployments.
+   * - `unknown`: its leader does not respond.
    */
   readonly has: "same" | "nothing" | "other-version" | "other-fields" | "held" | "unknown";
   /** The paths of the fields that differ, without values. */
@@ -25,10 +27,13 @@ export interface Standing {
   readonly failure?: string;
 }
 
-/** A program that fails at its start has been running, too. */
+/** Minimum uptime of a new replica, because a process that crashes on startup also runs briefly. */
 const settleMs = 5_000;
 
-/** Returns whether all replicas run the current version, or a job's run has succeeded. Replicas that began after `sinceMs` need a moment more. */
+/**
+ * Returns whether all replicas run the current version, or a job's run has succeeded. Replicas started after
+ * `sinceMs` must have been up for `settleMs`.
+ */
 export function isRunning(view: DeploymentView, sinceMs: number, nowMs: number): boolean {
   const { spec, job, replicas, templateHash } = view;
   if (view.freshness.source !== "steward" || view.heldUpdate !== undefined) return false;
@@ -46,7 +51,10 @@ export function isRunning(view: DeploymentView, sinceMs: number, nowMs: number):
 
 const noTags = { pins: [], moved: [], notes: [] };
 
-/** `listed` is its view in a list of deployments, which may lack one that is out of reach. */
+/**
+ * Returns the sync status of one deployment. `listed` is its entry in a deployment list, which may omit
+ * unreachable deployments.
+ */
 export async function standingOf(
   client: MusterClient,
   written: DeploymentSpec,
@@ -76,11 +84,12 @@ export async function standingOf(
 
 function failureOf(view: DeploymentView, version: string, isOther: boolean): string | undefined {
   const { failure, status } = view.rollout ?? {};
-  // A held version never began, and a restart that went back has left the same template running.
+  // A held version never started, and a rolled-back restart leaves the same template running, so neither
+  // counts as a failure.
   const isOwn =
     failure !== undefined && failure.wasHeld !== true && hashAlone(failure.templateHash) === version;
   if (isOwn && (isOther || status === "paused")) return failure.cause;
-  // The next due time is another try.
+  // A scheduled job is retried at its next scheduled time.
   if (isOther || view.spec.job?.schedule !== undefined || !hasFailed(view)) return undefined;
   return view.job === undefined
     ? "a replica has ended for good"

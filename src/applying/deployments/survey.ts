@@ -1,4 +1,4 @@
-/** The one look at the fleet that planning and applying both begin with, so that both see the same. */
+/** The snapshot of the fleet that both `plan` and `apply` start from, so that they agree. */
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -20,7 +20,7 @@ import { withinQuota, type WithinQuota } from "./within-quota.ts";
 import { sequenceOf, type Sequence } from "./sequence.ts";
 
 export interface Survey {
-  /** As this fleet can have them now. */
+  /** The specs, adapted to the current state of the fleet. */
   readonly specs: readonly DeploymentSpec[];
   readonly left: readonly DeploymentView[];
   readonly there: ThereAlready;
@@ -28,7 +28,7 @@ export interface Survey {
   readonly sequence: Sequence;
   readonly hosts: HostSurvey;
   readonly tagsOf: (spec: DeploymentSpec) => MovedTags;
-  /** Without those of its tags. */
+  /** Returns the notes for a spec, except those about image tags. */
   readonly notesOf: (spec: DeploymentSpec) => readonly Note[];
 }
 

@@ -44,7 +44,7 @@ export function publishedBy({ template }: DeploymentSpec): readonly PortPlace[] 
   return claimedPlaces(portsOf(template));
 }
 
-/** Returns the specs with those first that give a port up to another one. */
+/** Sorts the specs so that those releasing a port come before those that need it. */
 export async function portsFreedFirst(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
@@ -66,7 +66,10 @@ export async function portsFreedFirst(
   );
 }
 
-/** Returns the refusal that the agent would give. A deployment that has left the files gives its port up when it is pruned. */
+/**
+ * Returns the error that the agent would return. Ports of orphaned deployments are ignored, because pruning
+ * releases them.
+ */
 export function portRefusals(
   spec: DeploymentSpec,
   taken: ReturnType<typeof portsInTheWay>,

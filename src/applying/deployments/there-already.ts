@@ -1,4 +1,4 @@
-/** What the fleet has of that which is applied. */
+/** Reads the existing deployments that affect the volumes and bind mounts of an apply. */
 import type { DeploymentName } from "../../model/ids.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import { boundPathsOf, sharedVolumesOf } from "../../model/template.ts";
@@ -7,10 +7,10 @@ import { readAll } from "../../client/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { MissingPath } from "../../manifest/compose/volumes/brought-files.ts";
 
-/** As they are declared, by their names. */
+/** The current specs, by deployment name. */
 export type ThereAlready = ReadonlyMap<DeploymentName, DeploymentSpec>;
 
-/** Nobody is asked where nothing depends on it. */
+/** Queries only namespaces in which a spec has a shared volume or a bind mount. */
 export async function thereAlready(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
@@ -29,14 +29,19 @@ export async function thereAlready(
   return new Map(views.map(({ spec }) => [deploymentName(spec), spec]));
 }
 
-/** Those that exist come first: what they have had alone is shared before a new one mounts it. */
+/**
+ * Sorts existing deployments first, so that their volumes become shared before a new deployment mounts them.
+ */
 export function dataFirst(specs: readonly DeploymentSpec[], there: ThereAlready): readonly DeploymentSpec[] {
   const isFirst = (spec: DeploymentSpec): boolean =>
     sharedVolumesOf(spec).length > 0 && there.has(deploymentName(spec));
   return [...specs.filter(isFirst), ...specs.filter((spec) => !isFirst(spec))];
 }
 
-/** Without what the deployment mounted before: that is where it ran, and an empty folder here would pass for it. */
+/**
+ * Returns the missing paths that the deployment does not mount yet. A path already mounted exists on the node
+ * where it ran, and an empty directory here would be mistaken for it.
+ */
 export function notMadeYet(
   missing: readonly MissingPath[],
   spec: DeploymentSpec,

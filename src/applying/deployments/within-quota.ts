@@ -1,4 +1,4 @@
-/** What the quotas of their namespaces say to all declarations together, before the first of them is written. */
+/** Checks all declarations together against their namespace quotas, before the first write. */
 import { ProblemError } from "../../model/problem.ts";
 import { demandOf } from "../../model/quota/quota.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
@@ -6,13 +6,13 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import type { Key } from "../kind.ts";
 
 export interface WithinQuota {
-  /** As they were given, but those that make room come first. */
+  /** The specs in their given order, except that those freeing quota come first. */
   readonly inOrder: readonly DeploymentSpec[];
-  /** They shrink, and so make room. */
+  /** The specs that shrink and so free quota. */
   readonly first: readonly DeploymentSpec[];
-  /** They need the room of what is pruned. */
+  /** The specs that fit only after pruning. */
   readonly afterDeletions: readonly DeploymentSpec[];
-  /** One for each namespace whose quota would refuse a part. */
+  /** One error for each namespace whose quota would be exceeded. */
   readonly refusals: readonly ProblemError[];
 }
 
@@ -48,7 +48,7 @@ function refusalOf(error: unknown): ProblemError {
   throw error;
 }
 
-/** Of one of `afterDeletions`, where nothing is pruned after all. */
+/** Returns the error for a spec in `afterDeletions` when pruning does not happen. */
 export function withoutRoom(spec: DeploymentSpec): ProblemError {
   return new ProblemError({
     code: "over-quota",

@@ -1,4 +1,4 @@
-/** Declaring deployments: in which order, and with what around each. */
+/** Builds the ordered steps that write and prune deployments. */
 import type { DeploymentSpec } from "../../model/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Declared } from "../declared.ts";
@@ -66,7 +66,7 @@ export async function workOfDeployments(
   const prune = async (areRunning: AreRunning): Promise<SeveralWrites> => {
     const handed = await handOver(client, handover, write);
     if (handed.isCutOff) return handed;
-    // These are told already: they only learn which versions they wait for.
+    // These writes were reported already. They are repeated only to record the versions that they wait for.
     const waiting = sequence.inOrder(specs).filter((spec) => ordered.isEarly(spec));
     const done = joined(handed, { ...(await writeEach(waiting, write)), writes: [] });
     const rest = left.filter((view) => !handover.blockers.includes(view));

@@ -1,4 +1,4 @@
-/** Writes to deployments, and when each has come true. */
+/** The result of a write to a deployment, and how to wait for it to take effect. */
 import type { WriteAnswer } from "../../api/writes.ts";
 import type { JobSpec } from "../../model/jobs/job.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -11,15 +11,18 @@ export interface DeploymentWrite {
   readonly kind: "deployment";
   readonly key: Key;
   readonly answer: WriteAnswer;
-  /** Where a job was declared. */
+  /** Set if the deployment is a job. */
   readonly job?: JobSpec | undefined;
-  /** Beside those of the answer. */
+  /** Notes in addition to those in the response. */
   readonly notes?: readonly Note[];
-  /** A new version in the place of another, where declarations wait for each other. `undoTo`: the version before, where going back is safe. */
+  /**
+   * Set if a new version replaces another in an apply with dependencies. `undoTo` is the previous version, if
+   * a rollback is safe.
+   */
   readonly update?: { readonly undoTo?: number };
-  /** What that version is held for. */
+  /** The dependencies that the new version waits for. */
   readonly awaits?: Prerequisites;
-  /** It is to end: for good, or until it is scaled again. Undefined: it is to run as it is declared. */
+  /** Set if the deployment was deleted or scaled to zero. Undefined if it should run as declared. */
   readonly end?: "deleted" | { readonly replicasBefore: number };
 }
 
