@@ -1,4 +1,7 @@
-/** What is wrong with fields that are right one by one. Paths are those of manifests and of resolved specs alike. */
+/**
+ * Cross-field validation: conflicts between fields that are each valid alone. The paths are valid for both
+ * manifests and resolved specs.
+ */
 import { exactBytes } from "../format/bytes.ts";
 import { formatCpu } from "../format/cpu.ts";
 import { isHealthCheck } from "../model/container/health-check.ts";
@@ -37,7 +40,10 @@ export interface Conflict {
 
 type Path = Conflict["path"];
 
-/** `at` says where a container's fields stand: at the top in the short form. */
+/**
+ * Returns the conflicts of a template. `at` gives the path of a container's fields, which is empty in the
+ * single-container form.
+ */
 export function conflictsOf(
   template: ReplicaTemplate,
   at: (list: "containers" | "initContainers", index: number) => Path,
@@ -78,7 +84,7 @@ export function conflictsOf(
   ];
 }
 
-/** What a program of the machine cannot have: it sees the machine's own files. */
+/** Returns the fields that `runtime: process` cannot support, because it uses the host's file system. */
 function programConflicts(container: ContainerTemplate): readonly Conflict[] {
   const conflicts: Conflict[] = [];
   if (container.image !== noImageName)
@@ -90,7 +96,10 @@ function programConflicts(container: ContainerTemplate): readonly Conflict[] {
   return [...conflicts, ...treeNeedsOf({ ...container, ...container.resources }).map(treeConflict)];
 }
 
-/** The first container stands for the replica in `logs`, `exec` and a job's output. */
+/**
+ * The first container cannot be a sidecar, because it represents the replica in `logs`, `exec` and a job's
+ * output.
+ */
 function sidecarConflicts({ containers: [first] }: ReplicaTemplate, path: Path): readonly Conflict[] {
   const message =
     "the first container cannot be a sidecar: list the main program first; sidecars still start before it";
@@ -108,13 +117,16 @@ function socketConflicts({ mounts, files }: ContainerTemplate): readonly Conflic
 
 function treeConflict({ key, words }: ReturnType<typeof treeNeedsOf>[number]): Conflict {
   return {
-    // The limit of disk has no row of its own.
+    // The disk limit has no row of its own.
     path: [allRows.find((row) => row.key === key)?.name ?? "resources"],
     message: `the runtime process cannot give ${words}: it runs programs in the machine's own file tree`,
   };
 }
 
-/** The kernel lets users of a user namespace set nothing of IPC, and the runtime is one of them by then. */
+/**
+ * The kernel forbids setting IPC sysctls from a user namespace, and the runtime has already entered it by
+ * then.
+ */
 function sysctlConflicts({ sysctls = {}, initContainers, containers }: ReplicaTemplate): readonly Conflict[] {
   if (![...initContainers, ...containers].some(({ userNamespace }) => userNamespace)) return [];
   return Object.keys(sysctls)
@@ -122,7 +134,7 @@ function sysctlConflicts({ sysctls = {}, initContainers, containers }: ReplicaTe
     .map((name) => ({ path: ["sysctls", name], message: `${name} cannot be set beside userNamespace` }));
 }
 
-/** Of two that say what /etc/hosts is, one would be left out. */
+/** A file or mount at /etc/hosts conflicts with `extraHosts`, because one would override the other. */
 function hostsConflicts({ files, mounts }: ContainerTemplate): readonly Conflict[] {
   const message = "takes the place of /etc/hosts, and so of extraHosts: say it in one of the two";
   return [
@@ -135,7 +147,7 @@ function hostsConflicts({ files, mounts }: ContainerTemplate): readonly Conflict
   ];
 }
 
-/** What only a container that goes on running can have. */
+/** Returns errors for the fields that init containers cannot have. */
 function initConflicts(container: ContainerTemplate, path: Path): readonly Conflict[] {
   return containerRows
     .filter(({ key, notOfInit }) => notOfInit === true && asksFor(container, key))
@@ -189,7 +201,7 @@ function placeConflicts({ published, local, address, direct }: PortSpec): readon
     : [];
 }
 
-/** What the container mounts in such a one is seen on the machine. */
+/** Checks bind mounts with shared propagation. Anything mounted inside one would also appear on the host. */
 function sharedConflicts({ mounts, files, userNamespace }: ContainerTemplate): readonly Conflict[] {
   return mounts.flatMap((mount, index): readonly Conflict[] => {
     if (mount.kind !== "bind" || mount.propagation !== "shared") return [];
@@ -239,7 +251,7 @@ function containerConflicts(container: ContainerTemplate, stopTimeoutMs: number)
   return conflicts;
 }
 
-/** A limit below what is reserved would leave the rest of it to nobody. */
+/** A reservation above the limit would hold capacity that the container cannot use. */
 function reservationConflicts(resources: ContainerResources): readonly Conflict[] {
   const { cpuMillis, memoryBytes } = resources;
   const reserved = reservationOf(resources);
@@ -267,7 +279,7 @@ function mountConflicts(mounts: readonly Mount[], memoryBytes: number): readonly
   });
 }
 
-/** What would take away, or give once more, what a privileged container has. */
+/** Returns errors for settings that would restrict or duplicate the rights of a privileged container. */
 function privilegeConflicts(container: ContainerTemplate): readonly Conflict[] {
   if (container.privileged !== true) return [];
   const { add, drop } = container.capabilities;

@@ -1,4 +1,4 @@
-/** Single values of a container that have a short form or a grammar of their own; errors are phrases without a subject. */
+/** Parsers for container-level values and their short forms. Errors are phrases without a subject. */
 import { capabilityNames, parseCapability } from "../model/container/capability.ts";
 import { deviceOf, type Device } from "../model/container/device.ts";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
@@ -25,12 +25,12 @@ export const pathLengthMax = 4_095;
 const hostnameLengthMax = 64;
 export const pidsMax = 4_194_304;
 export const fileModeDefault = 0o644;
-/** UTF-16 units of one file's content. */
+/** Maximum length of a file's content, in UTF-16 units. */
 export const contentLengthMax = 128 * 1024;
-/** Source of a mount in short form that is memory. */
+/** The source that selects a tmpfs in the short form of a mount. */
 export const tmpfsSource = "tmpfs";
 
-/** An absolute path, made normal: no empty or `.` parts, no slash at the end; `..` is refused. */
+/** Normalizes an absolute path: removes empty and `.` segments and a trailing slash. Rejects `..`. */
 export function parsePath(text: string): Outcome<string, string> {
   if (!text.startsWith("/")) return refused("is not an absolute path");
   if (text.length > pathLengthMax) return refused(`is longer than ${pathLengthMax} characters`);
@@ -39,7 +39,7 @@ export function parsePath(text: string): Outcome<string, string> {
   return ok(`/${parts.join("/")}`);
 }
 
-/** A place inside a volume. */
+/** Parses a relative path inside a volume. */
 export function parseSubpath(text: string): Outcome<string, string> {
   if (text.startsWith("/")) return refused("is a path inside the volume: leave the first / out");
   const path = parsePath(`/${text}`);
@@ -47,14 +47,14 @@ export function parseSubpath(text: string): Outcome<string, string> {
   return path.value === "/" ? refused("is the whole volume: leave subpath out") : ok(path.value.slice(1));
 }
 
-/** Where a file is put inside a container. */
+/** Parses the path of a file inside a container. Rejects system paths. */
 export function parseTarget(text: string): Outcome<string, string> {
   const path = parsePath(text);
   if (!path.ok) return path;
   return isSystemPath(path.value) ? refused("is the system's own") : path;
 }
 
-/** `user[:group]`, names or numbers. */
+/** Parses `user[:group]`, with names or numeric IDs. */
 export function parseUser(text: string): Outcome<string, string> {
   const part = "[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}";
   if (!new RegExp(`^${part}(?::${part})?$`).test(text))
@@ -85,7 +85,7 @@ export function parseCapabilityName(text: string): Outcome<string, string> {
   );
 }
 
-/** A host name, or one with its domain (RFC 1123, 2.1). */
+/** Parses a host name, optionally with a domain (RFC 1123, 2.1). */
 export function parseHostname(text: string): Outcome<string, string> {
   if (text.length > hostnameLengthMax) return refused(`is longer than ${hostnameLengthMax} characters`);
   return text.split(".").every((label) => namePattern.test(label))
@@ -93,13 +93,13 @@ export function parseHostname(text: string): Outcome<string, string> {
     : refused("is not a host name: use lower-case letters, digits, hyphens, and dots between labels");
 }
 
-/** The name of a runtime of the node, or the path of its program. */
+/** Parses a runtime name or the path of a runtime executable. */
 export function parseRuntime(text: string): Outcome<string, string> {
   if (text.startsWith("/")) return parseTarget(text);
   return namePattern.test(text) ? ok(text) : refused("is not a runtime such as runc, or the path of one");
 }
 
-/** Permission bits in octal, as chmod takes them. */
+/** Parses permission bits in octal, as chmod does. */
 export function parseMode(text: string): Outcome<number, string> {
   return /^(?:0o?)?[0-7]{3,4}$/.test(text)
     ? ok(Number.parseInt(text.replace(/^0o/, ""), 8))
@@ -113,7 +113,7 @@ export function parsePids(text: string): Outcome<number, string> {
     : refused(`is not a whole number from 1 to ${pidsMax}`);
 }
 
-/** `SOFT[:HARD]` of the limit that is named, as Docker has it: -1 is no limit. */
+/** Parses the `SOFT[:HARD]` value of the ulimit `name`. As in Docker, -1 means unlimited. */
 export function parseUlimit(name: string, text: string): Outcome<string, string> {
   if (!ulimitNumbers.has(name)) {
     const meant = nearest(name, [...ulimitNumbers.keys()]);
@@ -129,7 +129,7 @@ export function parseUlimit(name: string, text: string): Outcome<string, string>
   return ok([soft, hard].map((part) => (part === Infinity ? unlimited : part)).join(":"));
 }
 
-/** `NAME=SOFT[:HARD]`. */
+/** Parses `NAME=SOFT[:HARD]`. */
 export function parseUlimitLine(text: string): Outcome<readonly [string, string], string> {
   const at = text.indexOf("=");
   if (at < 0) return refused("is not of the form NAME=SOFT[:HARD], such as nofile=1024:2048");
@@ -138,7 +138,7 @@ export function parseUlimitLine(text: string): Outcome<readonly [string, string]
   return value.ok ? ok([name, value.value]) : refused(`does not fit: ${value.error}`);
 }
 
-/** `SOURCE[:TARGET][:ACCESS]`, as Docker has it; the target is below /dev. */
+/** Parses Docker's `SOURCE[:TARGET][:ACCESS]`. The target must be under /dev. */
 export function parseDevice(text: string): Outcome<Device, string> {
   const match = /^(\/[^:]*)(?::(\/[^:]*))?(?::([rwm]{1,3}))?$/.exec(text);
   if (match === null)
@@ -161,7 +161,7 @@ export function parseThreshold(text: string): Outcome<number, string> {
     : refused("is not a whole number from 1 to 1000");
 }
 
-/** `POLICY[:LIMIT]`, as Docker has it. */
+/** Parses Docker's `POLICY[:LIMIT]`. */
 export function parseRestart(
   text: string,
 ): Outcome<Pick<ReplicaTemplate, "restart" | "restartLimit">, string> {
@@ -177,7 +177,7 @@ export function parseRestart(
 }
 
 export function parseFlag(text: string): Outcome<boolean, string> {
-  // The writings of YAML 1.2.
+  // These are the spellings of YAML 1.2.
   if (/^(?:true|True|TRUE)$/.test(text)) return ok(true);
   return /^(?:false|False|FALSE)$/.test(text) ? ok(false) : refused("is neither true nor false");
 }
@@ -189,7 +189,10 @@ export function parseVolumeName(text: string): Outcome<string, string> {
     : refused("is not the name of a volume: use lower-case letters, digits and hyphens");
 }
 
-/** Docker's words; with and without its `r` what lies below is meant, too. Undefined for the default. */
+/**
+ * Parses Docker's propagation modes. All are recursive, with or without the `r` prefix. Returns undefined for
+ * the default.
+ */
 export function parsePropagation(text: string): Outcome<Propagation | undefined, string> {
   const word = text.replace(/^r(?=private|slave|shared)/, "");
   const propagation = propagations.find((each) => each === word);
@@ -198,7 +201,7 @@ export function parsePropagation(text: string): Outcome<Propagation | undefined,
     : ok(propagation);
 }
 
-/** `VOLUME:TARGET[:ro]`, `/SOURCE:TARGET[:ro][,PROPAGATION]` or `tmpfs:TARGET[:SIZE]`. */
+/** Parses `VOLUME:TARGET[:ro]`, `/SOURCE:TARGET[:ro][,PROPAGATION]` or `tmpfs:TARGET[:SIZE]`. */
 export function parseMount(text: string): Outcome<Mount, string> {
   const [source = "", inside, option, ...rest] = text.split(":");
   if (inside === undefined || rest.length > 0)
@@ -238,7 +241,7 @@ function tmpfsMount(target: string, option: string | undefined): Outcome<Mount, 
 
 export type FilePlace = Omit<FileSpec, "content"> & { readonly source: string };
 
-/** `SOURCE:TARGET[:MODE[:OWNER]]`, the source a file of whoever asks. */
+/** Parses `SOURCE:TARGET[:MODE[:OWNER]]`, where SOURCE is a file on the client. */
 export function parseFilePlace(text: string): Outcome<FilePlace, string> {
   const match = /^(.+?):(\/[^:]*)(?::([0-7o]+)(?::(.+))?)?$/.exec(text);
   if (match === null)
@@ -253,7 +256,7 @@ export function parseFilePlace(text: string): Outcome<FilePlace, string> {
   return owner.ok ? ok({ ...place, owner: owner.value }) : refused(`has an owner that ${owner.error}`);
 }
 
-/** `PORT[/PATH]` of an HTTP request. */
+/** Parses the `PORT[/PATH]` of an HTTP request. */
 export function parseHttpTarget(
   text: string,
 ): Outcome<{ readonly port: string; readonly path: string }, string> {

@@ -1,4 +1,4 @@
-/** What is different between two specs, field by field, in the words of manifests. */
+/** Computes a field-by-field diff of two specs, using manifest field names. */
 import { exactBytes } from "../format/bytes.ts";
 import type { ContainerTemplate, DeploymentSpec, Mount } from "../model/spec.ts";
 import { mainContainerName } from "../model/template.ts";
@@ -10,27 +10,27 @@ import type { Written } from "./schemas/text-schemas.ts";
 
 export interface Difference {
   readonly path: string;
-  /** As it would be written; undefined where there was, or will be, nothing. */
+  /** The value in manifest notation, or undefined if the field is absent. */
   readonly before?: string;
   readonly after?: string;
-  /** Where passwords are: values of variables and headers, and what is in files. */
+  /** Set for values that may be passwords: variables, headers and file contents. */
   readonly isPrivate?: true;
 }
 
 interface FieldText {
   readonly text: string;
   readonly isPrivate: boolean;
-  /** Only that it changes is told. */
+  /** Set if the diff may show only that the value changed. */
   readonly isSecret?: true;
 }
 
-/** In place of the content of a secret file. */
+/** Placeholder for the content of a secret file. */
 export const secretWords = "(secret)";
 
-/** Maps whose values are for the program alone. */
+/** Maps whose values may be sensitive. */
 const privateMaps: ReadonlySet<PathKey | undefined> = new Set(["env", "headers", "requestHeaders"]);
 
-/** In the order of the fields, those of the former spec first. */
+/** Returns the differences in field order, starting with the fields of `before`. */
 export function differences(before: DeploymentSpec, after: DeploymentSpec): readonly Difference[] {
   const isShort = hasOnlyMain(before) && hasOnlyMain(after);
   const old = fieldsOf(before, isShort);
@@ -39,7 +39,7 @@ export function differences(before: DeploymentSpec, after: DeploymentSpec): read
     const from = old.get(path);
     const to = recent.get(path);
     if (from?.text === to?.text) return [];
-    // What was no secret before is one now, most likely with the same content.
+    // Hide both sides: a file that has just become secret probably still has the same content.
     const isSecret = from?.isSecret === true || to?.isSecret === true;
     return [
       {
@@ -52,7 +52,7 @@ export function differences(before: DeploymentSpec, after: DeploymentSpec): read
   });
 }
 
-/** Its one container's fields may stand at the top. */
+/** Returns whether the spec can be written in the single-container form. */
 export function hasOnlyMain({ template }: DeploymentSpec): boolean {
   const [first, second] = template.containers;
   return first?.name === mainContainerName && second === undefined && template.initContainers.length === 0;
@@ -62,17 +62,17 @@ function fieldsOf(spec: DeploymentSpec, isShort: boolean): ReadonlyMap<string, F
   const fields = new Map<string, FieldText>();
   const { initContainers: _inits, containers: _containers, hosts, ...replica } = writtenSpec(spec);
   if (hosts !== undefined && isList(hosts)) addHosts(fields, hosts);
-  // A job may have nothing but defaults.
+  // Add an explicit entry, because a job with only default values has no fields.
   add(
     fields,
     ["job"],
     spec.job === undefined ? undefined : spec.job.schedule === undefined ? "once" : "scheduled",
   );
-  // A manifest with `scale` has no number, and people want to know what becomes of it.
+  // A manifest with `scale` omits `replicas`, but the diff should still show how the count changes.
   add(fields, [], { ...replica, replicas: `${spec.replicas}` });
   for (const list of ["initContainers", "containers"] as const) {
     const containers = spec.template[list];
-    // They start in this order.
+    // The order matters, because containers start in it.
     if (containers.length > 1) add(fields, [list], containers.map(({ name }) => name).join(", "));
     for (const container of containers)
       addContainer(fields, isShort ? [] : [list, container.name], container);
@@ -80,7 +80,7 @@ function fieldsOf(spec: DeploymentSpec, isShort: boolean): ReadonlyMap<string, F
   return fields;
 }
 
-/** The list of names, and the other fields of each by its name. */
+/** Adds the list of host names, and the other fields of each host keyed by its name. */
 function addHosts(fields: Map<string, FieldText>, hosts: readonly Written[]): void {
   const parts = hosts.map((item) => {
     if (typeof item === "string" || isList(item))
@@ -110,7 +110,7 @@ function addContainer(
         isPrivate: true,
         ...(secret === true ? { isSecret: secret } : {}),
       });
-    // The flag of a secret follows from its content.
+    // For a secret file, `binary` is derived from the content.
     if (secret !== true) add(fields, [...path, "files", file.path, "binary"], file.binary && "true");
     add(fields, [...path, "files", file.path, "secret"], secret === true ? "true" : undefined);
     add(fields, [...path, "files", file.path, "mode"], writtenMode(file.mode));
@@ -130,7 +130,9 @@ function mountWords(mount: Mount): string {
   return `${source}${mount.readOnly ? ", read-only" : ""}${propagation}`;
 }
 
-/** Lists are one value each: their order means something, or is sorted. */
+/**
+ * Flattens a value into `fields`. A list is compared as one value, because it is either ordered or sorted.
+ */
 function add(
   fields: Map<string, FieldText>,
   path: readonly PathKey[],

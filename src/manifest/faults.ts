@@ -1,4 +1,7 @@
-/** A source document against a schema: the value with defaults filled in, or every fault with its place. */
+/**
+ * Validates a document against a schema. Returns the value with defaults filled in, or all errors with their
+ * positions.
+ */
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import { quotedWords } from "./check.ts";
@@ -18,12 +21,15 @@ export function checkDocument<Schema extends v.GenericSchema>(
   return refused(result.issues.map((issue) => faultOf(issue, document)));
 }
 
-/** Rounds of `checkWhole`: names, then fields of fields, then what does not fit together. */
+/**
+ * Maximum number of passes in `checkWhole`. Errors surface in stages: field names, nested fields, then
+ * conflicts.
+ */
 const roundsMax = 4;
 
 /**
- * As `checkDocument`; what shows only once faulty fields are out of the way is told as well. `mend` gives the value
- * without what stands at those paths, or undefined when nothing is left to look at.
+ * Like `checkDocument`, but also reports errors that appear only after invalid fields are removed. `mend`
+ * returns the value without the given paths, or undefined if nothing is left to check.
  */
 export function checkWhole<Schema extends v.GenericSchema>(
   schema: Schema,
@@ -58,12 +64,12 @@ function faultOf(issue: v.BaseIssue<unknown>, document: SourceDocument): Fault {
   return { ...document.place(path, "value"), message };
 }
 
-/** The keys that lead to an issue's value. */
+/** Returns the path of an issue's value. */
 export function pathOf(issue: v.BaseIssue<unknown>): readonly PathKey[] {
   return (issue.path ?? []).map((item) => (typeof item.key === "number" ? item.key : String(item.key)));
 }
 
-/** Longer lists of what is known bury the error; the manual has them. */
+/** Maximum number of known fields to list in an error. A longer list would bury the message. */
 const namesShownMax = 12;
 
 function unknownKey(key: string, known: string): string {

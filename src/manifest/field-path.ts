@@ -1,10 +1,12 @@
-/** Where in a document a value stands. Apart from what reads documents: that takes a parser along. */
+/**
+ * Paths of values in a document. Kept in a separate file so that importing it does not load the YAML parser.
+ */
 export type PathKey = string | number;
 
-/** Names that JavaScript gives a meaning of its own. */
+/** Keys that have a special meaning on JavaScript objects. */
 export const reservedKeys: ReadonlySet<string> = new Set(["__proto__", "constructor", "prototype"]);
 
-/** `ports[0].container`, or `env["a b"]` where a key is no plain name. */
+/** Formats a path as `ports[0].container`, or as `env["a b"]` if a key is not a plain identifier. */
 export function formatPath(path: readonly PathKey[]): string {
   let text = "";
   for (const key of path) {

@@ -1,4 +1,4 @@
-/** Single values of a spec: their patterns, bounds and short forms, shared by manifests, flags and the API. */
+/** Patterns, limits and parsers for spec values, shared by manifests, flags and the API. */
 import { imageMeantBy, ownImage } from "../model/images/own-image.ts";
 import { isIPv4, isIPv6 } from "node:net";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
@@ -7,40 +7,43 @@ import { anyPort, replicasMax, type PortSpec } from "../model/spec.ts";
 
 /** A DNS label (RFC 1123, 2.1). */
 export const namePattern = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
-/** Names that POSIX and the usual shells can set, and dots for those that like them. */
+/** Variable names that POSIX shells accept, plus dots and hyphens. */
 export const envNamePattern = /^[A-Za-z_][A-Za-z0-9_.-]*$/;
-/** `[host[:port]/]path[:tag][@digest]` (OCI distribution specification, pulling manifests), as nodes take it. */
+/**
+ * An image reference as nodes accept it: `[host[:port]/]path[:tag][@digest]` (OCI distribution specification,
+ * pulling manifests).
+ */
 export const imagePattern =
   /^(?:(?:[A-Za-z0-9](?:[A-Za-z0-9-]*[A-Za-z0-9])?(?:\.[A-Za-z0-9](?:[A-Za-z0-9-]*[A-Za-z0-9])?)*|\[[0-9a-fA-F:.]+\])(?::[0-9]{1,5})?\/)?[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*(?:\/[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*)*(?::[A-Za-z0-9_][A-Za-z0-9._-]{0,127})?(?:@sha256:[0-9a-f]{64})?$/;
 
-/** Keys of a deployment's labels: any text, as with Docker, but without control characters and changes of direction. */
+/** A deployment label key: any text, as in Docker, except control and bidirectional formatting characters. */
 export const deploymentLabelPattern =
   // oxlint-disable-next-line no-control-regex
   /^(?:[^\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufeff]|[\ud800-\udbff][\udc00-\udfff]){1,4096}$/;
-/** Keys of a machine's labels, which constraints name: what Kubernetes allows, prefix and name in one. */
+/** A node label key, as used in constraints. Follows Kubernetes, with prefix and name in one pattern. */
 export const labelPattern = /^[A-Za-z0-9](?:[A-Za-z0-9._/-]{0,251}[A-Za-z0-9])?$/;
 /** A token (RFC 9110, 5.6.2). */
 export const headerNamePattern = /^[A-Za-z0-9!#$%&'*+.^_`|~-]{1,128}$/;
-/** Path and query of a request line: no space, nothing that ends it. */
+/** The path and query of an HTTP request line: printable ASCII without spaces. */
 export const httpPathPattern = /^\/[\x21-\x7e]{0,4095}$/;
 
 export const imageLengthMax = 512;
 export const stopTimeoutMsMax = 3_600_000;
-/** Of the times of a probe. */
+/** Upper limit for the durations of a probe. */
 export const spanMsMax = 86_400_000;
 export const logFilesMax = 100;
-/** Containers of one replica, and init containers of one. */
+/** Maximum number of containers in a replica. Init containers are counted separately. */
 export const containersMax = 64;
-/** Bounds of lists and of single texts in them: what fits into one log entry with room to spare. */
+/** Length limits for lists and strings, chosen to fit easily into one log entry. */
 export const listLengthMax = 256;
 export const textLengthMax = 32_768;
-/** Bytes of a whole spec as JSON. */
+/** Maximum size of a spec as JSON, in bytes. */
 export const specBytesMax = 256 * 1024;
 
-/** What programs and peers cannot be handed as text; undefined when it can be. */
+/** Returns an error if the string cannot be passed to a process or a peer, otherwise undefined. */
 export function whyNoText(text: string): string | undefined {
   if (text.includes("\0")) return "holds a NUL character";
-  // UTF-8 has no form for it: what arrives would be another text.
+  // UTF-8 cannot encode a lone surrogate, so the receiver would get a different string.
   return text.isWellFormed() ? undefined : "holds half of a character, a lone surrogate";
 }
 
@@ -83,7 +86,7 @@ export function parsePortNumber(text: string): Outcome<number, string> {
     : refused("is not a port between 1 and 65535");
 }
 
-/** A port of the node, or `auto` for one that it chooses. */
+/** Parses a published port number, or `auto` to let the node choose. */
 export function parsePublishedPort(text: string): Outcome<number, string> {
   if (text === "auto") return ok(anyPort);
   return parsePortNumber(text).ok
@@ -91,11 +94,11 @@ export function parsePublishedPort(text: string): Outcome<number, string> {
     : refused("is neither a port between 1 and 65535 nor auto");
 }
 
-/** What stands before a published port and means every address of the node, and what means the node itself. */
+/** Address prefixes of a published port that mean all addresses, and those that mean loopback. */
 const everyAddress = ["0.0.0.0", "[::]"];
 const ownAddress = ["127.0.0.1", "[::1]", "localhost"];
 
-/** One that a machine may have for itself; the same text for all ways to write it. IPv6 may be in brackets. */
+/** Parses a unicast address of a node into canonical form. IPv6 may be in brackets. */
 export function parseAddress(written: string): Outcome<string, string> {
   const text = written.replace(/^\[(.*)\]$/, "$1");
   const [first = ""] = text.split(".");
@@ -112,7 +115,10 @@ export function parseAddress(written: string): Outcome<string, string> {
     : ok(canonical);
 }
 
-/** `[[ADDRESS:]PUBLISHED:]CONTAINER[/PROTOCOL]`, as in `8080:80/tcp`, `auto:80` or `192.0.2.7:5432:5432`. */
+/**
+ * Parses `[[ADDRESS:]PUBLISHED:]CONTAINER[/PROTOCOL]`, as in `8080:80/tcp`, `auto:80` or
+ * `192.0.2.7:5432:5432`.
+ */
 export function parsePort(written: string): Outcome<PortSpec, string> {
   const [, host, text = written] = /^(\[[^\]]*\]|[^:[\]]+):([^:]*:[^:]*)$/.exec(written) ?? [];
   const match = /^(?:(\d+|auto):)?(\d+)(?:\/([a-zA-Z]+))?$/.exec(text);
@@ -136,7 +142,7 @@ export function parsePort(written: string): Outcome<PortSpec, string> {
     : refused(`names ${host}, which ${address.error}`);
 }
 
-/** As `parsePort` reads it. */
+/** Formats a port in the syntax that `parsePort` accepts. */
 export function writtenPort({ container, published, local, address, protocol }: PortSpec): string {
   const outside = published === anyPort ? "auto" : published;
   const host = local === true ? "127.0.0.1" : address === undefined ? undefined : hostWords(address);

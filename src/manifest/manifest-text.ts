@@ -1,4 +1,4 @@
-/** A spec as somebody would write it: a manifest in YAML that says what is not so anyway. */
+/** Exports a spec as a concise YAML manifest without default values. */
 import * as v from "valibot";
 import { exactBytes } from "../format/bytes.ts";
 import { namespaceDefault } from "../model/declaration.ts";
@@ -15,7 +15,7 @@ import { yamlText } from "./yaml-text.ts";
 
 export type Fields = { readonly [key: string]: Written | undefined };
 
-/** Fields in the order of the reference; `parseManifests` makes the same spec of it. */
+/** Returns the fields in reference order. `parseManifests` returns the same spec for them. */
 export function shortManifest(spec: DeploymentSpec): Fields {
   const long = withoutAbsent(withShortMounts(writtenSpec(spec), spec));
   const short = withoutDefaults(long, "", defaultsOf(least));
@@ -69,7 +69,7 @@ const full = {
   files: [{ path: "/b", content: "a" }],
 };
 
-/** What must be given, with and without each map that has fields to leave out. */
+/** Minimal manifests used to discover the defaults, with and without each map that has optional fields. */
 const least: readonly Fields[] = [
   { name: "a", containers: [bare] },
   { name: "a", containers: [bare], initContainers: [{ ...bare, name: "b" }] },
@@ -88,7 +88,7 @@ const least: readonly Fields[] = [
   },
 ];
 
-/** By the names of a field and the one around it: what holds when it is left out, as JSON. */
+/** Default values as JSON, keyed by `parent.field`. */
 type Defaults = ReadonlyMap<string, string>;
 
 function defaultsOf(manifests: readonly Fields[]): Defaults {
@@ -107,7 +107,7 @@ function defaultsOf(manifests: readonly Fields[]): Defaults {
   return defaults;
 }
 
-/** Keys in these are names that a user chose. */
+/** Maps whose keys are chosen by the user. */
 const namedMaps: ReadonlySet<string> = new Set([
   "programs",
   "requestHeaders",
@@ -132,7 +132,7 @@ function withoutDefaults(fields: Fields, around: string, defaults: Defaults): Fi
   );
 }
 
-/** Fields of which other programs expect a number, or true or false. */
+/** Fields that other tools expect to be numbers or booleans. */
 const countedFields: ReadonlySet<string> = new Set(
   everyField(manualOfSpec())
     .filter(({ type }) => /^(whole number|true or false|port|amount of)/i.test(type))
@@ -152,7 +152,7 @@ function withShortMounts(fields: Fields, { template }: DeploymentSpec): Fields {
   return { ...fields, initContainers: short("initContainers"), containers: short("containers") };
 }
 
-/** Its short form where that can say it. */
+/** Returns the short form of the mount if possible, otherwise the long form. */
 function shortMount(mount: Mount): Written {
   const { target } = mount;
   const isLong =
@@ -170,7 +170,7 @@ function unnamed({ name: _name, ...container }: Fields): Fields {
   return container;
 }
 
-/** Whoever reads it takes a key without a value for one that is not known there. */
+/** Removes undefined members, which a consumer would report as unknown keys. */
 function withoutAbsent(fields: Fields): Fields {
   const present = (value: Written): Written => {
     if (isList(value)) return value.map(present);

@@ -1,6 +1,6 @@
 /**
- * Transcripts in testdata: input, a line `----`, and what came of it. `REWRITE=1` writes them anew; read the
- * difference before it is committed.
+ * Golden files in testdata hold an input, a `----` line and the result. `REWRITE=1` regenerates them; review
+ * the diff before you commit it.
  */
 import { describe, expect, test } from "bun:test";
 import { cpuMsOf } from "../../test/cpu-time.ts";
@@ -44,7 +44,7 @@ describe("transcripts", () => {
     });
 });
 
-test("what editors and other systems put at the ends of lines and the starts of files changes nothing", () => {
+test("line endings and byte-order marks do not change the result", () => {
   const text = "name: a\nimage: x\n---\nname: b\nimage: y\n";
   const meant = outcomeOf(text);
   expect(meant).toContain('"name": "b"');
@@ -56,14 +56,14 @@ test("what editors and other systems put at the ends of lines and the starts of 
     expect(outcomeOf(other)).toBe(meant);
 });
 
-test("an alias stands for the last anchor of its name before it", () => {
+test("an alias resolves to the closest preceding anchor of its name", () => {
   const env = "env: {A: &a x, B: &b *a , C: &a y, D: *a}";
   const text = `name: a\nimage: x\n${env.replace("&b *a ", "*a ")}\nlabels: {e: *a}\n`;
   const outcome = outcomeOf(text);
   for (const pair of ['"B": "x"', '"D": "y"', '"e": "y"']) expect(outcome).toContain(pair);
 });
 
-test("a deployment declared in two files is named with both places", () => {
+test("the error for a deployment declared in two files gives both positions", () => {
   const text = "name: web\nimage: nginx\n";
   const outcome = parseManifests(
     [
@@ -78,7 +78,7 @@ test("a deployment declared in two files is named with both places", () => {
   );
 });
 
-test("a name that stands twice is told beside the other errors of either deployment", () => {
+test("a duplicate name is reported together with the other errors of either deployment", () => {
   const right = "name: web\nimage: nginx\n";
   const wrong = `${right}replicas: x\n`;
   const replicas = '"x" is not a whole number';
@@ -90,12 +90,12 @@ test("a name that stands twice is told beside the other errors of either deploym
     `in.yaml:3:11: replicas: ${replicas}\n` +
       "in.yaml:5:7: name: default/web is declared a second time, first at in.yaml:1:7\n",
   );
-  // Where it belongs is not known, or it is no deployment at all.
+  // These documents have an invalid namespace or are not deployments.
   for (const other of ["name: web\nimage: x\nnamespace: A B\n", "name: web\nservices: {}\n"])
     expect(outcomeOf(`${right}---\n${other}`)).not.toContain("second time");
 });
 
-test("of many errors, the first are shown and all counted", () => {
+test("with many errors, the first 50 are shown and all are counted", () => {
   const text = Array.from({ length: 60 }, (_, key) => `bad${key}: 1\n`).join("");
   const outcome = parseManifests([{ file: "in.yaml", text }], "default");
   if (outcome.ok) throw new Error("accepted");
@@ -103,17 +103,17 @@ test("of many errors, the first are shown and all counted", () => {
   expect(outcome.error.places).toHaveLength(50);
 });
 
-test("an alias bomb is refused, not filled in", () => {
+test("an alias bomb is rejected without being expanded", () => {
   const levels = Array.from(
     { length: 12 },
     (_, level) => `l${level + 1}: &l${level + 1} [${Array(10).fill(`*l${level}`).join(", ")}]`,
   );
   const text = ["name: web", "image: nginx", "l0: &l0 [x, x, x]", ...levels].join("\n");
-  // 10^12 of them: whoever fills them in never gets here.
+  // Expanding all 10^12 values would never finish.
   expect(outcomeOf(text)).toContain("the file holds too many values, aliases filled in");
 });
 
-test("an alias to itself ends", () => {
+test("a recursive alias is rejected", () => {
   expect(outcomeOf("name: web\nimage: nginx\ncommand: &a [*a]\n")).toContain("deep");
 });
 
@@ -124,7 +124,7 @@ test("a file in UTF-16 is read by its byte-order mark", () => {
   for (const bytes of [little, Buffer.from(little).swap16()]) expect(specsOf(bytes)).toEqual(specsOf(text));
 });
 
-test("bytes that are no text are refused where they stand", () => {
+test("invalid text bytes are reported at their position", () => {
   const refusalOf = (...bytes: readonly number[]): string => {
     const text = Buffer.concat([Buffer.from("name: web\nimage: caf"), Buffer.from(bytes)]);
     const outcome = parseManifests([{ file: "in.yaml", text }], "default");
@@ -134,11 +134,11 @@ test("bytes that are no text are refused where they stand", () => {
   expect(refusalOf(0xe9, 0x0a)).toBe("in.yaml:2:11: this character is not in UTF-8\n");
   expect(refusalOf(0x0a, 0x0a, 0xc3)).toBe("in.yaml:4:1: this character is not in UTF-8\n");
   expect(refusalOf(0x00)).toBe("in.yaml:2:11: this is no text: a manifest is YAML or JSON in UTF-8\n");
-  // A replacement character that was written is one.
+  // A literal replacement character is valid input.
   expect(refusalOf(0x0a, 0x23, 0xef, 0xbf, 0xbd)).toBe("none");
 });
 
-test("a long map takes no longer for each key than a short one", () => {
+test("parsing time grows linearly with the size of a map", () => {
   const costOf = (keys: number): number => {
     const text = `name: web\nimage: nginx\nenv:\n${Array.from({ length: keys }, (_, key) => `  K${key}: x\n`).join("")}`;
     return cpuMsOf(() => expect(outcomeOf(text)).toContain("K1"));
@@ -158,11 +158,11 @@ test("deep nesting and long files are refused", () => {
   expect(outcomeOf("#".repeat(1024 * 1024 + 1))).toContain("larger than 1 MiB");
 });
 
-describe("whatever is read, it is a spec or a refusal with a place", () => {
+describe("parsing returns a spec or an error with a position", () => {
   const check = (text: string): void => {
     const outcome = parseManifests([{ file: "in.yaml", text }], "default");
     if (outcome.ok) {
-      // A spec says all there is to say: written out as a manifest again it is refused or the same.
+      // A successful parse yields at least one spec.
       expect(outcome.value.length).toBeGreaterThan(0);
       return;
     }
@@ -225,13 +225,13 @@ describe("whatever is read, it is a spec or a refusal with a place", () => {
     ),
   }));
 
-  test("any text", () => {
+  test("for any text", () => {
     fc.assert(fc.property(fc.string({ maxLength: 200, unit: "binary" }), check), {
       numRuns: rounds(250, 800),
     });
   });
 
-  test("any YAML-like text", () => {
+  test("for any YAML-like text", () => {
     const piece = fc.oneof(
       key,
       scalar.map(String),
@@ -263,14 +263,14 @@ describe("whatever is read, it is a spec or a refusal with a place", () => {
     );
   });
 
-  test("any document in JSON", () => {
+  test("for any JSON document", () => {
     fc.assert(
       fc.property(fc.dictionary(key, value, { maxKeys: 8 }), (document) => check(JSON.stringify(document))),
       { numRuns: rounds(250, 800) },
     );
   });
 
-  test("a good document with one field changed", () => {
+  test("for a valid document with one field changed", () => {
     const good = {
       name: "web",
       image: "nginx",
@@ -289,7 +289,7 @@ describe("whatever is read, it is a spec or a refusal with a place", () => {
     );
   });
 
-  test("a good document of two containers with one field of one changed", () => {
+  test("for a valid two-container document with one container field changed", () => {
     const log = { name: "log", image: "log", probes: { liveness: { exec: ["true"] } } };
     fc.assert(
       fc.property(key, value, (field, changed) =>
@@ -305,7 +305,7 @@ describe("whatever is read, it is a spec or a refusal with a place", () => {
     );
   });
 
-  test("whatever stands in a probe, a mount or a file", () => {
+  test("for any value in a probe, a mount or a file", () => {
     fc.assert(
       fc.property(fc.dictionary(key, value, { maxKeys: 4 }), value, (map, other) => {
         const probes = { liveness: map, readiness: { http: map }, startup: other };
@@ -320,7 +320,7 @@ describe("whatever is read, it is a spec or a refusal with a place", () => {
 });
 
 test.each(["* * * * *", "*/5 * * * *", "@daily"])(
-  "the schedule %s is told once that it needs quotes",
+  "the unquoted schedule %s gives one error that asks for quotes",
   (times) => {
     expect(outcomeOf(`name: a\nimage: a\njob:\n  schedule: ${times}\n`)).toMatch(
       /^in\.yaml:4:\d+: a schedule that begins with \* or @ needs quotes[^\n]*\n$/,

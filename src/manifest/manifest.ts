@@ -1,4 +1,4 @@
-/** A document of a manifest to the spec of a deployment, and the faults of files to one problem. */
+/** Converts a manifest document to a deployment spec, and combines validation errors into one problem. */
 import { refused, type Outcome } from "../model/outcome.ts";
 import type { FilePlace, Problem } from "../model/problem.ts";
 import type { DeploymentSpec } from "../model/spec.ts";
@@ -8,10 +8,10 @@ import { mended } from "./mended.ts";
 import { specBytesMax } from "./fields.ts";
 import type { Fault, SourceDocument } from "./source.ts";
 
-/** Faults that a problem lists before it only counts them. */
+/** Maximum number of errors that a problem lists. Further errors are only counted. */
 const faultsShownMax = 50;
 
-/** `namespace` is that of a deployment that names none. */
+/** Parses a document into a spec. `namespace` is the default if the document does not set one. */
 export function specOf(
   document: SourceDocument,
   namespace: string,
@@ -24,7 +24,7 @@ export function specOf(
   return spec;
 }
 
-/** `web.yaml:3:5`. */
+/** Formats a position as `web.yaml:3:5`. */
 export function formatPlace(place: FilePlace): string {
   return [place.file ?? "-", place.line, place.column].filter((part) => part !== undefined).join(":");
 }
@@ -45,7 +45,7 @@ export function manifestProblem(
   };
 }
 
-/** By file name, line and column; faults of one place keep their order. */
+/** Orders errors by file name, line and column. Errors at the same position keep their order. */
 function byPlace(a: Fault, b: Fault): number {
   if (a.file !== b.file) return (a.file ?? "") < (b.file ?? "") ? -1 : 1;
   return (a.line ?? 0) - (b.line ?? 0) || (a.column ?? 0) - (b.column ?? 0);

@@ -1,4 +1,4 @@
-/** The manual of the manifest, read from the schema that checks it. */
+/** Extracts the field documentation from the manifest schema. */
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import { containerEntries, longEntries, topEntries } from "./schemas/deployment-schema.ts";
@@ -6,39 +6,45 @@ import { nearest } from "./nearest.ts";
 import { ourNameOf } from "./other-names.ts";
 
 export interface FieldManual {
-  /** From the root, without list indexes: `containers.resources.cpu`. */
+  /** The path from the root, without list indexes: `containers.resources.cpu`. */
   readonly path: string;
   readonly name: string;
   readonly type: string;
   readonly isRequired: boolean;
-  /** Several of what `fields` describes, one behind the other. */
+  /** True if the field is a list whose items `fields` describes. */
   readonly isList: boolean;
-  /** As a user would write it, or in words; undefined when it must be given, or leaving it out says it all. */
+  /**
+   * The default as a literal or a description. Undefined if the field is required or has no meaningful
+   * default.
+   */
   readonly default?: string;
   readonly meaning: string;
   readonly example: string;
   readonly fields: readonly FieldManual[];
 }
 
-/** All fields of a manifest. Those of a single container may stand at the top, too; here they stand in `containers`. */
+/**
+ * Returns the documentation of all fields. Container fields are listed under `containers`, although a single
+ * container may have them at the top level.
+ */
 export function manualOfSpec(): readonly FieldManual[] {
   return manualsOf({ ...topEntries, ...longEntries }, "");
 }
 
-/** Names of the fields that may stand at the top when there is one container. */
+/** The container fields that are allowed at the top level of a single-container manifest. */
 export const shortFormNames: readonly string[] = Object.keys(containerEntries);
 
 export const rootName = "spec";
 
 export interface Explained {
-  /** `spec` itself has no manual of its own. */
+  /** Undefined for the root, `spec`. */
   readonly field?: FieldManual;
   readonly fields: readonly FieldManual[];
 }
 
 /**
- * What a path such as `spec.containers.resources` names; `spec.` and indexes such as `[0]` may stand or not, and the
- * fields of a container are found at the top as well. The error says what may have been meant.
+ * Looks up a path such as `spec.containers.resources`. The `spec.` prefix and indexes such as `[0]` are
+ * optional, and container fields are also found at the top level. The error includes a suggestion.
  */
 export function explain(
   path: string,
@@ -72,7 +78,7 @@ function unknownPath(
   const here = parent === undefined ? [...names, ...shortFormNames] : names;
   const beside = ourNameOf(key, here) ?? nearest(key, here);
   const alike = everyField(root).filter(({ name }) => name.toLowerCase() === key.toLowerCase());
-  // By `cpu` most people mean a container's.
+  // Most users who type `cpu` mean the container's, not `scale.cpu`.
   const elsewhere = alike.find(({ path }) => !path.startsWith("scale.")) ?? alike[0];
   const meant = beside === undefined ? elsewhere?.path : pathIn(parent, beside);
   return {
@@ -85,7 +91,7 @@ function pathIn(parent: FieldManual | undefined, name: string): string {
   return parent === undefined ? name : `${parent.path}.${name}`;
 }
 
-/** Depth first, parents before their fields. */
+/** Flattens the fields depth first, with parents before their children. */
 export function everyField(fields: readonly FieldManual[]): readonly FieldManual[] {
   return fields.flatMap((field) => [field, ...everyField(field.fields)]);
 }
@@ -120,7 +126,7 @@ function manualsOf(entries: object, parent: string): readonly FieldManual[] {
   });
 }
 
-/** The steps of a pipe, or the schema alone. */
+/** Returns the steps of a pipe, or the schema itself. */
 function stepsOf(schema: unknown): readonly unknown[] {
   if (typeof schema !== "object" || schema === null) return [];
   return "pipe" in schema && Array.isArray(schema.pipe) ? schema.pipe : [schema];
@@ -143,7 +149,7 @@ function isOptional(schema: unknown): boolean {
   return typeof schema === "object" && schema !== null && "wrapped" in schema;
 }
 
-/** The text that stands for a field that is left out. */
+/** Returns the schema's default value, if it is a non-empty string. */
 function defaultOf(schema: unknown): string | undefined {
   const value =
     typeof schema === "object" && schema !== null && "default" in schema ? schema.default : undefined;
@@ -155,7 +161,7 @@ interface Inside {
   readonly entries?: object;
 }
 
-/** The fields of a map, of the items of a list, or of the long form where there is a short one. */
+/** Returns the nested fields of a map, of a list's items, or of a long form. */
 function insideOf(schema: unknown): Inside {
   for (const step of stepsOf(schema)) {
     if (typeof step !== "object" || step === null) continue;

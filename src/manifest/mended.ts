@@ -1,20 +1,26 @@
-/** A manifest without its faulty fields, so that the rest of it can be looked at. */
+/** Removes invalid fields from a manifest, so that the rest can be validated. */
 import type { PathKey } from "./field-path.ts";
 
-/** What stands in for a field that cannot be left out; nothing else is called so. */
+/** Placeholder for an invalid required field, chosen not to collide with real names. */
 const standIn = "stand-in";
 
-/** What stands in for one item of a list, so that the others keep their places and are compared with each other. */
+/**
+ * Placeholders for invalid list items, so that the other items keep their indexes and are still checked
+ * against each other.
+ */
 const itemStandIns: Readonly<Record<string, (index: number, container: number) => string>> = {
-  // The containers of a replica share their ports.
+  // The port must be unique across containers, because they share one network.
   ports: (index, container) => `${65_535 - 100 * container - index}/udp`,
   mounts: (index) => `${standIn}-${index}:/${standIn}-${index}`,
 };
 
-/** Maps whose entries have nothing to do with each other: only the faulty ones go. */
+/** Maps with independent entries, from which only the invalid entries are removed. */
 const looseMaps: ReadonlySet<string> = new Set(["env", "labels", "probes", "resources"]);
 
-/** Undefined when nothing is left, or what is faulty is the list of containers itself. */
+/**
+ * Returns a copy without the given paths. Returns undefined if the root or the container list itself is
+ * invalid.
+ */
 export function mended(value: unknown, paths: readonly (readonly PathKey[])[]): unknown {
   const copy: unknown = structuredClone(value);
   if (!isMap(copy)) return undefined;

@@ -1,4 +1,4 @@
-/** What the user may have meant: the candidate with the smallest edit distance, if it is near enough. */
+/** Returns the candidate with the smallest edit distance, if it is close enough to suggest. */
 export function nearest(word: string, candidates: readonly string[]): string | undefined {
   const wanted = word.toLowerCase().slice(0, 64);
   let best: string | undefined;

@@ -1,18 +1,18 @@
-/** Labels and taints of nodes as users write them. */
+/** Parsers for node labels and taints. */
 import { ownLabels, type MarksChange } from "../model/node-marks.ts";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import { labelPattern } from "./fields.ts";
 
-/** As Kubernetes has it. */
+/** The label value syntax of Kubernetes. */
 export const labelValuePattern = /^(?:[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?)?$/;
 export const taintPattern = /^[A-Za-z0-9](?:[A-Za-z0-9._/-]{0,61}[A-Za-z0-9])?$/;
 
-/** Whether users may set it: some are the node's own to say. */
+/** Returns whether users may set the label. Built-in labels are set by the node. */
 export function isFreeLabel(name: string): boolean {
   return labelPattern.test(name) && !ownLabels.some((own) => own === name);
 }
 
-/** `disk=ssd` sets a label, `disk-` takes it away. */
+/** Parses a label change: `disk=ssd` sets a label, and `disk-` removes it. */
 export function parseLabelChange(text: string): Outcome<MarksChange["labels"], string> {
   const [, name = "", value] = /^([^=]*?)(?:=(.*)|-)$/.exec(text) ?? [];
   if (ownLabels.some((own) => own === name))
@@ -22,7 +22,7 @@ export function parseLabelChange(text: string): Outcome<MarksChange["labels"], s
   return refused("is neither of the form KEY=VALUE, which sets a label, nor KEY-, which takes it away");
 }
 
-/** `gpu` sets a taint, `gpu-` takes it away. */
+/** Parses a taint change: `gpu` sets a taint, and `gpu-` removes it. */
 export function parseTaintChange(text: string): Outcome<MarksChange["taints"], string> {
   const name = text.replace(/-$/, "");
   if (taintPattern.test(name)) return ok({ [name]: name === text });

@@ -1,8 +1,11 @@
-/** What Kubernetes, Compose and Docker can declare and Muster cannot, and what to do instead. A new field takes its lines out. */
+/**
+ * Settings of Kubernetes, Compose and Docker that Muster does not support, each with an alternative. Remove
+ * an entry when its field is implemented.
+ */
 
 const reservations = "cpuReservation and memoryReservation say what is reserved";
 
-/** Fields of theirs, written in a manifest of ours. */
+/** Foreign fields that users may write in a Muster manifest. */
 export const notSupported: ReadonlyMap<string, string> = new Map([
   ["build", "an image is built elsewhere, and named by image"],
   ["configs", "files holds texts"],
@@ -21,7 +24,7 @@ export const notSupported: ReadonlyMap<string, string> = new Map([
 const namespaces = "a container has those of its own: leave it out";
 const scheduling = "cpus sets how much CPU there is; nothing finer can be said";
 
-/** Keys of a Compose service. */
+/** Unsupported keys of a Compose service, each with a hint. */
 export const refusedKeys: Readonly<Record<string, string>> = {
   cgroup: namespaces,
   cpu_count: "write cpus",
@@ -51,12 +54,12 @@ export const refusedKeys: Readonly<Record<string, string>> = {
   volumes_from: "write the volumes down here: a service has its own",
 };
 
-/** Keys of a Compose service that change nothing here, and are missed by nobody at once: told, with what holds instead. */
+/** Keys of a Compose service that are ignored with a note, because the service still works without them. */
 export const notedKeys: Readonly<Record<string, string>> = {
   annotations: "annotations are read by nobody here",
   blkio_config: "reading and writing of disks has no limits here",
   cgroup_parent: "the agent keeps a control group of its own for all containers",
-  // Coolify's.
+  // This key is specific to Coolify.
   exclude_from_hc: "each service is well or not by itself here: nothing is excluded from it",
   cpu_shares:
     "where cores are short, services get them by what they reserve: deploy.resources.reservations.cpus",
@@ -67,7 +70,7 @@ export const notedKeys: Readonly<Record<string, string>> = {
 const health = "probes in a manifest: muster explain probes";
 const none = "Muster has none";
 
-/** Flags of `docker run`. */
+/** Unsupported flags of `docker run`, each with a hint. */
 export const refusedFlags: Readonly<Record<string, string>> = {
   "--blkio-weight": `${none}: reading and writing of disks has no limits`,
   "--cgroup-parent": "cgroupParent in the settings of the agent",

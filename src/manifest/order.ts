@@ -1,4 +1,4 @@
-/** `after`: how it is written, and orders in which something would never begin. */
+/** Parses and validates `after`, and detects dependencies that can never be satisfied. */
 import type { DeploymentName } from "../model/ids.ts";
 import {
   circleThrough,
@@ -31,7 +31,7 @@ function parseMilestone(text: string): Outcome<Milestone, string> {
     : ok(known);
 }
 
-/** `db=ready`, or `shop/db=ready`. */
+/** Parses `db=ready` or `shop/db=ready`. */
 export function parsePrerequisite(text: string): Outcome<readonly [string, Milestone], string> {
   const [name = "", word = "", ...more] = text.split("=");
   const milestone = parseMilestone(word);
@@ -40,7 +40,7 @@ export function parsePrerequisite(text: string): Outcome<readonly [string, Miles
     : refused("is not of the form NAME=running, NAME=ready or NAME=ended, such as db=ready");
 }
 
-/** As a part of a spec; names without a namespace are of its own. */
+/** Converts `after` to its spec form. Unqualified names get the deployment's namespace. */
 export function prerequisitesOf(
   written: Readonly<Record<string, string>>,
   namespace: string,
@@ -57,7 +57,7 @@ function canonicalPrerequisites(after: Prerequisites): Pick<DeploymentSpec, "aft
   return pairs.length === 0 ? {} : { after: Object.fromEntries(pairs) };
 }
 
-/** Those of its own namespace without that. */
+/** Converts `after` to its manifest form, omitting the deployment's own namespace from names. */
 export function writtenPrerequisites({ namespace, after }: DeploymentSpec): Prerequisites | undefined {
   if (after === undefined) return undefined;
   const own = `${namespace}/`;
@@ -69,7 +69,7 @@ export function writtenPrerequisites({ namespace, after }: DeploymentSpec): Prer
   );
 }
 
-/** Names that cannot stand there, and why. */
+/** Returns errors for self-references and duplicates in `after`. */
 export function orderConflicts(
   written: Readonly<Record<string, string>>,
   own: { readonly namespace: string; readonly name: string },
@@ -88,7 +88,10 @@ function fullNameOf(name: string, namespace: string): DeploymentName {
   return name.includes("/") ? name : `${namespace}/${name}`;
 }
 
-/** What would never begin among deployments that are declared together, each circle once. */
+/**
+ * Returns errors for unsatisfiable dependencies among deployments applied together. Each cycle is reported
+ * once.
+ */
 export function orderFaults(
   specs: readonly DeploymentSpec[],
   placeOf: (waiting: DeploymentName, awaited: DeploymentName) => FilePlace,
@@ -117,7 +120,10 @@ export function orderFaults(
   return faults;
 }
 
-/** Those that wait for no circle: found in one go, where a look for a circle starts anew at each. */
+/**
+ * Returns the deployments that do not depend on a cycle. One topological pass avoids a separate cycle search
+ * for each.
+ */
 function beginningOnes(
   names: readonly DeploymentName[],
   awaitedBy: (name: DeploymentName) => readonly DeploymentName[],

@@ -1,7 +1,10 @@
-/** What Kubernetes, Compose and Docker call a field, for those who come from there: named in errors, never understood. */
+/**
+ * Field names from Kubernetes, Compose and Docker. Used only for suggestions in errors, never accepted as
+ * input.
+ */
 import { allRows } from "./tables/spec-fields.ts";
 
-/** Of members of fields, which have no row. */
+/** Names of nested fields, which have no row in the tables. */
 const ofMembers: readonly (readonly [theirs: string, ours: string])[] = [
   ["activeDeadlineSeconds", "timeLimit"],
   ["concurrencyPolicy", "overlap"],
@@ -52,10 +55,10 @@ export const otherNames: ReadonlyMap<string, string> = new Map([
   }),
 ]);
 
-/** Fields of ours that others have one level higher. */
+/** Nested fields that other tools have at the top level. */
 const misplaced: ReadonlyMap<string, string> = new Map([["schedule", "job.schedule"]]);
 
-/** The path below the same map, when its first field is one of those known there. */
+/** Returns Muster's path for a foreign field name, if the path starts with one of the `known` fields. */
 export function ourNameOf(name: string, known: readonly string[]): string | undefined {
   const ours = otherNames.get(name) ?? misplaced.get(name);
   return ours !== undefined && known.includes(ours.split(".")[0] ?? "") ? ours : undefined;

@@ -1,4 +1,4 @@
-/** `place`: how a manifest and flags say on which nodes replicas go. */
+/** Schema and flags for `place`, the placement rules. */
 import * as v from "valibot";
 import { constraintParts, constraintsMax, priorities, type Place, type Priority } from "../model/place.ts";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
@@ -15,7 +15,7 @@ const deploymentPattern = new RegExp(
   `^(?:${namePattern.source.slice(1, -1)}/)?${namePattern.source.slice(1, -1)}$`,
 );
 
-/** `disk=ssd`, `zone!=b`, `gpu`, `!gpu`, `runs=shop/db`. */
+/** Parses a constraint such as `disk=ssd`, `zone!=b`, `gpu`, `!gpu` or `runs=shop/db`. */
 export function parseConstraint(text: string): Outcome<string, string> {
   const parts = constraintParts(text);
   if (parts === undefined || !labelPattern.test(parts.name))
@@ -30,7 +30,7 @@ export function parseConstraint(text: string): Outcome<string, string> {
     : refused("has a value that no label can have");
 }
 
-/** What Docker calls the labels that each node has anyway. */
+/** Docker's names for the built-in node labels. */
 const dockerNames: ReadonlyMap<string, string> = new Map([
   ["node.hostname", "node"],
   ["node.platform.arch", "arch"],
@@ -40,7 +40,7 @@ const dockerArchitectures: ReadonlyMap<string, string> = new Map([
   ["aarch64", "arm64"],
 ]);
 
-/** Of `node.labels.disk==ssd` or `node.hostname != n2`. */
+/** Converts a Docker constraint such as `node.labels.disk==ssd` or `node.hostname != n2`. */
 export function constraintOfDocker(text: string): Outcome<string, string> {
   const [, docker = "", not = "", value = ""] = /^([\w./-]+?) *([=!])= *(.*?)$/.exec(text.trim()) ?? [];
   const name = dockerNames.get(docker) ?? /^(?:node|engine)\.labels\.(.+)$/.exec(docker)?.[1];
@@ -50,12 +50,12 @@ export function constraintOfDocker(text: string): Outcome<string, string> {
   return parseConstraint(`${name}${not === "!" ? "!" : ""}=${own}`);
 }
 
-/** In its own form, or in Docker's. */
+/** Parses a constraint in Muster's or Docker's syntax. */
 function parseAnyConstraint(text: string): Outcome<string, string> {
   return /^(node|engine)\./.test(text) ? constraintOfDocker(text) : parseConstraint(text);
 }
 
-/** What would keep it from ever running; undefined where there is nothing. */
+/** Returns an error if the placement rules can never be satisfied. */
 export function placeConflict(
   { on = [] }: GivenPlace,
   { namespace, name }: { readonly namespace: string; readonly name: string },
@@ -188,7 +188,7 @@ export interface GivenPlace {
   readonly priority?: Priority | undefined;
 }
 
-/** As a part of a spec: nothing is said of what is so anyway, and deployments have their full names. */
+/** Converts `place` to its spec form: omits defaults and qualifies deployment names with their namespace. */
 export function canonicalPlace(
   { on = [], prefer = [], tolerate = [], perNode, everywhere, priority = "normal" }: GivenPlace,
   namespace: string,

@@ -6,7 +6,7 @@ import { parseCpu, parseMemory, parseQuantity, parseSpan } from "./quantity.ts";
 
 const Mi = 2 ** 20;
 
-test("amounts in other tools' units are refused with ours", () => {
+test("an amount in another tool's units is rejected with the correct spelling as a hint", () => {
   const saysOf = (outcome: ReturnType<typeof parseCpu>): string => (outcome.ok ? "" : outcome.error);
   for (const [text, ours] of [
     ["1g", "1Gi"],
@@ -37,7 +37,7 @@ describe("quantities", () => {
     ["-0", 0],
   ])("%s is %d", (text, value) => {
     const parsed = parseQuantity(text, 1n);
-    // Beyond what a number holds exactly, it is refused instead.
+    // Values beyond the safe integer range are rejected.
     if (value > Number.MAX_SAFE_INTEGER) expect(parsed).toEqual({ ok: false, error: "is too large" });
     else expect(parsed).toEqual({ ok: true, value });
   });
@@ -60,13 +60,13 @@ describe("quantities", () => {
     "1e3Mi",
     "NaN",
     "Infinity",
-  ])("%p is none", (text) => {
+  ])("%p is rejected", (text) => {
     const parsed = parseQuantity(text, 1n);
     if (text === "1e") expect(parsed.ok).toBe(false);
     expect(parsed.ok).toBe(false);
   });
 
-  test("a binary number and its decimal writing agree", () => {
+  test("binary and decimal notations of a number parse to the same value", () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 2 ** 30 }), (count) => {
         expect(parseQuantity(`${count}Ki`, 1n)).toEqual(parseQuantity(`${count * 1024}`, 1n));
@@ -77,15 +77,15 @@ describe("quantities", () => {
   });
 });
 
-describe("what users ask for", () => {
-  test("CPU in cores and thousandths, rounded up", () => {
+describe("resource amounts and durations", () => {
+  test("CPU is parsed in cores or millicores and rounded up", () => {
     expect(["500m", "0.5", "2", "0.0001", "1u"].map(parseCpu)).toEqual(
       [500, 500, 2000, 1, 1].map((value) => ({ ok: true as const, value })),
     );
     expect(parseCpu("-1")).toEqual({ ok: false, error: "must not be negative" });
   });
 
-  test("memory in bytes; too little is a slip", () => {
+  test("memory is parsed in bytes, and an implausibly small amount is rejected", () => {
     expect(["0", "64Mi", "1G", "1.5Gi"].map(parseMemory)).toEqual(
       [0, 64 * Mi, 10 ** 9, 1.5 * 1024 * Mi].map((value) => ({ ok: true as const, value })),
     );
@@ -96,7 +96,7 @@ describe("what users ask for", () => {
     expect(parseMemory("64")).toEqual({ ok: false, error: "is less than 1Mi" });
   });
 
-  test("spans of time", () => {
+  test("durations are parsed to milliseconds", () => {
     expect(["10", "10s", "1.5s", "500ms", "2m", "1h", "30d"].map(parseSpan)).toEqual(
       [10_000, 10_000, 1500, 500, 120_000, 3_600_000, 2_592_000_000].map((value) => ({
         ok: true as const,
@@ -110,7 +110,7 @@ describe("what users ask for", () => {
       expect(parseSpan(text).ok).toBe(false);
   });
 
-  test("and shown again", () => {
+  test("CPU and byte amounts are formatted with units", () => {
     expect([formatCpu(500), formatCpu(2000), formatCpu(0)]).toEqual(["500m", "2", "0"]);
     expect([formatBytes(0), formatBytes(64 * Mi), formatBytes(1.5 * 1024 * Mi), formatBytes(1000)]).toEqual([
       "0",

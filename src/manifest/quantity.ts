@@ -1,7 +1,7 @@
 /**
- * Amounts as users write them: the Kubernetes quantity grammar (`500m`, `0.5`, `64Mi`, `1e3`) and
- * spans of time (`10s`, `500ms`, `2m`, `1h`). Arithmetic is exact; a fraction that is left is rounded
- * up, as Kubernetes does, so that nothing asked for becomes nothing.
+ * Parses Kubernetes quantities (`500m`, `0.5`, `64Mi`, `1e3`) and durations (`10s`, `500ms`,
+ * `2m`, `1h`). Arithmetic is exact. Fractions are rounded up, as in Kubernetes, so a non-zero amount never
+ * becomes zero.
  */
 import { binaryPowers, exactBytes } from "../format/bytes.ts";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
@@ -24,7 +24,10 @@ const decimalPowers: ReadonlyMap<string, number> = new Map([
 
 const safeMax = BigInt(Number.MAX_SAFE_INTEGER);
 
-/** `text` times `scale`, rounded up to a whole number; the error is a phrase without a subject, `malformed` for what is no quantity at all. */
+/**
+ * Returns `text` times `scale`, rounded up to an integer. Errors are phrases without a subject; `malformed`
+ * is the one for invalid syntax.
+ */
 export function parseQuantity(
   text: string,
   scale: bigint,
@@ -49,7 +52,7 @@ export function parseQuantity(
   return ok(Number(value));
 }
 
-/** Thousandths of a core. */
+/** Parses an amount of CPU into millicores. */
 export function parseCpu(text: string): Outcome<number, string> {
   const value = parseQuantity(text, 1000n, "is not an amount of CPU such as 500m, 0.5 or 2");
   const [, count, suffix] = /^(.*\d)([MGTPE]|[KMGTPE]i)$/.exec(text) ?? [];
@@ -62,28 +65,30 @@ export function parseCpu(text: string): Outcome<number, string> {
   return value;
 }
 
-/** Least memory that may be asked for, bytes: under it no container starts, and `64m` is a slip for `64M`. */
+/**
+ * Minimum memory amount in bytes. No container starts with less, and this catches `64m` as a typo for `64M`.
+ */
 export const memoryBytesMin = 1024 * 1024;
 
-/** Bytes; 0 asks for none. */
+/** Parses an amount of memory into bytes. 0 is allowed. */
 export function parseMemory(text: string): Outcome<number, string> {
   return parseBytes(text, "memory", memoryBytesMin);
 }
 
-/** Least size of what is kept in files or in memory, bytes: a page. */
+/** Minimum size of a file system in bytes: one page. */
 export const sizeBytesMin = 4096;
 
-/** Bytes of a file system; 0 sets no limit. */
+/** Parses a file system size into bytes. 0 means no limit. */
 export function parseSize(text: string): Outcome<number, string> {
   return parseBytes(text, "bytes", sizeBytesMin);
 }
 
-/** Bytes of a file system that has a limit always. */
+/** Parses the size of /dev/shm into bytes. 0 is not allowed. */
 export function parseSharedMemory(text: string): Outcome<number, string> {
   return notNone(parseSize(text), sizeBytesMin);
 }
 
-/** Least size of a log file, bytes: some lines of the longest kind. */
+/** Minimum log file size in bytes, enough for a few lines of maximum length. */
 export const logBytesMin = 64 * 1024;
 
 export function parseLogBytes(text: string): Outcome<number, string> {
@@ -95,7 +100,7 @@ function notNone(value: Outcome<number, string>, min: number): Outcome<number, s
 }
 
 function parseBytes(text: string, what: string, min: number): Outcome<number, string> {
-  // As Docker writes them, and means powers of two.
+  // Detects Docker's suffixes, which mean powers of two, to suggest the right spelling.
   const [, count, unit = ""] = /^(\d+(?:\.\d+)?)([kmgt])i?b?$/i.exec(text) ?? [];
   const meant = count === undefined ? "" : `; write ${count}${unit.toUpperCase()}i`;
   const value = parseQuantity(text, 1n, `is not an amount of ${what} such as 64Mi, 1.5Gi or 500M${meant}`);
@@ -116,7 +121,10 @@ const spanUnits: ReadonlyMap<string, number> = new Map([
   ["d", 86_400_000],
 ]);
 
-/** Milliseconds; a bare number is seconds. Units may follow one another, the larger first: `1m30s`. */
+/**
+ * Parses a duration into milliseconds. A bare number means seconds. Units can be combined, largest first:
+ * `1m30s`.
+ */
 export function parseSpan(text: string): Outcome<number, string> {
   const noSpan = refused("is not a span of time such as 10s, 500ms, 1m30s or 1h");
   if (!/^\d{1,9}(?:\.\d{1,6})?$|^(?:\d{1,9}(?:\.\d{1,6})?(?:ms|s|m|h|d))+$/.test(text)) return noSpan;

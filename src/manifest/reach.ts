@@ -1,9 +1,9 @@
-/** How a manifest says by which names a deployment is found, and who may open connections to it. */
+/** Parsers for the entries of `aliases` and `allow`. */
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import type { Caller } from "../model/network/reach.ts";
 import { namePattern } from "./fields.ts";
 
-/** `NAMESPACE/NAME`, or `NAMESPACE/*` for all of a namespace. */
+/** Parses `NAMESPACE/NAME`, or `NAMESPACE/*` for a whole namespace. */
 export function parseCaller(text: string): Outcome<Caller, string> {
   const [namespace = "", name, ...more] = text.split("/");
   const isRight = name !== undefined && more.length === 0 && namePattern.test(namespace);
@@ -11,11 +11,11 @@ export function parseCaller(text: string): Outcome<Caller, string> {
   return refused("is not of the form NAMESPACE/NAME or NAMESPACE/*, such as shop/web");
 }
 
-/** Wider than names of machines: programs also ask for `my_db`. */
+/** More permissive than a host name label, because applications also look up names such as `my_db`. */
 const labelPattern = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/;
 const aliasLengthMax = 253;
 
-/** In lower case, for DNS does not tell them apart. */
+/** Parses an alias and converts it to lower case, because DNS is case-insensitive. */
 export function parseAlias(text: string): Outcome<string, string> {
   const name = text.toLowerCase();
   if (name.length > aliasLengthMax) return refused(`is longer than ${aliasLengthMax} characters`);

@@ -8,19 +8,19 @@ import { withReference } from "./reference.ts";
 
 const pagePath = join(import.meta.dir, "../../docs/reference/manifest.md");
 
-test("the page is as the schema says: bun scripts/spec-page.ts makes it so", async () => {
+test("the reference page matches the schema (regenerate with bun scripts/spec-page.ts)", async () => {
   const page = await Bun.file(pagePath).text();
   expect(withReference(page)).toBe(page);
 });
 
-test("every manifest of the page is right", async () => {
+test("every manifest on the reference page is valid", async () => {
   const page = await Bun.file(pagePath).text();
   const manifests = [...page.matchAll(/^```yaml\n(.*?)^```/gms)].map((match) => match[1] ?? "");
   expect(manifests.length).toBeGreaterThanOrEqual(3);
   for (const text of manifests) expect(parseManifests([{ text }], "default")).toMatchObject({ ok: true });
 });
 
-/** What has to stand beside an example to make it a whole: one of several that exclude each other. */
+/** Sibling fields that an example needs in order to be valid. */
 const companions: readonly { readonly below: RegExp; readonly text: Readonly<Record<string, string>> }[] = [
   {
     below: /\.probes\.\w+\.(initialDelay|period|timeout|successThreshold|failureThreshold)$/,
@@ -38,7 +38,7 @@ const companions: readonly { readonly below: RegExp; readonly text: Readonly<Rec
   { below: /^oneOff\.replica$/, text: { from: "wiki" } },
 ];
 
-/** A manifest in which only what must stand beside the field stands beside it. */
+/** Returns a minimal manifest that contains the field's example. */
 function manifestWith(field: FieldManual): string {
   const keys = field.path.split(".");
   let text = field.example;
@@ -65,13 +65,13 @@ function manifestWith(field: FieldManual): string {
 
 describe("every field", () => {
   for (const field of everyField(manualOfSpec()))
-    test(`${field.path} has an example that is right`, () => {
+    test(`${field.path} has a valid example`, () => {
       const text = manifestWith(field);
       expect([text, parseManifests([{ text }], "default")]).toMatchObject([text, { ok: true }]);
       expect(field.meaning).toEndWith(".");
     });
 
-  test("is found by its path, with and without what may be left out", () => {
+  test("is found by its path, with or without the spec prefix and list indexes", () => {
     for (const field of everyField(manualOfSpec()))
       for (const path of [field.path, `spec.${field.path}`, field.path.replace("ainers.", "ainers[3].")])
         expect(explain(path)).toMatchObject({ ok: true, value: { field: { path: field.path } } });
@@ -82,7 +82,7 @@ describe("every field", () => {
   });
 });
 
-test("a wrong path is told what may have been meant", () => {
+test("an unknown path gets a suggestion", () => {
   const messages = [
     "spec.containers.resource",
     "cpu",
@@ -106,7 +106,7 @@ test("a wrong path is told what may have been meant", () => {
   ]);
 });
 
-test("names from elsewhere lead to fields that there are, and are none themselves", () => {
+test("foreign field names map to existing fields and are not fields themselves", () => {
   const fields = everyField(manualOfSpec());
   const paths = fields.map(({ path }) => `.${path}`);
   const wrong = [...otherNames].filter(
@@ -116,7 +116,7 @@ test("names from elsewhere lead to fields that there are, and are none themselve
   expect(wrong).toEqual([]);
 });
 
-test("nothing that there is by now is said to be missing", () => {
+test("no existing field is listed as unsupported", () => {
   const fields = everyField(manualOfSpec());
   const known = [...notSupported.keys()].filter(
     (theirs) => otherNames.has(theirs) || fields.some(({ name }) => name === theirs),
@@ -124,7 +124,7 @@ test("nothing that there is by now is said to be missing", () => {
   expect(known).toEqual([]);
 });
 
-test("who writes a field of theirs is told ours", () => {
+test("the error for a foreign field name suggests the Muster field", () => {
   const saidOf = (key: string): string => {
     const parsed = parseManifests([{ text: `{"name": "a", "image": "x", "${key}": "y"}` }], "default");
     return JSON.stringify(parsed);

@@ -1,13 +1,13 @@
 /**
- * The reference page's tables, made from the schema.
- * `bun scripts/spec-page.ts` writes them; a test says when it has to.
+ * Generates the tables of the reference page from the schema. `bun scripts/spec-page.ts` writes them, and a
+ * test fails when they are stale.
  */
 import { manualOfSpec, type FieldManual } from "./manual.ts";
 
 const begin = "<!-- Fields: written by scripts/spec-page.ts from the schema. Change the words there. -->";
 const end = "<!-- End of the fields. -->";
 
-/** The page with its tables as of this schema; throws when it has no place for them. */
+/** Returns the page with regenerated tables. Throws if the marker comments are missing. */
 export function withReference(page: string): string {
   const from = page.indexOf(begin);
   const to = page.indexOf(end);
@@ -27,7 +27,7 @@ function referenceOf(fields: readonly FieldManual[]): string {
   return sections.map(({ heading, text }) => `### ${heading}\n\n${text}`).join("\n");
 }
 
-/** One section for each field that has fields; those that were written before are referred to. */
+/** Adds a section for each field with nested fields. A repeated structure refers to its first section. */
 function addSections(
   fields: readonly FieldManual[],
   sections: Section[],
@@ -50,7 +50,10 @@ function addSections(
   }
 }
 
-/** Whether each field of `field` stands in `other`, with all below it; that it must be named may differ. */
+/**
+ * Returns whether `other` contains every nested field of `field`, recursively. Differences in being required
+ * are ignored.
+ */
 function hasAll(other: FieldManual, field: FieldManual): boolean {
   return field.fields.every((one) => {
     const twin = other.fields.find(({ name }) => name === one.name);

@@ -1,4 +1,4 @@
-/** Single values of a replica that have a grammar of their own; errors are phrases without a subject. */
+/** Parsers for replica-level values. Errors are phrases without a subject. */
 import { isIPv4, isIPv6 } from "node:net";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import { nodeAsHost } from "../model/spec.ts";
@@ -7,12 +7,14 @@ import { deploymentLabelPattern, stopTimeoutMsMax } from "./fields.ts";
 import { parseSpan } from "./quantity.ts";
 import type { NamedTexts } from "./schemas/text-schemas.ts";
 
-/** Most characters of a name (RFC 1035, 2.3.4). */
+/** Maximum length of a host name (RFC 1035, 2.3.4). */
 const hostLengthMax = 253;
-/** Wider than a host name: what is in use has underscores, too. */
+/** More permissive than a strict host name, because real names contain underscores. */
 const hostPattern = /^[a-z0-9_](?:[a-z0-9_-]*[a-z0-9_])?(?:\.[a-z0-9_](?:[a-z0-9_-]*[a-z0-9_])?)*$/;
 
-/** `NAME:ADDRESS`, the same text for all ways to write it; an address may be in brackets, and `=` in place of the colon. */
+/**
+ * Parses `NAME:ADDRESS` into canonical form. The address may be in brackets, and `=` may replace the colon.
+ */
 export function parseExtraHost(text: string): Outcome<string, string> {
   const [, written = "", host = ""] = /^([^:=]+)[:=](.+)$/.exec(text) ?? [];
   if (written === "") return refused("is not of the form NAME:ADDRESS, such as db.example.com:192.0.2.7");
@@ -31,13 +33,13 @@ function canonicalAddress(written: string): string | undefined {
   return isIPv6(text) && !text.includes("%") ? new URL(`http://[${text}]`).hostname.slice(1, -1) : undefined;
 }
 
-/** What an IPC namespace has for itself beside `fs.mqueue.` (ipc_namespaces(7)). */
+/** The sysctls that are scoped to an IPC namespace, in addition to `fs.mqueue.` (ipc_namespaces(7)). */
 const ipcSettings: ReadonlySet<string> = new Set([
   ...["kernel.msgmax", "kernel.msgmnb", "kernel.msgmni", "kernel.sem", "kernel.shmall", "kernel.shmmax"],
   ...["kernel.shmmni", "kernel.shm_rmid_forced"],
 ]);
 
-/** A value of the setting that is named, which has to be one of a replica's own. */
+/** Validates and normalizes a sysctl value. The sysctl must be namespaced. */
 export function parseSysctl(name: string, text: string): Outcome<string, string> {
   if (!/^[a-z]+(?:\.[A-Za-z0-9_-]+)+$/.test(name))
     return refused(`${describe(name)} is no setting of the kernel such as net.core.somaxconn`);
@@ -50,7 +52,7 @@ export function parseSysctl(name: string, text: string): Outcome<string, string>
 
 export const sysctlNames: NamedTexts = { what: "setting", pattern: /^/, parse: parseSysctl };
 
-/** `NAME=VALUE`. */
+/** Parses a sysctl given as `NAME=VALUE`. */
 export function parseSysctlLine(text: string): Outcome<readonly [string, string], string> {
   const at = text.indexOf("=");
   if (at < 0) return refused("is not of the form NAME=VALUE, such as net.core.somaxconn=1024");
@@ -59,7 +61,7 @@ export function parseSysctlLine(text: string): Outcome<readonly [string, string]
   return value.ok ? ok([name, value.value]) : refused(`does not fit: ${value.error}`);
 }
 
-/** `NAME=value`. */
+/** Parses a label given as `NAME=value`. */
 export function parseLabelLine(text: string): Outcome<readonly [string, string], string> {
   const at = text.indexOf("=");
   if (at < 0) return refused("is not of the form NAME=value");

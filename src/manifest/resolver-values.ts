@@ -1,4 +1,4 @@
-/** Single values of `dns`, as resolv.conf(5) has them; errors are phrases without a subject. */
+/** Parsers for the values of `dns`, following resolv.conf(5). Errors are phrases without a subject. */
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import { noDomain } from "../model/spec.ts";
 import { parseAddress } from "./fields.ts";

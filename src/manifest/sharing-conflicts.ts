@@ -1,4 +1,4 @@
-/** What does not fit beside a network, processes or IPC that are not a replica's own. */
+/** Validates fields that conflict with `network`, `pid` or `ipc` modes. */
 import type { ContainerTemplate, ReplicaTemplate } from "../model/spec.ts";
 import { machineNamespacesOf, needsImages } from "../model/template.ts";
 import type { Conflict } from "./conflicts.ts";
@@ -26,7 +26,7 @@ export function sharingConflicts(template: ReplicaTemplate): readonly Conflict[]
   return conflicts;
 }
 
-/** Paths begin at the container. */
+/** Returns the conflicts of one container, with paths relative to the container. */
 export function containerSharingConflicts(
   container: ContainerTemplate,
   template: ReplicaTemplate,
@@ -48,7 +48,7 @@ export function containerSharingConflicts(
   return conflicts;
 }
 
-/** The program has the port of the machine itself: nothing leads from another one to it. */
+/** With `network: host` the process binds the host port itself, so ports cannot be remapped. */
 function portConflicts({ ports }: ContainerTemplate): readonly Conflict[] {
   return ports.flatMap(({ published, container, local, address }, index) => {
     if (published === undefined) return [];

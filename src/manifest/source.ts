@@ -1,11 +1,12 @@
 /**
- * A YAML or JSON text as plain values that remember where each of them stands in the text.
+ * Parses YAML or JSON into plain values, and records the source position of each.
  *
- * Every scalar stays the text the user wrote (`1.10` is not 1.1, `no` is not false); what it has to be
- * is for the schema to say. Only an empty or `null` plain scalar becomes null. What would be
- * understood in two ways is refused: duplicate keys, keys that are no text, merge keys, custom tags.
+ * Every scalar remains the string that the user wrote (`1.10` is not 1.1, `no` is not false), and the schema
+ * decides its type. Only an empty or `null` plain scalar becomes null. Ambiguous constructs are rejected:
+ * duplicate keys, non-string keys, merge keys and custom tags.
  *
- * `Bun.YAML` is twenty times faster and has no places; it lets the last of two equal keys win, and takes alias bombs.
+ * `Bun.YAML` is twenty times faster, but it reports no positions, accepts duplicate keys and expands alias
+ * bombs.
  */
 import { isAlias, isMap, isScalar, isSeq, type Alias, type Document, type Node, type Pair } from "yaml";
 import type { FilePlace } from "../model/problem.ts";
@@ -27,16 +28,16 @@ export type Fault = FilePlace & { readonly message: string };
 
 export interface SourceDocument {
   readonly value: unknown;
-  /** Where the value (or the key) at `path` stands, or else its nearest parent that exists. */
+  /** Returns the position of the value or key at `path`, or of its nearest existing parent. */
   place(path: readonly PathKey[], what: "key" | "value"): FilePlace;
 }
 
-/** Most values of one text after aliases are filled in: an alias bomb ends here. */
+/** Maximum number of values in one file after alias expansion. Guards against alias bombs. */
 const valuesMax = 50_000;
 const depthMax = 32;
 const faultsMax = 100;
 
-/** All documents of a text that hold something, or all faults of its syntax. */
+/** Returns the non-empty documents of a file and its syntax errors. */
 export function readSource(
   source: string | Uint8Array,
   file: string | undefined,
@@ -54,7 +55,7 @@ export function readSource(
     const reader = new DocumentReader(document, placeAt, budget);
     if (document.contents === null || isEmpty(document.contents)) continue;
     const value = reader.read(document.contents, [], 0);
-    // One at a key is met by nobody who looks for values.
+    // The reader checks tags on values only, so tags on keys are reported here.
     if (tags.length > 0 && !reader.hasMetTag)
       faults.push(...tags.map(({ pos }) => ({ ...placeAt(pos[0]), message: tagMessage })));
     faults.push(...reader.faults);
@@ -167,7 +168,7 @@ class DocumentReader {
   }
 }
 
-/** Of the failsafe schema: they say what is there anyway. */
+/** Tags of the YAML failsafe schema. They are accepted because they do not change a value. */
 const knownTags: ReadonlySet<string> = new Set(
   ["str", "map", "seq"].map((name) => `tag:yaml.org,2002:${name}`),
 );

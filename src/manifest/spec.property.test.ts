@@ -1,4 +1,4 @@
-/** What holds for every spec there can be: all of its forms say the same, and each of them is understood. */
+/** Property tests: any spec round-trips through all of its representations. */
 import { exactBytes } from "../format/bytes.ts";
 import { formatCpu } from "../format/cpu.ts";
 import { formatSpan } from "../format/duration.ts";
@@ -143,7 +143,7 @@ const mount: fc.Arbitrary<Mount> = fc.oneof(
   fc.record({ kind: fc.constant("tmpfs" as const), target: path, sizeBytes: bytes }),
 );
 
-/** Also names that YAML would take for something else than a text. */
+/** Includes names that YAML would parse as non-strings. */
 const from = fc.oneof(
   fc.stringMatching(configNamePattern),
   fc.constantFrom("null", "true", "1.10", "0x1F", "1e3"),
@@ -365,7 +365,7 @@ function parsedOne(manifest: string): DeploymentSpec {
 const runs = { numRuns: rounds(50, 1_000) };
 
 describe("every spec", () => {
-  test("comes back from a manifest, a request's body, the wire and its bytes as it was", () => {
+  test("round-trips through a manifest, a request body and the wire encoding", () => {
     fc.assert(
       fc.property(spec, (one) => {
         expect(parsedOne(JSON.stringify(writtenSpec(one)))).toEqual(one);
@@ -379,7 +379,7 @@ describe("every spec", () => {
     );
   });
 
-  test("comes back from the shortest manifest that says it", () => {
+  test("round-trips through its shortest manifest", () => {
     fc.assert(
       fc.property(spec, (one) => {
         expect(parsedOne(manifestText(shortManifest(one)))).toEqual(one);
@@ -388,7 +388,7 @@ describe("every spec", () => {
     );
   });
 
-  test("has no difference to itself, and one to each other", () => {
+  test("has an empty diff with itself and a non-empty diff with any other spec", () => {
     fc.assert(
       fc.property(spec, spec, (one, other) => {
         expect(differences(one, one)).toEqual([]);
@@ -403,7 +403,7 @@ describe("every spec", () => {
   });
 });
 
-/** No manifest that is written has a secret that is not sealed. */
+/** Returns the spec as it is exported. An exported manifest never contains an unsealed secret. */
 function asTold(one: DeploymentSpec): DeploymentSpec {
   const template = withFiles(one.template, (file) => {
     const { content: _content, ...rest } = file;
@@ -413,7 +413,7 @@ function asTold(one: DeploymentSpec): DeploymentSpec {
   return { ...one, template, ...(followsLoad(one) ? { replicas: one.scale.min } : {}) };
 }
 
-/** A copy with one value, wherever it stands, replaced. */
+/** Returns a copy with one nested value replaced. */
 function replacedAt(value: unknown, at: { left: number }, other: unknown): unknown {
   at.left -= 1;
   if (at.left === 0) return other;
@@ -424,7 +424,7 @@ function replacedAt(value: unknown, at: { left: number }, other: unknown): unkno
   );
 }
 
-test("what the API takes, peers and manifests take; what it does not, it refuses with a place", () => {
+test("a spec that the API accepts is valid for peers and manifests, and a rejected one gets an error path", () => {
   const strange = fc.oneof(
     fc.constantFrom(
       0,
@@ -457,7 +457,7 @@ test("what the API takes, peers and manifests take; what it does not, it refuses
       taken += 1;
       const received = decode(encode(parsed.output.template));
       expect<unknown>(v.parse(templateSchema, received)).toEqual(parsed.output.template);
-      // The agent does not look into what the entrance is told, and manifests do.
+      // The agent does not validate ingress settings, but the manifest schema does.
       if (hostConflicts(parsed.output).length > 0) return;
       expect(parsedOne(JSON.stringify(writtenSpec(parsed.output)))).toEqual(asTold(parsed.output));
     }),
@@ -466,7 +466,7 @@ test("what the API takes, peers and manifests take; what it does not, it refuses
   expect(taken).toBeGreaterThan(0);
 });
 
-test("the same meaning in another writing is the same spec, and has the same hash", () => {
+test("equivalent notations give the same spec and the same hash", () => {
   fc.assert(
     fc.property(spec, fc.infiniteStream(fc.boolean()), (one, stream) => {
       const coins = (): boolean => stream.next().value === true;
@@ -478,7 +478,7 @@ test("the same meaning in another writing is the same spec, and has the same has
   );
 });
 
-test("an amount that is written exactly is read as it was", () => {
+test("an exactly formatted amount parses back to the same value", () => {
   fc.assert(
     fc.property(fc.integer({ min: 2 ** 20, max: Number.MAX_SAFE_INTEGER }), (count) => {
       expect(parseMemory(exactBytes(count))).toEqual({ ok: true, value: count });

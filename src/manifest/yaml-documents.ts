@@ -1,4 +1,4 @@
-/** A text as documents of YAML or JSON: what all who read such files do first. */
+/** Parses text into YAML or JSON documents. This is the first step for both manifests and Compose files. */
 import {
   isAlias,
   isMap,
@@ -17,10 +17,12 @@ import {
 import type { FilePlace } from "../model/problem.ts";
 import { readText } from "./plain-text.ts";
 
-/** Longest text that is read, in UTF-16 units. */
+/** Maximum length of the input, in UTF-16 units. */
 export const sourceLengthMax = 1024 * 1024;
 
-/** The parser's documents, each with its own faults of syntax; or why there is nothing to parse. */
+/**
+ * Returns the parsed documents, each with its syntax errors, or the reason why the input cannot be parsed.
+ */
 export function parseDocuments(
   source: string | Uint8Array,
   file: string | undefined,
@@ -32,7 +34,7 @@ export function parseDocuments(
   const lines = new LineCounter();
   const placeAt = (offset: number): FilePlace => {
     const { line, col } = lines.linePos(offset);
-    // An empty text has no line for the counter to find.
+    // The line counter has no lines for an empty text.
     return { ...(file === undefined ? {} : { file }), line: Math.max(1, line), column: Math.max(1, col) };
   };
   const nothing = (offset: number, message: string) => ({
@@ -43,7 +45,7 @@ export function parseDocuments(
   const { text: written, unreadable } = readText(source);
   const text = withPlainLines(written);
   if (unreadable !== undefined) {
-    // The parser, which counts the lines, never sees it.
+    // The parser normally counts the lines, but it does not run on unreadable input.
     lines.addNewLine(0);
     for (const { index } of text.matchAll(/\n/g)) lines.addNewLine(index + 1);
     return nothing(unreadable.offset, unreadable.message);
@@ -53,7 +55,7 @@ export function parseDocuments(
       schema: "failsafe",
       lineCounter: lines,
       prettyErrors: false,
-      // It compares each key with all before it; who reads the values finds those that stand twice.
+      // The parser's duplicate check is quadratic, so callers detect duplicate keys instead.
       uniqueKeys: false,
       logLevel: "silent",
     });
@@ -63,20 +65,26 @@ export function parseDocuments(
     }
     return { parsed: [...parsed], placeAt, unreadable: undefined };
   } catch (error) {
-    // The parser recurses: nesting thousands deep exhausts its stack.
+    // The parser is recursive, so very deep nesting overflows the stack.
     if (!(error instanceof RangeError)) throw error;
     return nothing(0, "the file is nested too deeply");
   }
 }
 
-/** Text that was copied from a page or a chat has spaces that look like others and that YAML takes for letters. */
+/**
+ * Improves the error for Unicode spaces, which come from text pasted from web pages and which YAML treats as
+ * letters.
+ */
 function nameOddSpace(error: YAMLError, text: string): void {
   const start = text.lastIndexOf("\n", error.pos[0] - 1) + 1;
   if (/^[^#"'\n]*[\u00a0\u2000-\u200b\u202f\u3000]/.test(text.slice(start, start + 1_000)))
     error.message = "a space in this line is none for YAML, but a no-break or wide one: type it anew";
 }
 
-/** As a crontab has it, a schedule is an alias or reserved to YAML, which complains of each star. One fault a line is left. */
+/**
+ * Improves the error for unquoted cron schedules, where YAML treats `*` as an alias and `@` as reserved.
+ * Keeps one error per line.
+ */
 function withBareSchedulesNamed(errors: readonly YAMLError[], text: string): YAMLError[] {
   const named = new Set<number>();
   return errors.filter((error) => {
@@ -89,7 +97,10 @@ function withBareSchedulesNamed(errors: readonly YAMLError[], text: string): YAM
   });
 }
 
-/** Lines may end in CR alone (YAML 1.2, 5.4), and each document may begin with a byte-order mark (5.2); the parser knows neither. */
+/**
+ * Normalizes bare CR line endings (YAML 1.2, 5.4) and per-document byte-order marks (5.2), which the parser
+ * does not support.
+ */
 function withPlainLines(text: string): string {
   return text.replaceAll(/\r(?!\n)/g, "\n").replaceAll(/^\ufeff/gm, "");
 }
@@ -98,26 +109,29 @@ export function isEmpty(node: Node): boolean {
   return isScalar(node) && node.type === "PLAIN" && node.source === "";
 }
 
-/** `null`, `~` and nothing at all, where no tag says otherwise. */
+/** Returns true for `null`, `~` or an empty scalar, unless a tag says otherwise. */
 export function isNull({ tag, type, source = "" }: Scalar): boolean {
   if (tag?.startsWith("tag:yaml.org,2002:") === true) return tag === "tag:yaml.org,2002:null";
   return type === "PLAIN" && /^(|~|null|Null|NULL)$/.test(source);
 }
 
-/** What keeps a document from being read, and its tags, which do not. */
+/** Splits a document's errors into fatal ones and unresolved tags. */
 export function partitionedFaults(document: Document): readonly [readonly YAMLError[], readonly YAMLError[]] {
   const all = faultsOfSyntax(document);
   const isTag = ({ code }: YAMLError): boolean => code === "TAG_RESOLVE_FAILED";
   return [all.filter((error) => !isTag(error)), all.filter(isTag)];
 }
 
-/** A parser that ran out of stack complains of every level on its way back: the first word is enough. */
+/**
+ * Returns the syntax errors. After a stack overflow the parser reports one per nesting level, so only the
+ * first is kept.
+ */
 function faultsOfSyntax({ errors, warnings }: Document): readonly YAMLError[] {
   const exhausted = errors.find(({ code }) => code === "RESOURCE_EXHAUSTION");
   return exhausted === undefined ? [...errors, ...warnings] : [exhausted];
 }
 
-/** Without the name: it may be a password that begins so. */
+/** The message omits the alias name, because it may be a password that starts with `*`. */
 export const unknownAnchor =
   "no anchor of this name stands before it; a text that begins with * needs quotes";
 
@@ -134,12 +148,15 @@ export function syntaxMessage({ code, message }: YAMLError): string {
         return "a text with a colon and a space in it needs quotes";
       if (/^Implicit (map )?keys need/.test(message))
         return "a colon and a space are missing behind a key, as in NAME: value";
-      // What stands there may be a password.
+      // Drop the quoted input, because it may be a password.
       return (message.split("\n", 1)[0] ?? message).replace(/(?<=extra characters): .*/, "");
   }
 }
 
-/** What each alias stands for, which is the last of its name before it, and what none stands for. */
+/**
+ * Returns the target of each alias, which is the closest preceding anchor of its name, and the anchors that
+ * no alias uses.
+ */
 export function anchorsOf(document: Document): {
   readonly targets: ReadonlyMap<Alias, Node>;
   readonly unused: ReadonlySet<Node>;
@@ -147,7 +164,7 @@ export function anchorsOf(document: Document): {
   const anchors = new Map<string, Anchored>();
   const targets = new Map<Alias, Node>();
   const unused = new Set<Anchored>();
-  // In the order of the text. The parser's own walk takes time by the square of the depth.
+  // Walks the nodes in source order. The parser's own visitor is quadratic in the nesting depth.
   const rest: unknown[] = [document.contents];
   while (rest.length > 0) {
     const node = rest.pop();
@@ -174,7 +191,9 @@ function isAnchored(node: unknown): node is Anchored {
   return isNode(node) && "anchor" in node && typeof node.anchor === "string";
 }
 
-/** As it is written: the parser makes values of its own of `!!merge` and `!!timestamp`. */
+/**
+ * Returns the scalar's source text, because the parser converts `!!merge` and `!!timestamp` to other types.
+ */
 export function scalarText({ tag, source, value }: Scalar): string {
   return tag === "tag:yaml.org,2002:binary" ? String(value) : (source ?? String(value));
 }

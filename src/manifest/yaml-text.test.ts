@@ -4,7 +4,7 @@ import { parse } from "yaml";
 import { parseManifests } from "../applying/manifests.ts";
 import { manifestText } from "./manifest-text.ts";
 
-test("readers of YAML 1.1 and 1.2 find the texts that were written", () => {
+test("YAML 1.1 and 1.2 parsers read back the strings that were written", () => {
   const pieces = String.raw`0 1 7 . - + _ : e x o b , ? # & * ! | ' " [ { = < ~ \ yes No on y null true .inf 2001-01-01`;
   const text = fc.string({ unit: fc.constantFrom(...pieces.split(" "), " ", "\n", "\t"), maxLength: 4 });
   const env = fc.dictionary(text, text, { maxKeys: 3, noNullPrototype: true });
@@ -18,7 +18,7 @@ test("readers of YAML 1.1 and 1.2 find the texts that were written", () => {
   );
 });
 
-test("numbers and flags are those of the manifest's own fields, and all else is text", () => {
+test("only numeric and boolean manifest fields are written as numbers and booleans", () => {
   const manifest = {
     ...{ replicas: "3", init: "true", command: ["serve", ":9001", "a?b", "1.10"] },
     ...{ env: { replicas: "3", on: "yes", ODD: "\ufffe", TAB: "\ta\n" }, files: [{ mode: "0600" }] },
@@ -30,7 +30,7 @@ test("numbers and flags are those of the manifest's own fields, and all else is 
   ]);
 });
 
-test("a configuration file is written as its lines, and nothing in a manifest moves the cursor", () => {
+test("file content is written as a block scalar, and terminal control characters are escaped", () => {
   const content = "[a]\n \n\tkey = 1  # one\n\n[b]\n";
   const files = [{ path: "/etc/a.conf", content }];
   const written = manifestText({ name: "a", image: "x", env: { A: "\x9b2J", B: "a\u202eb\n" }, files });

@@ -1,4 +1,4 @@
-/** Capabilities as a manifest and flags write them. */
+/** Schema and flags for Linux capabilities. */
 import * as v from "valibot";
 import type { Capabilities } from "../../model/spec.ts";
 import { uniqueSorted } from "../canonical.ts";

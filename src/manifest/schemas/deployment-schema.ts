@@ -1,6 +1,6 @@
 /**
- * Muster's own manifest format, made of the rows in tables/. Scalars arrive as the text the user wrote (see source.ts), so each
- * field says what its text has to be.
+ * The schema of a Muster manifest, built from the rows in tables/. Scalars arrive as strings (see source.ts),
+ * so each field parses its own.
  */
 import * as v from "valibot";
 import type { ContainerTemplate, ReplicaTemplate } from "../../model/spec.ts";
@@ -22,7 +22,7 @@ import { orderConflict } from "./update-schema.ts";
 import { scaleConflict } from "../../model/scale.ts";
 import { hasNumberBesideScale } from "./scale-schema.ts";
 
-/** What stands at the top of every manifest. */
+/** The top-level fields of every manifest. */
 export const topEntries = entriesOf([...deploymentRows, ...replicaRows]);
 export const containerEntries = entriesOf(containerRows);
 const initEntries = entriesOf(containerRows.filter(({ notOfInit }) => notOfInit === undefined));
@@ -34,7 +34,7 @@ function containersOf<const Entries extends v.ObjectEntries>(entries: Entries) {
   );
 }
 
-/** Known fields that cannot be here, and why. */
+/** Returns schema entries that reject known fields in the wrong place, with a reason. */
 function refusedEntries(keys: readonly string[], why: (key: string) => string) {
   return Object.fromEntries(
     keys.map((key) => [key, v.optional(v.custom<never>(() => false, why(key)))] as const),
@@ -47,7 +47,7 @@ const named = {
   name: v.optional(field(containerName, { ...nameWords, absent: "`main` for a container that is alone" })),
 };
 
-/** What only a container that goes on running can have, told as such. */
+/** Rejects the fields that init containers cannot have, with a specific error. */
 const notOfInit = refusedEntries(
   Object.keys(containerEntries).filter((key) => !(key in initEntries)),
   (key) => `an init container has no ${key}`,
@@ -88,12 +88,12 @@ type At = (list: "containers" | "initContainers", index: number) => Conflict["pa
 
 type CheckedFields = Readonly<Record<string, unknown>>;
 
-/** What an init container cannot say is as a container has it by default. */
+/** Builds a container. Fields that init containers cannot set get their defaults. */
 function containerOf(name: string, fields: CheckedFields): ContainerTemplate {
   return { ...containerDefaults, name, ...readFields(containerFields, fields) };
 }
 
-/** The same whichever way its containers are written. */
+/** Builds the spec from either the single-container or the multi-container form. */
 function specOf(
   fields: CheckedFields & { readonly initContainers: readonly { readonly name: string }[] },
   containers: readonly ContainerTemplate[],
@@ -108,7 +108,7 @@ type AddIssue = (info: {
   readonly path?: [v.IssuePathItem, ...v.IssuePathItem[]];
 }) => void;
 
-/** Names each conflict at its place in the document. */
+/** Reports each conflict as an issue at its path in the document. */
 function addConflicts(spec: { readonly template: ReplicaTemplate }, at: At, addIssue: AddIssue): void {
   for (const { path, message } of conflictsOf(spec.template, at)) {
     const items = issuePath(spec, path);
@@ -125,7 +125,7 @@ const shortSchema = v.pipe(
   }),
 );
 
-/** Fields that belong into one of the containers once these are listed. */
+/** Rejects container fields at the top level when `containers` is present. */
 const misplaced = refusedEntries(
   Object.keys(containerEntries),
   () => "cannot stand beside containers: move it into the container that it is for",
@@ -170,7 +170,7 @@ function scaleCheck(written: unknown) {
   });
 }
 
-/** Only what is written tells a restart policy from the default. */
+/** Checks job conflicts. Needs the raw manifest to tell an explicit restart policy from the default. */
 function jobCheck(written: unknown) {
   return v.rawCheck<ReturnType<typeof specOf>>(({ dataset, addIssue }) => {
     if (!dataset.typed) return;
@@ -184,7 +184,7 @@ function jobCheck(written: unknown) {
   });
 }
 
-/** `namespace` is that of a deployment that names none. */
+/** Returns the deployment schema. `namespace` is the default for manifests that do not set one. */
 export const deploymentSchema = (namespace: string) =>
   v.pipe(
     v.lazy((input: unknown) =>

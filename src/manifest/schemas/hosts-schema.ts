@@ -1,4 +1,7 @@
-/** The field `hosts`: short for `programs.entrance`, and in no spec. The entrance's own reader says what its items may be. */
+/**
+ * Schema of `hosts`, which is shorthand for `programs.entrance` and never appears in a spec. The ingress's
+ * own parser validates the items.
+ */
 import * as v from "valibot";
 import { isList, isMap, itemOfText, parseHost } from "../../model/entrance/site-values.ts";
 import { entranceProgram, readSites, sitesMax, somePort, type SiteField } from "../../model/entrance/site.ts";
@@ -124,7 +127,7 @@ const entries = Object.fromEntries(
   }),
 );
 
-/** One writing for each name. */
+/** Normalizes an item, so that each host name has one spelling. */
 function itemOf(written: Json): Json {
   const item = typeof written === "string" ? itemOfText(written.trim()) : written;
   if (!isMap(item) || typeof item["host"] !== "string") return item;
@@ -150,7 +153,7 @@ export const hostsForm: Form<readonly Json[] | undefined> = {
         sitesMax,
       ),
       v.rawTransform(({ dataset, addIssue }) => {
-        // Bounds it, and puts its keys in order.
+        // Enforces the size limits and sorts the keys.
         const checked = v.safeParse(programsBody, { [entranceProgram]: typed(dataset.value) });
         const items = checked.success ? (checked.output[entranceProgram] ?? []) : [];
         for (const { message } of checked.issues ?? []) addIssue({ message });
@@ -162,7 +165,7 @@ export const hostsForm: Form<readonly Json[] | undefined> = {
   write: (items) => items.flatMap((item) => [writtenItem(item) ?? []].flat()),
 };
 
-/** For a flag. The port is looked for later. */
+/** Validates the argument of `--site`. The port is resolved later. */
 export function checkHost(text: string): Outcome<unknown, string> {
   const [fault] = readSites([text], somePort).faults;
   return fault === undefined ? ok(text) : refused(`is no NAME or NAME/PATH: ${fault.message}`);
@@ -173,12 +176,14 @@ interface WithHosts {
   readonly programs?: Programs;
 }
 
-/** As a spec has them. */
+/** Moves `hosts` into `programs`, where the spec stores them. */
 export function hostsInPrograms<Spec extends WithHosts>({ hosts, ...spec }: Spec): Omit<Spec, "hosts"> {
   return hosts === undefined ? spec : { ...spec, programs: { ...spec.programs, [entranceProgram]: hosts } };
 }
 
-/** The other way round, where `hosts` says exactly the same. */
+/**
+ * The inverse of `hostsInPrograms`. Leaves the spec unchanged if `hosts` cannot express the settings exactly.
+ */
 export function hostsApart<Spec extends WithHosts>(spec: Spec): Spec {
   const { [entranceProgram]: hosts = null, ...programs } = spec.programs ?? {};
   if (!isList(hosts) || hosts.length === 0 || hosts.some((item) => writtenItem(item) === undefined))
@@ -186,7 +191,7 @@ export function hostsApart<Spec extends WithHosts>(spec: Spec): Spec {
   return { ...spec, hosts, programs: Object.keys(programs).length === 0 ? undefined : programs };
 }
 
-/** Of `hosts`, and of the long form. */
+/** Returns the errors in `hosts` or `programs.entrance`. */
 export function hostConflicts(spec: WithHosts & { readonly template: ReplicaTemplate }): readonly Conflict[] {
   const long = spec.programs?.[entranceProgram];
   const settings = spec.hosts ?? long;
@@ -195,7 +200,7 @@ export function hostConflicts(spec: WithHosts & { readonly template: ReplicaTemp
     return [{ path: ["hosts"], message: "is short for programs.entrance: say it in one of the two" }];
   if (Buffer.byteLength(JSON.stringify(hostsInPrograms(spec).programs)) > programsBytesMax)
     return [{ path: ["hosts"], message: `with programs larger than ${programsBytesMax / 1024} KiB as JSON` }];
-  // Without a TCP port, `apply` and `run` ask the image for one.
+  // Without a TCP port, `apply` and `run` use the port that the image exposes.
   const ports = portsOf(spec.template).filter(({ protocol }) => protocol === "tcp");
   return readSites(settings, ports.length === 0 ? somePort : ports).faults.map(({ at, message }) => ({
     path: spec.hosts === undefined ? ["programs", "entrance", ...at] : ["hosts", ...at],

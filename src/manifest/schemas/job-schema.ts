@@ -1,4 +1,4 @@
-/** `job`: work that ends, as a manifest writes it; and what cannot stand beside it. */
+/** Schema, flags and conflict checks for `job`. */
 import * as v from "valibot";
 import { formatSpan } from "../../format/duration.ts";
 import {
@@ -24,13 +24,16 @@ import { choice, field, parsedText, type Written } from "./text-schemas.ts";
 export const jobSpanMsMin = 1_000;
 export const jobSpanMsMax = 366 * 86_400_000;
 
-/** With one space between its fields. */
+/** Validates a cron schedule and normalizes its whitespace. */
 export function parseScheduleText(text: string): Outcome<string, string> {
   const schedule = parseSchedule(text);
   return schedule.ok ? ok(text.trim().split(/\s+/).join(" ")) : schedule;
 }
 
-/** The name stays as it is written: which of two names of a zone is the usual one changes from release to release. */
+/**
+ * Validates a time zone. The name is not normalized, because the canonical name of a zone changes between
+ * releases.
+ */
 export function parseTimeZone(text: string): Outcome<string, string> {
   if (/^(UTC|GMT)?[+-]\d/i.test(text))
     return refused("is an offset, which knows no summer time: name a place, such as Europe/Berlin");
@@ -147,7 +150,7 @@ export const jobForm: Form<JobSpec | undefined> = {
   write: writtenJob,
 };
 
-/** Without what is so anyway. */
+/** Converts a job to its manifest form, omitting default values. */
 function writtenJob(job: JobSpec): Written {
   const own = (key: "timeZone" | "tries" | "overlap" | "completions" | "parallel") =>
     job[key] === jobDefaults[key] ? undefined : `${job[key]}`;
@@ -224,13 +227,16 @@ interface WithJob {
 
 export const restartBesideJob = "cannot stand beside job: job.tries says how often the program is started";
 
-/** A manifest leaves the policy out, and a spec has the one that follows from the tries. */
+/** Sets a job's restart policy from its `tries`. Manifests do not set the policy of a job. */
 export function withRestartOfJob<Spec extends WithJob>(spec: Spec): Spec {
   const { job, template } = spec;
   return job === undefined ? spec : { ...spec, template: { ...template, restart: restartOfJob(job) } };
 }
 
-/** Paths are those of manifests and of specs alike, but for the template's own fields. */
+/**
+ * Returns the fields that conflict with `job`. The paths are valid for manifests and specs, except for
+ * template fields.
+ */
 export function jobConflicts({ job, replicas, update, place, template }: WithJob): readonly Conflict[] {
   if (job === undefined) return [];
   return [

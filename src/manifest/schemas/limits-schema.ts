@@ -1,4 +1,4 @@
-/** How a manifest and flags write what a container may use, and how much of its output is kept. */
+/** Schemas and flags for a container's resource limits and log rotation. */
 import * as v from "valibot";
 import { exactBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
@@ -89,7 +89,7 @@ export const resourcesForm: Form<ContainerResources> = {
   canonical: canonicalResources,
 };
 
-/** Who says twice the same number has said one. */
+/** Omits a reservation that equals its limit, because that is the default. */
 function canonicalResources({
   reservedCpuMillis,
   reservedMemoryBytes,
@@ -185,5 +185,5 @@ export const logsForm: Form<LogLimits> = {
   write: ({ fileBytes, files }) => ({ size: exactBytes(fileBytes), files: `${files}` }),
 };
 
-/** Which names there are, the parser says. */
+/** The pattern accepts any name, because `parseUlimit` validates it. */
 export const ulimitNames: NamedTexts = { what: "limit", pattern: /^/, parse: parseUlimit };

@@ -1,4 +1,4 @@
-/** Mounts and files of a container as a manifest and flags write them. */
+/** Schemas and flags for a container's mounts and files. */
 import * as v from "valibot";
 import { exactBytes } from "../../format/bytes.ts";
 import { ok } from "../../model/outcome.ts";
@@ -155,7 +155,7 @@ export const mountsForm: Form<readonly Mount[]> = {
     [],
   ),
   write: (mounts) => mounts.map(writtenMount),
-  // Their order means nothing: what lies in another is mounted after it.
+  // The listed order is irrelevant, because nested mounts are always mounted after their parent.
   canonical: (mounts) => mounts.toSorted((a, b) => order(a.target, b.target)),
 };
 

@@ -1,4 +1,4 @@
-/** `oneOff`: how a manifest writes it, and what cannot stand beside it. */
+/** Schema and conflict checks for `oneOff`. */
 import * as v from "valibot";
 import type { OneOff, ReplicaTemplate } from "../../model/spec.ts";
 import { closedObject } from "../check.ts";

@@ -1,4 +1,4 @@
-/** Ports as a manifest and flags write them. */
+/** Schema and flags for container ports. */
 import * as v from "valibot";
 import { protocols, type PortSpec } from "../../model/spec.ts";
 import { order } from "../canonical.ts";
@@ -100,7 +100,7 @@ function byPort(a: PortSpec, b: PortSpec): number {
   );
 }
 
-/** Its short form where that can say it. */
+/** Returns the short form of the port if possible, otherwise the long form. */
 function shortestPort(port: PortSpec): Written {
   const { container, published, local, address, direct, protocol } = port;
   if (direct === undefined) return writtenPort(port);

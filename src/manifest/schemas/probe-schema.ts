@@ -1,4 +1,4 @@
-/** Probes and hooks as a manifest writes them. Defaults are those of Kubernetes. */
+/** Manifest schemas for probes and hooks. The defaults match Kubernetes. */
 import * as v from "valibot";
 import { formatSpan } from "../../format/duration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -146,7 +146,7 @@ const probeActions = {
   ),
 };
 
-/** The action that is given, when it is exactly one. */
+/** Returns the probe's action. Fails unless exactly one is given. */
 function onlyAction(given: {
   readonly exec?: readonly string[] | undefined;
   readonly http?: Http | undefined;
@@ -163,7 +163,7 @@ function onlyAction(given: {
   return second === undefined ? ok(action) : refused(`has ${action.kind} and ${second.kind}; one is meant`);
 }
 
-/** In the place of a readiness probe. */
+/** The value of `readiness` that selects the image's HEALTHCHECK. */
 const ofImage = "image";
 
 const probeSchema = v.pipe(

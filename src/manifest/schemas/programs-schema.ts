@@ -1,4 +1,4 @@
-/** The field `programs`, as requests and manifests have it. */
+/** Schema of the `programs` field, for API requests and manifests. */
 import * as v from "valibot";
 import { programName, programsBytesMax, programsDepthMax, programsMax } from "../../model/programs.ts";
 import type { Json, Programs } from "../../model/programs.ts";
@@ -46,7 +46,7 @@ function programsOf(read: (given: unknown) => unknown) {
   );
 }
 
-/** What would not reach other nodes as it is. */
+/** Returns an error if the value would not survive encoding for other nodes. */
 function faultOf(value: Json): string | undefined {
   if (typeof value === "string") return whyNoText(value);
   if (typeof value !== "object" || value === null) return undefined;
@@ -70,7 +70,10 @@ function isList(value: Json): value is readonly Json[] {
   return Array.isArray(value);
 }
 
-/** A manifest's scalars are texts. One becomes a number or a flag only where JSON would write it just so: `1.10` and `no` stay. */
+/**
+ * Converts manifest scalars, which are strings, to numbers and booleans where JSON would spell them the same
+ * way. `1.10` and `no` remain strings.
+ */
 export function typed(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(typed);
   if (typeof value === "object" && value !== null)
@@ -87,7 +90,10 @@ function fromManifest(written: unknown): unknown {
   return parsed.success ? parsed.output : written;
 }
 
-/** Undefined where texts, lists and maps would not say it exactly, or a comparison by fields would miss it. */
+/**
+ * Converts JSON to manifest form. Returns undefined if the conversion would lose information or hide a change
+ * from the field diff.
+ */
 export function asWritten(value: Json): Written | undefined {
   if (value === null) return undefined;
   if (typeof value !== "object") return typed(String(value)) === value ? String(value) : undefined;

@@ -1,4 +1,4 @@
-/** `dns`: how a manifest and flags say whom a replica asks for names. */
+/** Schema and flags for `dns`, the resolver settings of a replica. */
 import * as v from "valibot";
 import type { Resolvers } from "../../model/spec.ts";
 import { closedObject } from "../check.ts";
@@ -48,7 +48,7 @@ export const resolversForm: Form<Resolvers | undefined> = {
   canonical: canonicalResolvers,
 };
 
-/** Their order is that in which they are asked. */
+/** Drops empty lists. The lists are not sorted, because their order is the query order. */
 function canonicalResolvers({ servers = [], domains = [], options = [] }: Resolvers): Resolvers | undefined {
   if (servers.length + domains.length + options.length === 0) return undefined;
   return {

@@ -15,7 +15,7 @@ const read = (fields: object) =>
 test.each([
   [{}, 2, 10],
   [{ replicas: "0" }, 0, 0],
-])("%j comes back from its manifest, and a quota counts the most", (fields, replicas, counted) => {
+])("%j round-trips through its manifest, and a quota counts the maximum", (fields, replicas, counted) => {
   const spec = read(fields);
   if (!spec.ok) throw new Error(JSON.stringify(spec.error));
   expect(spec.value).toMatchObject({ replicas, scale: { min: 2, max: 10, cpuPercent: 60 } });
@@ -37,7 +37,7 @@ test.each([
   expect(JSON.stringify(read(fields))).toContain(words);
 });
 
-test("beside a job it is refused once, in a manifest and in a request", () => {
+test("scale combined with job gives one error, in a manifest and in a request", () => {
   expect(JSON.stringify(read({ job: {} })).match(/cannot stand beside job/g)).toHaveLength(1);
   const job = read({ job: {}, scale: undefined });
   if (!job.ok) throw new Error(JSON.stringify(job.error));

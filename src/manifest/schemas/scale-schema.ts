@@ -1,4 +1,4 @@
-/** `scale`: the number of replicas follows the load, as a manifest and flags write it. */
+/** Schema and flags for `scale`, the autoscaling settings. */
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { cpuPercentMax, type Scale } from "../../model/scale.ts";
@@ -76,7 +76,10 @@ export const scaleFlags: readonly Flag[] = [
   },
 ];
 
-/** Of a manifest as it is written, for the schema fills in a number. 0 says that it is stopped. */
+/**
+ * Returns whether the raw manifest sets both `scale` and a non-zero `replicas` (0 means stopped). The parsed
+ * value cannot tell, because the schema fills in a default.
+ */
 export function hasNumberBesideScale(manifest: unknown): boolean {
   const given = v.safeParse(v.object({ scale: v.object({}), replicas: v.string() }), manifest);
   return given.success && Number(given.output.replicas) !== 0;

@@ -1,25 +1,28 @@
-/** Schemas of values that arrive as the text a user wrote, and what the manual says of them. */
+/** Schema building blocks for values that arrive as strings, and the documentation attached to fields. */
 import * as v from "valibot";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { describe } from "../check.ts";
 import { envNamePattern, listLengthMax, textLengthMax, whyNoText } from "../fields.ts";
 
-/** Texts, lists and maps: what YAML and JSON have in common with a manifest. Undefined: left out. */
+/** A manifest value: a string, list or map. An undefined member is omitted. */
 export type Written = string | readonly Written[] | { readonly [key: string]: Written | undefined };
 
-/** What `muster explain` and the reference say of a field; its default comes from the schema. */
+/**
+ * The documentation of a field in `muster explain` and the reference. The default value comes from the
+ * schema.
+ */
 export interface FieldWords {
-  /** What is written there: `text`, `amount of memory`, `list of ports`. */
+  /** The type as shown to users, such as `duration` or `list of ports`. */
   readonly type: string;
-  /** One sentence, and more where needed. */
+  /** The description, in one or more sentences. */
   readonly meaning: string;
-  /** A value as it may stand in a file, in YAML on one line. */
+  /** An example value, as one line of YAML. */
   readonly example: string;
-  /** What holds when the field is left out and no value stands for that. */
+  /** Describes the default when no literal value expresses it. */
   readonly absent?: string;
 }
 
-/** A schema that carries its words. */
+/** Attaches documentation to a schema. */
 export function field<const Schema extends v.GenericSchema>(schema: Schema, words: FieldWords) {
   return v.pipe(schema, v.metadata({ words }));
 }
@@ -36,7 +39,7 @@ export function textOf(what: string, lengthMax = textLengthMax) {
   );
 }
 
-/** Refuses what is no text to programs and peers. */
+/** Rejects strings that cannot be passed to processes or peers: those with NUL or a lone surrogate. */
 export function plainText() {
   return v.rawCheck<string>(({ dataset, addIssue }) => {
     const why = dataset.typed ? whyNoText(dataset.value) : undefined;
@@ -44,7 +47,10 @@ export function plainText() {
   });
 }
 
-/** Text that `parse` turns into a value; `what` says what is expected when it is no text at all. */
+/**
+ * Returns a schema for a string that `parse` converts. `what` describes the expected value in the error for a
+ * non-string.
+ */
 export function parsedText<T>(what: string, parse: (text: string) => Outcome<T, string>) {
   return v.pipe(
     textOf(what),
@@ -66,7 +72,7 @@ export function listOf<const Item extends v.GenericSchema>(what: string, item: I
   return v.pipe(v.array(item, expected(what)), v.maxLength(max, `more than ${max} items`));
 }
 
-/** Text in short form, or a map of fields; each faulty value is told by the form it is in. */
+/** Accepts a short-form string or a long-form map. Errors come from the schema of the form that was used. */
 export function shortOrLong<const Short extends v.GenericSchema, const Long extends v.GenericSchema>(
   short: Short,
   long: Long,
@@ -74,7 +80,7 @@ export function shortOrLong<const Short extends v.GenericSchema, const Long exte
   return v.lazy((input: unknown): Short | Long => (typeof input === "string" ? short : long));
 }
 
-/** The path of an issue that `rawCheck` or `rawTransform` finds in a part of its value. */
+/** Builds the path for an issue that `rawCheck` or `rawTransform` finds in a nested value. */
 export function issuePath(
   input: unknown,
   path: readonly (string | number)[],
@@ -92,29 +98,32 @@ export function issuePath(
 }
 
 export interface NamedTexts {
-  /** Of what is named: `variable`. */
+  /** The noun for an entry in error messages, such as `variable`. */
   readonly what: string;
   readonly pattern: RegExp;
-  /** Undefined: any text is a value. */
+  /** Validates each value. If undefined, any string is accepted. */
   readonly parse?: NamedParser;
 }
 
-/** Gives the one writing of a value, or a phrase that says what is wrong. */
+/** Returns the canonical form of a value, or an error phrase. */
 export type NamedParser = (name: string, value: string) => Outcome<string, string>;
 
 export const variableNames: NamedTexts = { what: "variable", pattern: envNamePattern };
 
-/** A text may be a password in the wrong place. */
+/** Describes a value without quoting it, because a misplaced string may be a password. */
 function withoutValue(found: unknown): string {
   return typeof found === "string" && found !== "" ? "text" : describe(found);
 }
 
-/** A map of names to texts, or a list of `NAME=value` lines; sorted by name. */
+/** Returns a schema for a map of strings or a list of `NAME=value` lines. The output is sorted by name. */
 export function namedTexts(names: NamedTexts) {
   return namedValues<never>(names, () => undefined);
 }
 
-/** The same, where a map may have other values too. `parseOther` gives undefined for what is none of them. */
+/**
+ * Like `namedTexts`, but a map may also hold non-string values. `parseOther` returns undefined for values
+ * that it does not recognize.
+ */
 export function namedValues<Other>(
   { what, pattern, parse = (_name, value) => ok(value) }: NamedTexts,
   parseOther: (value: unknown) => Outcome<Other, string> | undefined,

@@ -1,4 +1,4 @@
-/** `update`: how a new version comes out, as a manifest writes it. */
+/** Schema of `update`, the rolling update policy. */
 import * as v from "valibot";
 import { formatSpan } from "../../format/duration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -84,7 +84,7 @@ export const updateForm: Form<UpdatePolicy | undefined> = {
   write: writtenUpdate,
 };
 
-/** Without what is so anyway. */
+/** Returns the policy with default values omitted. */
 export function canonicalUpdate(update: {
   readonly [Key in keyof UpdatePolicy]?: (Key extends "onFailure" ? string : UpdatePolicy[Key]) | undefined;
 }): Pick<DeploymentSpec, "update"> {
@@ -109,7 +109,7 @@ function writtenUpdate({ parallel, watchMs, readyWithinMs, order, onFailure }: U
   };
 }
 
-/** What `order` cannot ask for. */
+/** Returns an error if the deployment cannot use the requested `order`. */
 export function orderConflict(
   { update, guarantee }: { readonly update?: { readonly order?: string }; readonly guarantee?: string },
   template: ReplicaTemplate,

@@ -1,4 +1,4 @@
-/** Variables of a container as a manifest writes them: texts, and names of configs. */
+/** Schema of a container's environment variables: literal strings and references to configs or secrets. */
 import * as v from "valibot";
 import { configNamePattern, configNameWords } from "../../model/config.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";

@@ -1,4 +1,7 @@
-/** The fields of one container. Its name has no row: where the container stands decides whether it needs one. */
+/**
+ * The field table of a container. `name` has no row, because whether it is required depends on where the
+ * container is declared.
+ */
 import type { ContainerTemplate } from "../../model/spec.ts";
 import { attachmentFields } from "./container/attachment-fields.ts";
 import { confinementFields } from "./container/confinement-fields.ts";
@@ -6,7 +9,7 @@ import { lifecycleFields } from "./container/lifecycle-fields.ts";
 import { programFields } from "./container/program-fields.ts";
 import type { Table } from "./field.ts";
 
-/** A row that the compiler misses here goes into the file of its subject. */
+/** If the compiler reports a missing row, add it to the matching file in container/. */
 export const containerFields: Table<Omit<ContainerTemplate, "name">> = {
   ...programFields,
   ...confinementFields,

@@ -1,4 +1,4 @@
-/** The fields of a deployment, beside what its replicas run. */
+/** The field table of a deployment, excluding its replica template. */
 import { programsForm } from "../schemas/programs-schema.ts";
 import * as v from "valibot";
 import { canonicalGuarantee, guarantees } from "../../model/lease.ts";
@@ -18,7 +18,10 @@ import type { Table } from "./field.ts";
 import { defaulted, mark, optional, required, textSet } from "./forms.ts";
 import { scaleFlags, scaleForm } from "../schemas/scale-schema.ts";
 
-/** As a manifest has them: the namespace may be left out, also in the names of other deployments. */
+/**
+ * Deployment fields as written in a manifest. The namespace is optional, also in references to other
+ * deployments.
+ */
 export interface DeploymentFields extends Omit<DeploymentSpec, "template" | "namespace" | "after" | "place"> {
   readonly namespace?: string;
   readonly after?: Readonly<Record<string, string>> | undefined;

@@ -1,69 +1,87 @@
 /**
- * A row of the tables in this folder says all that the edge knows of one field: how a manifest writes it, its manual, its flags
- * and what others call it. The schema, the manual, `muster run`, Compose files and `plan` go through the rows, and name no field.
+ * Types of the field tables. Each row fully describes one field: its manifest syntax, documentation, flags
+ * and names in other tools. The schema, `muster explain`, `muster run`, the Compose reader and `plan` iterate
+ * over the rows instead of naming fields.
  */
 import type * as v from "valibot";
 import type { Outcome } from "../../model/outcome.ts";
 import { field, type FieldWords, type Written } from "../schemas/text-schemas.ts";
 
-/** How a manifest writes values of one type. The usual forms are in forms.ts. */
+/** Parses and formats manifest values of one type. Common forms are in forms.ts. */
 export interface Form<Value> {
-  /** From what is written to the value. Its default stands for a field that is left out. */
+  /** Parses the manifest value. The schema's default applies if the field is omitted. */
   readonly schema: v.GenericSchema<unknown, Value>;
-  /** The other way round, in the one long form. */
+  /** Formats the value for a manifest, in long form. */
   readonly write: (value: NonNullable<Value>) => Written | undefined;
-  /** One value for each meaning, so that equal specs have equal hashes. Undefined: no two values mean the same. */
+  /**
+   * Normalizes the value so that equivalent specs have equal hashes. Undefined if values need no
+   * normalization.
+   */
   readonly canonical?: (value: NonNullable<Value>) => Value;
 }
 
-/** A flag of `muster run`. It writes its text into a manifest, or `true` where it takes none. */
+/**
+ * A flag of `muster run`. Its argument is written into a manifest; a flag without an argument writes `true`.
+ */
 export interface Flag {
-  /** `-u, --user <user>`. */
+  /** The usage string, such as `-u, --user <user>`. */
   readonly usage: string;
   readonly help: string;
-  /** Of a field that is a map: the member that the flag sets. */
+  /** The member that the flag sets, if the field is a map. */
   readonly member?: string;
-  /** Each use adds an item to a list; of `NAME=value` lines with one name the last counts. Undefined: the last use counts. */
+  /**
+   * Set if each use appends to a list. With `lines`, the last `NAME=value` for a name wins. If undefined, the
+   * last use wins.
+   */
   readonly repeats?: "items" | "lines";
-  /** Refuses a text while the flag is known that has it; the error is a phrase without a subject. */
+  /**
+   * Validates the argument early, so that the error can name the flag. The error is a phrase without a
+   * subject.
+   */
   readonly check?: (text: string) => Outcome<unknown, string>;
-  /** In place of `check`, where a manifest writes it otherwise. */
+  /** Replaces `check` if the manifest uses a different notation than the flag. */
   readonly translate?: (text: string) => Outcome<Written, string>;
   readonly choices?: readonly string[];
-  /** Shown by the help. */
+  /** The default shown in the help. */
   readonly default?: string;
-  /** A flag that cannot stand beside it, without its hyphens. */
+  /** The name of a mutually exclusive flag, without its hyphens. */
   readonly conflicts?: string;
-  /** Docker's flags for the same purpose, and what somebody is told who types one. */
+  /** Equivalent Docker flags, each with the hint shown to a user who types it. */
   readonly others?: Readonly<Record<string, string>>;
 }
 
-/** A key of a Compose service whose value a manifest takes as it is. */
+/** A Compose service key whose value is copied to the manifest unchanged. */
 export interface ComposeKey {
   readonly key: string;
-  /** True or false, a text or number, a list of texts, or a map that may be written as `NAME=value` lines. */
+  /**
+   * The value's type: a boolean, a string or number, a list of strings, or a map that may be written as
+   * `NAME=value` lines.
+   */
   readonly as: "flag" | "text" | "texts" | "named";
 }
 
 export interface Field<Value> extends FieldWords {
-  /** In a manifest; undefined: as in the spec. */
+  /** The name in a manifest, if it differs from the key in the spec. */
   readonly name?: string;
   readonly form: Form<Value>;
-  /** Only a container that goes on running has it. */
+  /** Set if init containers cannot have this field. */
   readonly notOfInit?: true;
   readonly flags: readonly Flag[];
-  /** Undefined: Compose has no key for it, or one that compose/ translates. */
+  /** Undefined if Compose has no such key, or if compose/ translates it explicitly. */
   readonly compose: ComposeKey | undefined;
-  /** What Kubernetes, Compose and Docker call it, beside the key above: named in errors, never understood. */
+  /**
+   * Other names of the field in Kubernetes, Compose and Docker. Used only for suggestions in errors, never
+   * accepted as input.
+   */
   readonly otherNames?: readonly string[];
 }
 
-/** A row for every field of the type, in the order of the manual. */
+/** One row for every field of the type, in documentation order. */
 export type Table<Shape> = { readonly [Key in keyof Shape & string]: Field<Shape[Key]> };
 
-/** A field with both of its names. */
+/** A field with its spec key and its manifest name. */
 export interface Row extends Field<unknown> {
-  /** In the spec. */
+  /** The key in the spec. */
   readonly key: string;
   readonly name: string;
 }
@@ -75,15 +93,17 @@ export function rowsOf<Shape>(table: Table<Shape>): readonly Row[] {
   return fields.map(([key, one]) => ({ ...one, key, name: one.name ?? key }));
 }
 
-/** For the schema of a manifest. */
+/** Returns the entries of the manifest schema for these rows. */
 export function entriesOf(rows: readonly Row[]): Readonly<Record<string, v.GenericSchema>> {
   return Object.fromEntries(rows.map((row) => [row.name, field(row.form.schema, row)]));
 }
 
-/** `checked` has come out of a schema with the table's entries. */
+/**
+ * Maps manifest names to spec keys. `checked` must be the output of a schema built from the table's entries.
+ */
 export function readFields<Shape>(table: Table<Shape>, checked: Readonly<Record<string, unknown>>): Shape {
   const values = rowsOf(table).map(({ key, name }) => [key, checked[name]]);
-  // `Table` holds each row's schema to the type of its field; the compiler loses that on the way through a list.
+  // `Table` ties each row's schema to the type of its field, but the compiler loses that type in a list.
   return Object.fromEntries(values.filter(([, value]) => value !== undefined)) as Shape;
 }
 
@@ -99,7 +119,7 @@ export function writtenFields<Shape extends object>(
   );
 }
 
-/** What has no row stays as it is. */
+/** Returns a copy with each field normalized. Properties without a row are unchanged. */
 export function canonicalFields<Shape extends object, Whole extends Shape>(
   table: Table<Shape>,
   whole: Whole,
@@ -115,7 +135,7 @@ export function canonicalFields<Shape extends object, Whole extends Shape>(
   return copy;
 }
 
-/** Those that `order` names come first, as it has them; the others keep their order. */
+/** Sorts the items listed in `order` first, in that order. The rest keep their relative order. */
 export function inOrder<Item>(
   items: readonly Item[],
   order: readonly string[],

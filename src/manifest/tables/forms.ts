@@ -1,4 +1,6 @@
-/** The forms that most fields have. A spec does without what says nothing, so a new field changes no hash of a stored one. */
+/**
+ * Common field forms. Specs omit empty values, so adding a field does not change the hash of a stored spec.
+ */
 import * as v from "valibot";
 import type { Checked } from "../../wire/template.ts";
 import { sortedByKey, uniqueSorted } from "../canonical.ts";
@@ -10,10 +12,10 @@ type Texts = Readonly<Record<string, string>>;
 
 const trueOrFalse = parsedText("true or false", parseFlag);
 
-/** True or false, and in every spec. */
+/** A boolean that is always present in the spec. */
 export const truth: Form<boolean> = { schema: v.optional(trueOrFalse, "false"), write: String };
 
-/** True, or not in the spec. */
+/** A boolean that is omitted from the spec when false. */
 export const mark: Form<true | undefined> = {
   schema: v.optional(
     v.pipe(
@@ -25,12 +27,12 @@ export const mark: Form<true | undefined> = {
   write: String,
 };
 
-/** A text or a number that every manifest has. */
+/** Returns the form of a required scalar. */
 export function required(schema: Checked<string>): Form<string> {
   return { schema, write: String };
 }
 
-/** A text or a number, or not in the spec. */
+/** Returns the form of a scalar that is omitted from the spec when unset. */
 export function optional<Value extends string | number>(
   schema: Checked<Value>,
   write: (value: Value) => string = String,
@@ -38,7 +40,7 @@ export function optional<Value extends string | number>(
   return { schema: v.optional(schema), write };
 }
 
-/** A text or a number that is in every spec; `text` stands for it where a manifest leaves it out. */
+/** Returns the form of a scalar that is always present in the spec. `text` is its default. */
 export function defaulted<Value extends string | number>(
   schema: Checked<Value>,
   text: string,
@@ -47,13 +49,13 @@ export function defaulted<Value extends string | number>(
   return { schema: v.optional(schema, text), write };
 }
 
-/** Words of a command line; an empty list says something, too. */
+/** Command-line arguments. An empty list differs from an absent one. */
 export const words: Form<readonly string[] | undefined> = {
   schema: v.optional(listOf('a list of texts such as [sleep, "60"]', textOf("text"))),
   write: (texts) => texts,
 };
 
-/** Texts whose order means nothing; not in the spec where there is none. */
+/** Returns the form of an unordered set of strings, omitted from the spec when empty. */
 export function textSet(list: Checked<readonly string[]>): Form<readonly string[] | undefined> {
   const unlessEmpty = (texts: readonly string[]) => (texts.length === 0 ? undefined : texts);
   return {
@@ -63,12 +65,12 @@ export function textSet(list: Checked<readonly string[]>): Form<readonly string[
   };
 }
 
-/** Texts by their names, and in every spec. */
+/** Returns the form of a string map that is always present in the spec. */
 export function textMap(names: NamedTexts): Form<Texts> {
   return { schema: v.optional(namedTexts(names), {}), write: (texts) => texts, canonical: sortedByKey };
 }
 
-/** Texts by their names; not in the spec where there is none. */
+/** Returns the form of a string map that is omitted from the spec when empty. */
 export function optionalTextMap(names: NamedTexts): Form<Texts | undefined> {
   const unlessEmpty = (texts: Texts) => (Object.keys(texts).length === 0 ? undefined : texts);
   return {

@@ -1,4 +1,4 @@
-/** The fields of a whole replica, beside its containers. */
+/** The field table of a replica, excluding its containers. */
 import * as v from "valibot";
 import { exactBytes } from "../../format/bytes.ts";
 import { formatSpan } from "../../format/duration.ts";
@@ -56,7 +56,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     meaning:
       "When an ended container is restarted; `on-failure` means after an exit code other than 0. The first restart comes at once, later ones after growing pauses.",
     example: "on-failure",
-    // `--restart` sets this field and the next: it is the command's own.
+    // `muster run` defines `--restart` itself, because it sets both this field and the next.
     flags: [],
     compose: undefined,
     otherNames: ["restartPolicy", "restart_policy"],
@@ -119,7 +119,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     name: "sharedMemory",
     form: {
       ...optional(parsedText("an amount of bytes such as 256Mi", parseSharedMemory), exactBytes),
-      // Said or not, the default is the same.
+      // An explicit default must hash the same as an omitted field.
       canonical: (bytes) => (bytes === sharedMemoryBytesDefault ? undefined : bytes),
     },
     type: "amount of bytes",
@@ -253,7 +253,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     meaning:
       "Marks a run of `muster run --rm` or `--from`. The program begins when a caller attaches, and the deployment is deleted after an hour without a running program.",
     example: "{from: wiki}",
-    // `--rm` and `--from` do more than write it: they are the command's own.
+    // `muster run` defines `--rm` and `--from` itself, because they do more than set this field.
     flags: [],
     compose: undefined,
   },

@@ -1,4 +1,4 @@
-/** The three tables together: what holds for a whole spec. */
+/** Operations on a whole spec, built from the deployment, replica and container tables. */
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../../model/spec.ts";
 import { prerequisitesOf, writtenPrerequisites } from "../order.ts";
 import { hostsApart, hostsInPrograms } from "../schemas/hosts-schema.ts";
@@ -13,10 +13,10 @@ export const deploymentRows = rowsOf(deploymentFields);
 export const replicaRows = rowsOf(replicaFields);
 export const containerRows = rowsOf(containerFields);
 
-/** All that may stand at the top of a manifest with one container. */
+/** All fields allowed at the top level of a single-container manifest. */
 export const allRows: readonly Row[] = [...deploymentRows, ...replicaRows, ...containerRows];
 
-/** One writing for each meaning, so that equal templates have equal hashes. */
+/** Normalizes a template so that equivalent templates have equal hashes. */
 export function canonicalTemplate(template: ReplicaTemplate): ReplicaTemplate {
   const canonical = (container: ContainerTemplate) => canonicalFields(containerFields, container);
   return {
@@ -26,7 +26,7 @@ export function canonicalTemplate(template: ReplicaTemplate): ReplicaTemplate {
   };
 }
 
-/** The same for a spec, in which other deployments get their full names. */
+/** Normalizes a spec, and qualifies references to other deployments with their namespace. */
 export function canonicalSpec(
   given: DeploymentFields & Pick<DeploymentSpec, "namespace" | "template">,
 ): DeploymentSpec {
@@ -39,14 +39,17 @@ export function canonicalSpec(
   };
 }
 
-/** A resolved spec written as a manifest again, every field in its one long form: `parseManifests` gives the same spec. */
+/**
+ * Converts a spec back to a manifest with every field in long form. `parseManifests` returns the same spec
+ * for it.
+ */
 export function writtenSpec(spec: DeploymentSpec): WrittenFields {
   const { template } = spec;
   return {
     ...writtenFields(deploymentFields, hostsApart({ ...spec, after: writtenPrerequisites(spec) })),
     ...(followsLoad(spec) ? { replicas: undefined } : {}),
     ...writtenFields(replicaFields, template),
-    // The tries say it.
+    // A job's restart policy is derived from `job.tries`.
     ...(spec.job === undefined ? {} : { restart: undefined }),
     initContainers: template.initContainers.map((container) => {
       const { ports: _ports, probes: _probes, ...rest } = writtenContainer(container);
@@ -56,7 +59,7 @@ export function writtenSpec(spec: DeploymentSpec): WrittenFields {
   };
 }
 
-/** People keep written manifests and compare them, so these fields keep their places. A field that is not named follows them. */
+/** Fixed field order, because users store and diff exported manifests. Unlisted fields come last. */
 const writtenOrder =
   `image pull entrypoint command env workingDir user resources ulimits privileged allSystemCalls groups
   devices ports probes preStop sidecar stopSignal capabilities readOnlyRoot allowNewPrivileges userNamespace init stdin tty`.split(

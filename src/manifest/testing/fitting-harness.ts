@@ -1,9 +1,9 @@
-/** Templates made at random, of which only what fits together is kept. */
+/** Test helpers that make randomly generated templates valid. */
 import type { ContainerTemplate, ReplicaTemplate } from "../../model/spec.ts";
 import { scaleConflict, type Scale } from "../../model/scale.ts";
 import { conflictsOf } from "../conflicts.ts";
 
-/** Takes away what does not fit, until all does: the last of a list that has a conflict. */
+/** Removes conflicting settings one at a time until the template is valid. */
 export function withoutConflicts(generated: ReplicaTemplate): ReplicaTemplate {
   let clean = generated;
   for (;;) {
@@ -47,7 +47,7 @@ export function withoutConflicts(generated: ReplicaTemplate): ReplicaTemplate {
   }
 }
 
-/** Where it fits. A manifest with `scale` has no number but 0. */
+/** Adds `scale` if it causes no conflict. A manifest with `scale` can set `replicas` only to 0. */
 export function withScale<Spec extends Parameters<typeof scaleConflict>[0] & { readonly replicas: number }>(
   spec: Spec,
   scale: Scale | undefined,

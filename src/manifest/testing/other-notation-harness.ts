@@ -1,4 +1,4 @@
-/** For tests: manifests that differ from the written one in all but their meaning. */
+/** Test helper that rewrites a manifest in a different but equivalent notation. */
 import { exactBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
 import { formatSpan } from "../../format/duration.ts";
@@ -18,7 +18,7 @@ function choicesOf(coins: () => boolean) {
           .map(([key, value]) => `${key}=${value}`)
           .toReversed()
       : map;
-  // A list has no way to say `from`.
+  // The list form cannot express `from`.
   const variables = (env: ContainerTemplate["env"]): Written => {
     const texts = Object.entries(env).flatMap(([key, value]) =>
       typeof value === "string" ? [[key, value] as const] : [],
@@ -131,7 +131,7 @@ function otherContainer(
   };
 }
 
-/** The same again, written as somebody else would: every choice is one of `coins`. */
+/** Returns an equivalent manifest. `coins` decides each choice of notation. */
 export function otherWriting(
   one: DeploymentSpec,
   coins: () => boolean,

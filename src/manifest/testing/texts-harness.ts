@@ -1,8 +1,8 @@
-/** Arbitrary texts and JSON that a manifest may get wrong, for property tests. */
+/** Generators of awkward strings and JSON values, for property tests. */
 import fc from "fast-check";
 import type { Json } from "../../model/programs.ts";
 
-/** Lines that look like a part of the manifest, or like nothing. */
+/** Lines that resemble YAML syntax or are blank. */
 const line = fc.constantFrom(
   "",
   " ",
@@ -26,7 +26,7 @@ export const text = fc.oneof(
   fc.constant(`${"x".repeat(60)}\n \n${"y ".repeat(60)}\n`),
 );
 
-/** Texts that look like other values, too. */
+/** Includes strings that look like other types. */
 const scalar = fc.oneof(text, fc.integer(), fc.constantFrom(null, true, 1.5, "80", "true", "1.10", "{}"));
 const mapOrList = (member: fc.Arbitrary<Json>): fc.Arbitrary<Json> =>
   fc.oneof(

@@ -1,4 +1,6 @@
-/** `configs` and `secrets` of a service: files whose content is shown nowhere. */
+/**
+ * Translates the `configs` and `secrets` of a Compose service into files whose content is never displayed.
+ */
 import { resolve } from "node:path";
 import { contentOfBytes } from "../../../model/container/file-content.ts";
 import { secretBytesMax } from "../../../model/container/secret-file.ts";
@@ -15,7 +17,7 @@ import { parseConfigName } from "../../schemas/variable-schema.ts";
 
 const folders = { configs: "/", secrets: "/run/secrets/" } as const;
 
-/** By their places inside: the last one counts. */
+/** Returns the files. If two have the same target path, the last one wins. */
 export function storedFilesOf(service: MapTree, context: ServiceContext): readonly Made[] {
   const files = new Map<string, Made>();
   for (const kind of ["configs", "secrets"] as const)
@@ -52,7 +54,10 @@ function fileOf(
     : { path, value: { path, ...content, mode: modeOf(map, context), ...owner } };
 }
 
-/** A YAML number without a leading zero is decimal, so programs write 0644 as 420. People who write 420 mean octal. */
+/**
+ * Returns the file mode. In YAML a number without a leading zero is decimal, so generators write 0644 as 420,
+ * but a user who writes 420 means octal.
+ */
 function modeOf(file: MapTree | undefined, { report }: ServiceContext): string {
   const mode = expectText(memberOf(file, "mode"), "a text", report);
   if (mode === undefined) return "0444";
@@ -67,7 +72,10 @@ function modeOf(file: MapTree | undefined, { report }: ServiceContext): string {
   return value;
 }
 
-/** What exists already is a config or secret of the namespace: by its `name`, or else by its key. */
+/**
+ * Returns the source of the file's content. An `external` entry refers to a config or secret in the
+ * namespace, by its `name` or else its key.
+ */
 function originOf(
   declared: Tree,
   { kind, key }: { readonly kind: keyof typeof folders; readonly key: TextTree },

@@ -1,13 +1,16 @@
 /**
- * Databases to which a Compose file gives no volume. Docker keeps what they write in one without a name while a service is changed
- * or started again. Only the image says where a program writes, and none is at hand when a Compose file is read: these are those
- * that people run so. What any other image declares by VOLUME goes with the replica.
+ * Adds a volume for well-known database images that have none. Docker would keep their data in an anonymous
+ * volume across updates and restarts. The image's VOLUME list is not available when a Compose file is read,
+ * so only the databases commonly run this way are covered. For any other image, VOLUME data is lost with the
+ * replica.
  */
 import type { Made } from "../services/draft.ts";
 import { ownVolume } from "./mount-lists.ts";
 import type { TextTree } from "../files/tree.ts";
 
-/** By the last part of the image's name: what all of its releases write below. */
+/**
+ * The data directory of each database in all of its releases, keyed by the last segment of the image name.
+ */
 const databases: ReadonlyMap<string, string> = new Map([
   ["mariadb", "/var/lib/mysql"],
   ["mongo", "/data/db"],
@@ -15,7 +18,7 @@ const databases: ReadonlyMap<string, string> = new Map([
   ["postgres", "/var/lib/postgresql"],
 ]);
 
-/** None where something is mounted there, above or below. */
+/** Returns the volume to add, or none if a mount is at, above or below the data directory. */
 export function unnamedData(image: TextTree | undefined, mounts: readonly Made[]): readonly Made[] {
   const name = /([^/:@]+)(?::[^/]*)?(?:@.*)?$/.exec(image?.value ?? "")?.[1] ?? "";
   const place = databases.get(name);

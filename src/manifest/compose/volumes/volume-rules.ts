@@ -1,4 +1,4 @@
-/** Volumes of a project: its services share them. */
+/** Validates the top-level volumes of a Compose project, which its services share. */
 import { describe } from "../../check.ts";
 import { nearest } from "../../nearest.ts";
 import { tellLabels } from "../services/other-labels.ts";
@@ -11,7 +11,7 @@ import type { Report } from "../files/report.ts";
 import { sectionKeys } from "../files/section-keys.ts";
 import { memberOf, textOf, type Tree } from "../files/tree.ts";
 
-/** Looks at those that are in use. */
+/** Checks the volumes that services use. */
 export function checkVolumes(project: Project, namespace: string, report: Report): void {
   const { tree, services } = project;
   const declared = memberOf(tree, "volumes");
@@ -33,7 +33,10 @@ export function checkVolumes(project: Project, namespace: string, report: Report
   tellNames([...used], { project, namespace }, report);
 }
 
-/** Docker knows a volume by its `name`, on the whole machine. Here its key names it, and the data of a running project lies under that. */
+/**
+ * Warns about `name`. Docker identifies a volume by `name` across the host, but Muster uses its key, and
+ * existing projects have their data under that key.
+ */
 function tellNames(
   used: readonly string[],
   { project, namespace }: { readonly project: Project; readonly namespace: string },
@@ -58,10 +61,13 @@ function tellNames(
   }
 }
 
-/** Names that a slip is compared with: it takes longer than all else. */
+/** Maximum number of names to compare with a possible typo, because the comparison is slow. */
 const candidatesMax = 50;
 
-/** App stores add what `volumes` at the top lacks, and their templates leave it out. A slip in a name would begin with no data. */
+/**
+ * Handles a volume missing from the top-level `volumes`. App store templates omit it, so it is accepted,
+ * unless it looks like a typo that would start with no data.
+ */
 function checkUndeclared(volume: string, unused: readonly string[], from: Tree, report: Report): void {
   const shown = describe(volume);
   const meant = nearest(volume, unused);
@@ -106,7 +112,7 @@ function checkVolume(volume: Tree | undefined, report: Report): void {
     report.refuse(options.at, "volumes have no options here: mount it on the machine, and name its path");
 }
 
-/** Names that services have for volumes of the project, with the place of each. */
+/** Returns the named volumes that a service mounts, each with its source position. */
 function volumesOf(service: Tree): readonly (readonly [name: string, from: Tree])[] {
   const volumes = memberOf(service, "volumes");
   if (volumes?.kind !== "list") return [];

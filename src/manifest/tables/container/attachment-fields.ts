@@ -1,4 +1,4 @@
-/** What is attached to a container: its mounts, files, logs and ports. */
+/** Container fields for mounts, files, logs and ports. */
 import type { ContainerTemplate } from "../../../model/spec.ts";
 import { logsForm } from "../../schemas/limits-schema.ts";
 import { filesForm, mountFlags, mountsForm } from "../../schemas/mount-schema.ts";
@@ -22,7 +22,7 @@ export const attachmentFields = {
     meaning:
       "Files with a literal content or that of a config or secret, written before the container starts; read-only inside.",
     example: "[{path: /etc/app.conf, content: listen 8080}]",
-    // `--file` and `--secret` read the caller's files: they are the command's own.
+    // `muster run` defines `--file` and `--secret` itself, because they read local files.
     flags: [],
     compose: undefined,
   },

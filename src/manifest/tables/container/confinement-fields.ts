@@ -1,4 +1,4 @@
-/** How much a container may use of its machine, and what it may do there. */
+/** Container fields for resource limits and security settings. */
 import type { ContainerTemplate } from "../../../model/spec.ts";
 import { capabilitiesForm, capabilityFlags } from "../../schemas/capability-schema.ts";
 import { parseDevice, parseUlimitLine } from "../../container-values.ts";

@@ -1,4 +1,4 @@
-/** How a running container is probed, typed into and stopped. */
+/** Container fields for probes, standard input and shutdown. */
 import * as v from "valibot";
 import type { ContainerTemplate } from "../../../model/spec.ts";
 import { parseStopSignal } from "../../container-values.ts";

@@ -1,4 +1,4 @@
-/** Which program a container runs, and as whom. */
+/** Container fields for the image, command, environment and user. */
 import { imageAsWritten } from "../../../model/images/own-image.ts";
 import { ok } from "../../../model/outcome.ts";
 import { pullPolicies, type ContainerTemplate } from "../../../model/spec.ts";
@@ -16,7 +16,7 @@ export const programFields = {
     meaning:
       "`[host[:port]/]path[:tag][@digest]`. Kept as written: another spelling is another spec. `muster` is the machine's own executable, from no registry. `none` with the runtime `process`.",
     example: "registry.example.com/team/web:1.2",
-    // An argument of `muster run`.
+    // `muster run` takes the image as a positional argument.
     flags: [],
     compose: undefined,
   },
@@ -58,7 +58,7 @@ export const programFields = {
     meaning: "Replaces the image's command: the arguments of the entrypoint.",
     example: '[--port, "80"]',
     absent: "the image's",
-    // Arguments of `muster run`.
+    // `muster run` takes the command as positional arguments.
     flags: [],
     compose: undefined,
     otherNames: ["args"],
@@ -69,7 +69,7 @@ export const programFields = {
     meaning:
       "Variables added to the image's environment. An empty value is the empty text. `{from: NAME}` is a config or secret of the namespace.",
     example: "{GREETING: hello}",
-    // `-e` and `--env-file` read the caller's variables and files: they are the command's own.
+    // `muster run` defines `-e` and `--env-file` itself, because they read local variables and files.
     flags: [],
     compose: undefined,
     otherNames: ["environment"],
