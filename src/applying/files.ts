@@ -1,4 +1,4 @@
-/** Manifests, folders of them and Compose files, read and checked. */
+/** Reads and validates manifests, directories of manifests and Compose files. */
 import { readdir, realpath, stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { namespaceDefault } from "../model/declaration.ts";
@@ -16,54 +16,56 @@ import { OpenQuestion, unusable } from "./failures.ts";
 import { parseManifests, type ManifestFile } from "./manifests.ts";
 import { isLfsPointer } from "./unread.ts";
 
-/** Most files of one folder, and most bytes of one of them: far over what a manifest may have. */
+/** Limits on the number of files in a directory and the size of each, far above what valid manifests need. */
 const filesMax = 1_000;
 const fileBytesMax = 8 * 1024 * 1024;
 const depthMax = 16;
-/** Most files that are named in place of one that is not there. */
+/** Maximum number of files suggested when a file is not found. */
 const besideMax = 5;
 
 const manifestEnding = /\.(ya?ml|json)$/i;
 
 const composeNext = "correct the places named above; docs/reference/compose.md lists what is taken";
 
-/** A path of a file or of a folder of manifests, or content that lies on no disk. */
+/** The path of a file or a directory of manifests, or in-memory content. */
 export type Source = string | Content;
 
 export interface Content {
-  /** What stands before the line and column of a fault. */
+  /** The file name shown before the line and column of an error. */
   readonly file: string;
-  /** What a sentence calls it, where that is not `file`. */
+  /** The name to use in a sentence, if it differs from `file`. */
   readonly called?: string;
   open(): AsyncIterable<Uint8Array>;
 }
 
 export interface ReadOptions {
-  /** Where relative paths begin; the working directory without it. */
+  /** Base directory for relative paths. Defaults to the working directory. */
   readonly folder?: string;
-  /** For files that others have written: no path or link in them leads out of this folder. */
+  /** For untrusted files: paths and symlinks must not leave this directory. */
   readonly within?: string;
-  /** The files are a git checkout, and nobody adds to them: an unset variable and a Git LFS pointer are refused. */
+  /** The files are an unattended git checkout, so unset variables and Git LFS pointers are errors. */
   readonly isCheckout?: boolean;
-  /** Gets each absolute path that the reader needs, whether it exists or not. */
+  /** Called with each absolute path that the reader needs, whether or not it exists. */
   readonly onAccess?: (path: string) => void;
-  /** The sources were found by their usual names, so the files with the other usual names were skipped. */
+  /** The sources were found by their default names, so files with the other default names were skipped. */
   readonly areSourcesFound?: boolean;
-  /** Of manifests that name none, and in place of a Compose project's name. */
+  /** Default namespace for manifests. Also overrides a Compose project's name as its namespace. */
   readonly namespace?: string | undefined;
-  /** The variables that Compose files see; none without it. */
+  /** Environment variables for Compose files. Empty by default. */
   readonly env?: Readonly<Record<string, string | undefined>>;
-  /** Variables for Compose files, in place of the `.env` beside them. */
+  /** Env files to use instead of the `.env` next to the Compose file. */
   readonly envFiles?: readonly string[];
-  /** Of Compose files: those that are switched on. */
+  /** The Compose profiles to enable. */
   readonly profiles?: readonly string[];
-  /** For a caller outside of the fleet: asks the fleet for its processor, as images name it. Only Compose files need it. */
+  /**
+   * For a remote client: fetches the fleet's CPU architecture, in OCI notation. Only Compose files need it.
+   */
   readonly farArchitecture?: () => Promise<string>;
-  /** Gives up a source that stays silent. */
+  /** Aborts reading from a source that stalls. */
   readonly signal: AbortSignal;
 }
 
-/** The paths that Compose takes where none is named; there may be none. */
+/** Returns the default Compose files, which may be none. */
 export function usualComposeFiles(options: ReadOptions): readonly string[] {
   return findFiles(observedSurroundings(options));
 }
@@ -95,7 +97,7 @@ function refuseLfsPointer(content: Uint8Array, name: string, { isCheckout }: Rea
     throw unusable(`${name} is stored in Git LFS, which is not fetched`, "commit it as an ordinary file");
 }
 
-/** All declarations of all sources; throws when one of them is not right. */
+/** Returns the declarations of all sources. Throws if any is invalid. */
 export async function readDeclarations(sources: readonly Source[], options: ReadOptions): Promise<Declared> {
   const { folder = ".", namespace, within, isCheckout, envFiles = [], profiles = [] } = options;
   const named: ManifestFile[] = [];
@@ -108,7 +110,7 @@ export async function readDeclarations(sources: readonly Source[], options: Read
         const path = resolve(folder, file.file);
         const real = await realpath(path).catch(() => path);
         if (file.file === source) named.push(file);
-        // Links may lead to one file twice.
+        // Symlinks may lead to the same file twice.
         else if (!read.includes(real)) found.push(file);
         read.push(real);
       }
@@ -155,7 +157,7 @@ function rootsOf(
   return paths.flatMap((path) => [path, ...others.map((name) => join(dirname(path), name))]);
 }
 
-/** Messages name a path as it was given; the system is asked for this one. */
+/** Resolves a path for file system calls. Messages keep the path as the user gave it. */
 function onDisk(path: string, { folder, within, onAccess }: ReadOptions): string {
   onAccess?.(resolve(folder ?? ".", path));
   if (within !== undefined && !isBelow(resolve(folder ?? ".", path), within))
@@ -188,7 +190,10 @@ async function readPath(path: string, options: ReadOptions): Promise<readonly Pa
   }
 }
 
-/** What may have been meant: `compose.yml` and `docker-compose.yaml` are easily taken for each other. */
+/**
+ * Returns a hint that lists nearby manifests, because names such as `compose.yml` and `docker-compose.yaml`
+ * are easily confused.
+ */
 async function filesBeside(path: string, options: ReadOptions): Promise<string> {
   const folder = dirname(path);
   const names = await readdir(onDisk(folder, options)).catch(() => undefined);
@@ -202,7 +207,9 @@ async function filesBeside(path: string, options: ReadOptions): Promise<string> 
     .join(", ")}`;
 }
 
-/** A stream whatever it is, such as the pipe of a shell's `<(command)`. */
+/**
+ * Reads a source up to the size limit. It is read as a stream, because it may be a pipe such as `<(command)`.
+ */
 async function readBounded(
   source: string | AsyncIterable<Uint8Array>,
   name: string,
@@ -225,7 +232,7 @@ async function manifestsIn(
 ): Promise<readonly string[]> {
   if (parents.length > depthMax) throw unusable(`${directory} lies more than ${depthMax} directories deep`);
   const real = await realpath(onDisk(directory, options));
-  // A link to a folder around this one would bring in all its neighbors.
+  // Skip a symlink to an ancestor directory, which would pull in all of its other contents.
   if (visited.has(real) || parents.some((parent) => isBelow(parent, real))) return [];
   visited.add(real);
   const entries = await readdir(real, { withFileTypes: true });

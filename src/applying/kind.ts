@@ -1,6 +1,6 @@
 /**
- * What applying asks of each kind of declaration. A kind is handed all that is declared, and takes what is its own:
- * declarations of one kind often concern each other.
+ * The interface that each kind of declaration implements. A kind receives all declarations and picks its own,
+ * because declarations often depend on each other.
  */
 import type { Declaration, DeclarationKind } from "../model/declaration.ts";
 import type { Outcome } from "../model/outcome.ts";
@@ -19,73 +19,79 @@ export interface Key {
   readonly name: string;
 }
 
-/** What applying would do to one thing; a member for each kind. */
+/** The planned change to one object. The union has one member per kind. */
 export type Change = DeploymentChange;
 
-/** A request that the fleet has accepted; a member for each kind. */
+/** A write that the fleet has accepted. The union has one member per kind. */
 export type Write = DeploymentWrite;
 
-/** How far a write has come. `accepted`: nobody has waited for more. */
+/** The state that a write has reached. `accepted` means that the caller did not wait any further. */
 export type Reached = "accepted" | "running" | "completed" | "gone";
 
-/** Resolves with whether the deployments of these writes run. It may wait for that. */
+/** Resolves with whether the deployments of these writes are running. May wait until they are. */
 export type AreRunning = (writes: readonly Write[]) => Promise<boolean>;
 
 export interface ApplyOptions {
-  /** Deletes what is left over, once all that is declared runs. */
+  /** Deletes orphaned deployments once all declared ones are running. */
   readonly prune?: boolean;
   /** Replaces the wait before pruning. The caller then reports why nothing was pruned. */
   readonly areRunning?: AreRunning;
-  /** Brings the images that the tags mean now. */
+  /** Pulls the images that the tags currently point to. */
   readonly pull?: "always";
 }
 
 export interface Plan {
   readonly changes: readonly Change[];
-  /** Left over, and would stay. */
+  /** Orphaned deployments that would not be deleted. */
   readonly left: readonly Key[];
-  /** Why applying would change nothing at all. */
+  /** Errors that would prevent the whole apply. */
   readonly refusals: readonly Error[];
 }
 
-/** What a kind has to do for one apply. Nothing of it has begun. */
+/** The writes that one kind must perform for an apply, before any has started. */
 export interface Work {
-  /** Why nothing at all is to be written: a quota would stop the steps half-way. */
+  /** Errors that prevent all writes, because a quota would stop the steps halfway. */
   readonly refusals: readonly Error[];
-  /** In their order. */
+  /** The steps in execution order. */
   readonly steps: readonly Step[];
-  /** The order in which their writes are told, where that is another one. */
+  /** The order in which to report the writes, if it differs from the execution order. */
   readonly told?: readonly Key[];
   /** Makes the writes that must follow all steps. Returns `written` with their results. */
   finish(written: SeveralWrites): Promise<SeveralWrites>;
   readonly left: readonly Key[];
-  /** Replaces what is left over and in the way of a declaration. Deletes the rest if `areRunning` agrees, which gets the writes of this call. */
+  /**
+   * Replaces the orphans that block a declaration. Then deletes the other orphans if `areRunning` returns
+   * true for the writes of this call.
+   */
   prune(areRunning: AreRunning): Promise<SeveralWrites>;
-  /** Why the rest cannot be declared, where nothing is pruned. */
+  /** Errors for the declarations that stay blocked if nothing is pruned. */
   readonly heldUp: readonly Error[];
 }
 
 export interface Kind<K extends DeclarationKind> {
   readonly name: K;
 
-  /** A document is of the first kind whose marks all stand at its top. */
+  /** Top-level keys that identify this kind. A document belongs to the first kind whose keys it all has. */
   readonly marks: readonly string[];
-  /** `namespace` is that of a document that names none. */
+  /** Parses a document. `namespace` is the default if the document does not set one. */
   read(document: SourceDocument, namespace: string): Outcome<Declaration, readonly Fault[]>;
-  /** What is wrong between declarations that are each right. `placeOf` finds a field of one of this kind. */
+  /**
+   * Returns errors between declarations that are each valid alone. `placeOf` locates a field of a declaration
+   * of this kind.
+   */
   faults(all: readonly Declaration[], placeOf: (name: string, field: string) => FilePlace): readonly Fault[];
-  /** A document that declares the same. */
+  /** Converts a declaration back to a manifest. */
   manifest(declaration: Extract<Declaration, { kind: K }>): Fields;
 
-  /** Only reads. */
+  /** Computes the changes without writing anything. */
   plan(client: MusterClient, declared: Declared, options: ApplyOptions): Promise<Plan>;
-  /** Only reads. */
+  /** Prepares the writes without performing them. */
   work(client: MusterClient, declared: Declared, options: ApplyOptions): Promise<Work>;
-  /** The wait may be taken up again, and then sees what has failed meanwhile. */
+  /** Returns a function that waits for the write. Calling it again detects failures since the last call. */
   wait(client: MusterClient, write: Extract<Write, { kind: K }>): (options: WaitOptions) => Promise<Reached>;
 
-  /** What stands behind the name in a plan: `create, 2 replicas of web:1`. */
+  /** Formats the text after the name in a plan: `create, 2 replicas of web:1`. */
   changeWords(change: Extract<Change, { kind: K }>): string;
-  /** What stands behind the name once it is declared: `running, 2 replicas`. */
+  /** Formats the text after the name once it is applied: `running, 2 replicas`. */
   writeWords(write: Extract<Write, { kind: K }>, reached: Reached): string;
 }

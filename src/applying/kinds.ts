@@ -3,7 +3,10 @@ import type { DeclarationKind } from "../model/declaration.ts";
 import { deploymentKind } from "./deployments/deployment-kind.ts";
 import type { Kind } from "./kind.ts";
 
-/** Applied in this order, and pruned in the reverse. A deployment has no marks, so its row stays the last. */
+/**
+ * Kinds are applied in this order and pruned in reverse. Deployments have no identifying keys, so they must
+ * stay last.
+ */
 const table: { readonly [K in DeclarationKind]: Kind<K> } = {
   deployment: deploymentKind,
 };

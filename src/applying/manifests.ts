@@ -1,4 +1,7 @@
-/** Manifest files to declarations: all of them, or one problem that names every fault of every file. */
+/**
+ * Parses manifest files into declarations. Returns all of them, or one problem that lists every error in
+ * every file.
+ */
 import { defined } from "../model/assert.ts";
 import type { Declaration, DeclarationKind } from "../model/declaration.ts";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
@@ -10,30 +13,31 @@ import { readSource, type Fault, type SourceDocument } from "../manifest/source.
 import { kinds } from "./kinds.ts";
 
 export interface ManifestFile {
-  /** As the user named it; undefined for text without a file. */
+  /** The name as the user gave it. Undefined for text without a file. */
   readonly file?: string;
-  /** As bytes when nobody has looked yet whether it is text. */
+  /** The content, as bytes if it has not been decoded yet. */
   readonly text: string | Uint8Array;
 }
 
-/** Known by what stands at their top. */
+/** Foreign formats, recognized by their top-level keys. */
 const otherFormats = [
   {
     keys: ["apiVersion", "kind"],
     message: "this is a Kubernetes manifest, which is not supported; write a Muster manifest",
   },
-  // Those that are named themselves never come here: they belong together, and to a folder.
+  // Only Compose files found in a directory get here. They must be named explicitly, because they form a
+  // project with its own directory.
   { keys: ["services"], message: "this is a Compose file, which is applied by its own name: -f FILE" },
 ] as const;
 
-/** `namespace` is that of declarations that name none. */
+/** Parses all files. `namespace` is the default for declarations that do not set one. */
 export function parseManifests(
   files: readonly ManifestFile[],
   namespace: string,
 ): Outcome<readonly Declaration[], Problem> {
   const declarations: Declaration[] = [];
   const faults: Fault[] = [];
-  // Each kind has its own names.
+  // Names are unique per kind.
   const idOf = (kind: DeclarationKind, name: string): string => `${kind} ${name}`;
   const seen = new Map<string, FilePlace>();
   const documents = new Map<string, SourceDocument>();
@@ -86,7 +90,7 @@ function hasAll({ value }: SourceDocument, keys: readonly string[]): boolean {
   return keys.every((key) => typeof value === "object" && value !== null && key in value);
 }
 
-/** What a document with faults means; undefined where its name or namespace is among these. */
+/** Returns the full name of an invalid document, or undefined if its name or namespace is invalid. */
 function nameOfFaulty(value: unknown, namespace: string): string | undefined {
   if (typeof value !== "object" || value === null) return undefined;
   const own = { namespace, ...value };

@@ -1,11 +1,17 @@
-/** The paths that a partial checkout must have, so that a reader finds what it would find in a full one. Paths are relative to its top. */
+/**
+ * Computes the paths that a sparse checkout needs in order to read the same files as a full one. Paths are
+ * relative to the checkout root.
+ */
 import { lstatSync, readdirSync, readlinkSync, type Stats } from "node:fs";
 import { isAbsolute, join, relative } from "node:path";
 
-/** As Linux has it. */
+/** The same limit as in Linux. */
 const linksFollowedMax = 40;
 
-/** Returns the paths that `accessed` and the links below them lead through. Paths outside of it are left out. */
+/**
+ * Returns the paths needed to resolve `accessed` and the symlinks below them. Paths outside the checkout are
+ * omitted.
+ */
 export function neededPaths(folder: string, accessed: readonly string[]): readonly string[] {
   const paths = new Set(accessed.map((path) => relative(folder, path)));
   const needed: string[] = [];
@@ -43,7 +49,10 @@ function linksBelow(folder: string, path: string): readonly string[] {
   });
 }
 
-/** Returns the links on the way to `path`, and its end, which need not exist. A path that leaves the checkout has no end. */
+/**
+ * Returns the symlinks followed to resolve `path`, and the final target, which need not exist. `end` is
+ * undefined if the path leaves the checkout.
+ */
 function follow(folder: string, path: string): { readonly links: readonly string[]; readonly end?: string } {
   const links: string[] = [];
   const parts = path.split("/");

@@ -1,9 +1,9 @@
-/** What people should know of a change, though it keeps nothing from being applied. */
+/** Warnings and information about a change. A note never prevents an apply. */
 import type { Blocked } from "../model/entrance/owners.ts";
 import type { PortPlace } from "../model/network/port-place.ts";
 import type { Trouble } from "../model/trouble.ts";
 
-/** The digests are short. */
+/** A tag whose digest changed. The digests are abbreviated. */
 export interface MovedTag {
   readonly image: string;
   readonly before: string;
@@ -11,18 +11,18 @@ export interface MovedTag {
 }
 
 export type Note =
-  /** Nobody in reach knows whether it is there already. */
+  /** No reachable node knows whether the deployment exists. */
   | { readonly kind: "not-known"; readonly reason: string }
   /** No machine has the address of a published port. */
   | { readonly kind: "port-nowhere"; readonly place: PortPlace }
   | { readonly kind: "firewall"; readonly trouble: Trouble }
-  /** The label `metrics` makes no targets of its replicas. */
+  /** The `metrics` label yields no scrape targets. */
   | { readonly kind: "not-scraped"; readonly reason: string }
   /** The update stops the only replica before its successor starts. */
   | { readonly kind: "stops-first" }
   /** The template runs already, and declaring it again clears the failure of a version that was rolled back. */
   | { readonly kind: "ends-failure" }
-  /** It has hosts, and the fleet has no entrance. */
+  /** The deployment has hosts, but the fleet has no ingress. */
   | { readonly kind: "no-entrance" }
   /** The port of a host was guessed, or is missing. */
   | { readonly kind: "host-port"; readonly reason: string }
@@ -46,8 +46,8 @@ export type Note =
       readonly replicas: number | "everywhere";
       readonly volumes: readonly string[];
     }
-  /** A tag means another image, and the change brings it. */
+  /** A tag points to a new image, and this change pulls it. */
   | ({ readonly kind: "image-brought" } & MovedTag)
-  /** A tag means another image, which only `pull` brings. */
+  /** A tag points to a new image, which is pulled only with `pull`. */
   | ({ readonly kind: "image-not-brought" } & MovedTag)
   | { readonly kind: "tag-not-known"; readonly image: string; readonly reason: string };

@@ -1,4 +1,4 @@
-/** What applying would do. Nothing is changed. */
+/** Computes what `apply` would do, without changing anything. */
 import type { MusterClient } from "../client/muster-client.ts";
 import type { Difference } from "../manifest/differences.ts";
 import { refuseBlindPrune, type Declared } from "./declared.ts";
@@ -7,7 +7,7 @@ import { kinds } from "./kinds.ts";
 import { refuseUnreadPrune } from "./unread.ts";
 
 export interface PlanOptions extends ApplyOptions {
-  /** Shows the values of private fields: passwords may be among them. */
+  /** Shows the values of private fields, which may include passwords. */
   readonly values?: boolean;
 }
 
@@ -30,7 +30,7 @@ export async function plan(
   };
 }
 
-/** In place of what is private: a plan ends in the logs of whatever ran it. */
+/** Placeholder for private values, because plans often end up in CI logs. */
 const hidden = "(hidden)";
 
 function withoutValues(change: Change): Change {

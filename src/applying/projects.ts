@@ -1,4 +1,7 @@
-/** Several paths of a checkout as one set of declarations: each Compose project is read alone, with its own variables and files. */
+/**
+ * Reads several paths of a checkout as one set of declarations. Each Compose project is read separately, with
+ * its own variables and files.
+ */
 import { lstatSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { deploymentsIn } from "../model/declaration.ts";
@@ -17,7 +20,7 @@ import type { Coverage } from "./unread.ts";
 
 export interface Projects {
   readonly specs: readonly DeploymentSpec[];
-  /** Services that their profiles switch off. */
+  /** Services disabled by their profiles. */
   readonly off: readonly Key[];
   /** Services whose hosts, if any, come from labels for Traefik. */
   readonly routed: readonly DeploymentName[];
@@ -27,7 +30,7 @@ export interface Projects {
 
 type CheckoutOptions = ReadOptions & { readonly folder: string };
 
-/** Throws the errors of all projects together. */
+/** Reads all projects, and throws their errors together. */
 export async function readProjects(paths: readonly string[], options: CheckoutOptions): Promise<Projects> {
   const groups = groupsOf(paths, options);
   const results = await Promise.allSettled(groups.map((sources) => readDeclarations(sources, options)));
@@ -72,7 +75,7 @@ function groupsOf(paths: readonly string[], options: CheckoutOptions): readonly 
   return [manifests, ...projects].filter((sources) => sources.length > 0);
 }
 
-/** Compose would take such a link for a missing file, and apply the project without it. */
+/** Throws for a broken symlink. Compose would treat it as a missing file and apply the project without it. */
 function refuseBrokenLinks(path: string, folder: string, surroundings: Surroundings): void {
   for (const name of [...composeNames, ...overrideNames]) {
     const file = join(folder, name);
@@ -84,13 +87,19 @@ function refuseBrokenLinks(path: string, folder: string, surroundings: Surroundi
   }
 }
 
-/** `compose.yaml,prod/override.yaml` is one project, and `blog/compose.yaml,wiki/compose.yaml` are two. */
+/**
+ * Returns whether `path` starts a new project. `compose.yaml,prod/override.yaml` is one project, and
+ * `blog/compose.yaml,wiki/compose.yaml` are two.
+ */
 function beginsProject(path: string, first: string): boolean {
   const isMainFile = composeNames.includes(basename(path)) || basename(path) === basename(first);
   return isMainFile && resolve(dirname(path)) !== resolve(dirname(first));
 }
 
-/** The groups share a namespace, so a name or a Compose project's volume that two of them use would be one. */
+/**
+ * Throws if two groups use the same deployment name or Compose volume. They share a namespace, so these would
+ * collide.
+ */
 function refuseOverlap(all: readonly Declared[], groups: readonly (readonly string[])[]): void {
   const owners = new Map<string, string>();
   for (const [at, { declarations, composed }] of all.entries()) {

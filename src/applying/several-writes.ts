@@ -1,25 +1,25 @@
-/** One change for each of several declarations. */
+/** Performs one write for each of several declarations, and collects the results. */
 import { ProblemError } from "../model/problem.ts";
 import { deploymentName } from "../model/spec.ts";
 import type { Key, Write } from "./kind.ts";
 
-/** A write that is yet to be made. */
+/** A pending write. */
 export interface Step extends Key {
   write(): Promise<Write>;
 }
 
 export interface SeveralWrites {
   readonly writes: readonly Write[];
-  /** Each says which declaration it is about. */
+  /** The errors. Each names its declaration. */
   readonly refusals: readonly unknown[];
-  /** Nobody answers any more, or the caller has had enough: what was left was not tried. */
+  /** True if the connection was lost or the caller cancelled, so the remaining writes were not attempted. */
   readonly isCutOff: boolean;
   readonly untried: readonly Key[];
 }
 
 export const nothingWritten: SeveralWrites = { writes: [], refusals: [], isCutOff: false, untried: [] };
 
-/** One after the other, in this order; what is refused for one does not keep it from the others. */
+/** Performs the writes sequentially. A rejected write does not stop the others. */
 export async function writeEach<T extends Key>(
   all: readonly T[],
   write: (one: T) => Promise<Write>,

@@ -1,6 +1,6 @@
 /**
- * The guard against pruning a deployment whose file was only skipped. It knows none of the reader's rules: it lists everything
- * below the sources and subtracts the files that were read, so it also covers a rule that is added later.
+ * Prevents pruning a deployment whose file was merely skipped. The check lists everything under the sources
+ * and subtracts the files that were read, so it works for any skip rule, including future ones.
  */
 import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
@@ -18,7 +18,7 @@ export interface Coverage {
   /** The files and folders in which a declaration may be expected. They need not exist. */
   readonly roots: readonly string[];
   readonly read: readonly string[];
-  /** Messages name paths from here. */
+  /** The directory that paths in messages are relative to. */
   readonly folder: string;
   readonly within?: string | undefined;
   readonly isCheckout?: boolean | undefined;
@@ -29,7 +29,7 @@ type Unread = { readonly path: string } & ({ readonly text: string } | { readonl
 
 const entriesMax = 100_000;
 const fileBytesMax = 8 * 1024 * 1024;
-/** Also `web.yaml.tpl` and `web.jsonnet`, but no swap file of an editor. */
+/** Also matches `web.yaml.tpl` and `web.jsonnet`, but not editor swap files. */
 const manifestLikeName = /\.(ya?ml|json)(?!\.sw.$)/i;
 const declaringKey = /\b(image|containers|services)["']?\s*:/;
 
@@ -37,7 +37,7 @@ export function isLfsPointer(text: string): boolean {
   return text.startsWith("version https://git-lfs.github.com/spec/");
 }
 
-/** Throws CommandFailure when something that was not read declares one of `left`, or may do so. */
+/** Throws CommandFailure if an unread file declares one of `left`, or might. */
 export function refuseUnreadPrune(coverage: Coverage | undefined, left: readonly Key[]): void {
   if (coverage === undefined || left.length === 0) return;
   for (const unread of unreadOf(coverage)) {
@@ -73,7 +73,7 @@ function* unreadOf({ roots, read, within, isCheckout }: Coverage): Generator<Unr
     if (seen.add(real).size > entriesMax) return yield { path, reason: `is beyond ${entriesMax} files` };
     if (stat.isFile()) return yield* unreadFile(path, stat.size);
     const names = readdirSync(path).filter((name) => name !== ".git");
-    // Git has no empty folders.
+    // Git does not track empty directories, so an empty one in a checkout is a submodule.
     if (names.length === 0 && (isCheckout === true || isListedSubmodule(real)))
       yield { path, reason: "is a submodule that was not fetched" };
     for (const name of names.toSorted()) yield* guarded(join(path, name));
@@ -88,7 +88,7 @@ function* unreadOf({ roots, read, within, isCheckout }: Coverage): Generator<Unr
   for (const root of roots) yield* guarded(root);
 }
 
-/** A picture or a program is no declaration, unless its name says so. */
+/** Yields the text of a file. Binary files are skipped unless they are named like a manifest. */
 function* unreadFile(path: string, size: number): Generator<Unread> {
   const read = size > fileBytesMax ? undefined : readText(readFileSync(path));
   const text = read?.unreadable === undefined ? read?.text : undefined;
@@ -108,7 +108,10 @@ function isListedSubmodule(path: string): boolean {
   }
 }
 
-/** Returns whether the text has a manifest or a Compose service for `key`. A template that is no valid YAML is searched for the name. */
+/**
+ * Returns whether the text has a manifest or a Compose service for `key`. A template that is not valid YAML
+ * is searched for the name.
+ */
 function declares({ path, text }: { readonly path: string; readonly text: string }, key: Key): boolean {
   if (!declaringKey.test(text)) return false;
   const { documents, faults } = readSource(text, path);

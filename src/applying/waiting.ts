@@ -1,4 +1,4 @@
-/** Waiting until what was written is so. */
+/** Waits for writes to take effect. */
 import type { MusterClient } from "../client/muster-client.ts";
 import type { WaitOptions } from "../client/waiting/wait.ts";
 import type { Reached, Write } from "./kind.ts";
@@ -14,13 +14,13 @@ export interface Missed {
   readonly failure: unknown;
 }
 
-/** Both in the order of the writes. */
+/** Both lists keep the order of the writes. */
 export interface Waited {
   readonly arrived: readonly Arrived[];
   readonly missed: readonly Missed[];
 }
 
-/** For all at the same time, and within one timeout. */
+/** Waits for all writes concurrently, under one shared timeout. */
 export async function waitForAll(
   client: MusterClient,
   writes: readonly Write[],
@@ -36,7 +36,7 @@ export async function waitForAll(
       );
   });
   const first = await Promise.all(waits.map(async (again) => ({ again, seen: await again() })));
-  // A program may have ended while another write was waited for.
+  // Check again, because a container may have exited while another write was awaited.
   const isStale = (seen: Arrived | Missed): boolean =>
     writes.length > 1 && !options.signal.aborted && "reached" in seen && seen.reached !== "gone";
   const last = await Promise.all(first.map(async ({ again, seen }) => (isStale(seen) ? again() : seen)));

@@ -1,4 +1,4 @@
-/** One order for what has none of its own, so that equal specs have equal hashes. */
+/** Sorting helpers for unordered values, so that equivalent specs have equal hashes. */
 
 export function sortedByKey<Value>(values: Readonly<Record<string, Value>>): Readonly<Record<string, Value>> {
   return Object.fromEntries(Object.entries(values).sort(([a], [b]) => order(a, b)));
@@ -8,7 +8,7 @@ export function uniqueSorted(names: readonly string[]): readonly string[] {
   return [...new Set(names)].toSorted(order);
 }
 
-/** By UTF-16 units: the same everywhere. */
+/** Compares by UTF-16 code units, independent of the locale. */
 export function order(a: string, b: string): number {
   return a === b ? 0 : a < b ? -1 : 1;
 }

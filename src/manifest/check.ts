@@ -1,18 +1,18 @@
-/** What all schemas of the edge are made with; faults.ts puts their issues into words. */
+/** Building blocks for input schemas. faults.ts turns their issues into error messages. */
 import * as v from "valibot";
 import type { Checked } from "../wire/template.ts";
 import { escapeOf } from "./plain-text.ts";
 
 /**
- * An object that refuses keys it does not know, each with a fault of its own. The message of such a
- * fault carries the known keys for `checkDocument`, which alone also knows the key that was written.
+ * Returns an object schema that reports each unknown key as a separate issue. The issue's message carries the
+ * known keys, from which `checkDocument` builds the final error.
  */
 export function closedObject<const Entries extends v.ObjectEntries>(
   entries: Entries,
 ): Checked<v.InferOutput<v.ObjectSchema<Entries, undefined>>> {
   const known = Object.keys(entries).toSorted().join(" ");
   return v.pipe(
-    // To valibot a list is an object too.
+    // valibot would accept an array as an object.
     v.custom<object>(
       (value) => typeof value === "object" && value !== null && !Array.isArray(value),
       (issue) => `expected a map of fields, found ${describe(issue.input)}`,
@@ -21,7 +21,7 @@ export function closedObject<const Entries extends v.ObjectEntries>(
   );
 }
 
-/** What a value is, in words for people. */
+/** Describes a value for an error message. */
 export function describe(value: unknown): string {
   if (value === null || value === undefined) return "nothing";
   if (Array.isArray(value)) return "a list";
@@ -30,7 +30,7 @@ export function describe(value: unknown): string {
   return quotedWords(text.length > 60 ? `${text.slice(0, 57)}...` : text);
 }
 
-/** Between quotes, with escapes for what looks like a space or like nothing. */
+/** Quotes a string, escaping invisible characters and unusual spaces. */
 export function quotedWords(text: string): string {
   return JSON.stringify(text).replace(/[^\P{Z} ]|\p{Cf}|[\x7f-\x9f]/gu, escapeOf);
 }

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { spanMsOf, writtenSize } from "./amounts.ts";
 
-test("sizes are powers of 1024, whatever their units are called", () => {
+test("all size units are powers of 1024", () => {
   const sizes = {
     "64m": "64Mi",
     "64MB": "64Mi",
@@ -17,7 +17,7 @@ test("sizes are powers of 1024, whatever their units are called", () => {
   for (const wrong of ["", "m", "64x", "-1", "1,5g", "64mm"]) expect(writtenSize(wrong).ok).toBe(false);
 });
 
-test("spans of time have units, which may follow each other", () => {
+test("durations require units, which can be combined", () => {
   const spans = { "10s": 10_000, "1m30s": 90_000, "1.5s": 1_500, "500ms": 500, "2h": 7_200_000, "0": 0 };
   for (const [written, meant] of Object.entries(spans))
     expect(spanMsOf(written)).toEqual({ ok: true, value: meant });

@@ -1,11 +1,11 @@
-/** Sizes, spans of time and command lines as Compose has them, written as a manifest does. */
+/** Converts Compose sizes, durations and command lines to manifest notation. */
 import { exactBytes } from "../../format/bytes.ts";
 import { formatSpan } from "../../format/duration.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 
 const units = ["", "k", "m", "g", "t", "p"];
 
-/** `64m` is 64 MiB: all units are powers of 1024. */
+/** Converts a size. All units are powers of 1024, so `64m` is 64 MiB. */
 export function writtenSize(text: string): Outcome<string, string> {
   const [, count, unit = ""] = /^(\d{1,15}(?:\.\d{1,9})?) ?([kmgtp]?)i?b?$/i.exec(text.trim()) ?? [];
   if (count === undefined) return refused("is not a size such as 64m, 1.5gb or 1024");
@@ -18,7 +18,7 @@ const spanUnits: Readonly<Record<string, number>> = {
   ...{ m: 60_000, h: 3_600_000, d: 86_400_000 },
 };
 
-/** `1m30s`. A number alone has no meaning but 0. */
+/** Parses a duration such as `1m30s`. Only 0 may omit the unit. */
 export function spanMsOf(text: string): Outcome<number, string> {
   if (text === "0") return ok(0);
   if (!/^(?:\d{1,15}(?:\.\d{1,9})?(?:ns|us|µs|ms|s|m|h|d))+$/.test(text))
@@ -37,8 +37,8 @@ export function writtenSpan(text: string): Outcome<string, string> {
 }
 
 /**
- * Words as a shell splits them, though none runs: what only a shell could do is refused.
- * Docker's own splitting ends there without a word.
+ * Splits a command line into arguments as a shell would. Shell operators are rejected, because no shell runs;
+ * Docker silently truncates the command there.
  */
 export function wordsOf(text: string): Outcome<readonly string[], string> {
   const words: string[] = [];

@@ -1,4 +1,7 @@
-/** Whatever a Compose file holds, it is read or refused with a place, and never quietly turned into something else. */
+/**
+ * Property tests: any Compose input is either converted or rejected with a position, and never silently
+ * altered.
+ */
 import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { refused } from "../../model/outcome.ts";
@@ -21,7 +24,7 @@ const nowhere = {
 const read = (value: unknown) =>
   readCompose([{ name: "compose.yaml", text: JSON.stringify(value) }], {}, nowhere);
 
-test("any service is a deployment, or refused at a line", () => {
+test("any service becomes a deployment or is rejected with a position", () => {
   const scalar = fc.oneof(
     fc.constantFrom("a", "a:b", "/a:/b", "80:80", "1g", "10s", "no", "true", "[", "$X", "${X:-1}", "${"),
     fc.string({ maxLength: 6 }),
@@ -48,7 +51,7 @@ test("any service is a deployment, or refused at a line", () => {
   );
 });
 
-test("what is written with its dollar signs doubled arrives as it was", () => {
+test("text with doubled dollar signs survives interpolation", () => {
   fc.assert(
     fc.property(fc.string({ unit: fc.constantFrom("$", "{", "}", "A", ":", "-", " ", "é") }), (text) => {
       const filled = fillVariables(text.replaceAll("$", "$$$$"), () => "value");
@@ -58,7 +61,7 @@ test("what is written with its dollar signs doubled arrives as it was", () => {
   );
 });
 
-test("what is quoted as a shell takes it is one word, and one value of an .env file", () => {
+test("single-quoted text is one argument, and one value in an .env file", () => {
   fc.assert(
     fc.property(
       fc.string({ unit: fc.constantFrom("a", " ", "#", "$", '"', "\n", ";", "é", "=") }),

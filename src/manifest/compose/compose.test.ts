@@ -1,7 +1,8 @@
 /**
- * Transcripts in testdata: files, each after a line `>>> NAME`, a line `----`, and what is made of them. Lines `$ NAME=value`
- * before the first file are the shell's variables, `-p PROFILE` switches services on. All files named `*compose*.yaml` in the
- * project's own folder are read, in their order. `REWRITE=1` writes the results anew; read the difference before it is committed.
+ * Golden files in testdata hold input files (each after a `>>> NAME` line), a `----` line and the result.
+ * Before the first file, `$ NAME=value` sets a shell variable and `-p PROFILE` enables a profile. All
+ * `*compose*.yaml` files in the project directory are read in order. `REWRITE=1` regenerates the results;
+ * review the diff before you commit it.
  */
 import { describe, expect, test } from "bun:test";
 import { readdirSync } from "node:fs";
@@ -63,7 +64,7 @@ const lineOf = ({ message, path, ...place }: Composed["notes"][number]): string 
 
 function wordsOf({ specs, notes, missing }: Composed): string {
   const written = specs.map((spec) => manifestText(shortManifest(spec))).join("---\n");
-  // Applied, the manifests declare the same; the content of secrets is in none.
+  // The exported manifests must declare the same specs, without the content of secrets.
   const again = parseManifests([{ text: written }], "elsewhere");
   expect(again).toMatchObject({ ok: true, value: specs.map(() => ({})) });
   for (const [at, spec] of deploymentsIn(again.ok ? again.value : []).entries())
@@ -94,7 +95,7 @@ describe("transcripts", () => {
 const shop =
   ">>> compose.yaml\nservices:\n  web:\n    image: nginx\n    environment:\n      GREETING: grüße\n";
 
-test("what editors and other systems put at the ends of lines and the starts of files changes nothing", () => {
+test("line endings, byte-order marks and JSON syntax do not change the result", () => {
   const meant = outcomeOf(shop);
   expect(meant).toContain("GREETING: grüße");
   const [head = "", text = ""] = shop.split("compose.yaml\n");
@@ -107,7 +108,7 @@ test("what editors and other systems put at the ends of lines and the starts of 
     expect(outcomeOf(`${head}compose.yaml\n${other}`)).toBe(meant);
 });
 
-test("a Compose file is known as one in any encoding, and with what keeps it from being read", () => {
+test("a Compose file is detected in any encoding and despite syntax errors", () => {
   const text = "services:\n  web:\n    image: nginx\n";
   const wide = Buffer.concat([Buffer.from([0xff, 0xfe]), Buffer.from(text, "utf16le")]);
   for (const written of [
@@ -118,14 +119,14 @@ test("a Compose file is known as one in any encoding, and with what keeps it fro
   expect(isComposeText("name: services\nimage: x\n\tservices: y\n")).toBe(false);
 });
 
-test("a space that is none for YAML is named where it stands", () => {
+test("a no-break space is reported with its position", () => {
   const said = outcomeOf(">>> compose.yaml\nservices:\n  web:\n    image:\u00a0nginx\n    user: a\n");
   expect(said).toBe(
     "compose.yaml:3:5: a space in this line is none for YAML, but a no-break or wide one: type it anew\n",
   );
 });
 
-test("a file in another encoding is refused where it shows", () => {
+test("a Latin-1 file is rejected at its first invalid byte", () => {
   const text = Buffer.from("services:\n  web:\n    image: nginx # größer\n", "latin1");
   const read = readCompose([{ name: "compose.yaml", text }], {}, inMemory(new Map()));
   expect(read.ok ? [] : read.error.map(lineOf)).toEqual([
@@ -133,7 +134,7 @@ test("a file in another encoding is refused where it shows", () => {
   ]);
 });
 
-test("aliases and variables that multiply are refused quickly", () => {
+test("exponential expansion of aliases or variables is rejected quickly", () => {
   const lists = Array.from(
     { length: 12 },
     (_, level) => `x-${level + 1}: &a${level + 1} [${`*a${level},`.repeat(9)}]`,
@@ -145,12 +146,12 @@ test("aliases and variables that multiply are refused quickly", () => {
   expect(outcomeOf(growing)).toContain("the value of A15 has a variable that cannot be filled in");
 });
 
-test("services are counted before they are compared", () => {
+test("a project with more than 1000 services is rejected", () => {
   const services = Array.from({ length: 1_001 }, (_, index) => `  s${index}: {image: a}\n`);
   expect(outcomeOf(`>>> compose.yaml\nservices:\n${services.join("")}`)).toContain("1000 services at most");
 });
 
-test("no message shows what variables hold", () => {
+test("error messages never show the values of variables", () => {
   const secret = "S3cret Wort";
   const fields = [
     ...["image", "restart", "user", "hostname", "working_dir", "stop_signal", "pull_policy", "network_mode"],

@@ -1,4 +1,7 @@
-/** Compose files as deployments of Muster: the project is a namespace, in which services find each other by name. */
+/**
+ * Converts Compose files to deployments. The project becomes a namespace, in which services find each other
+ * by name.
+ */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { setPrograms } from "./services/programs.ts";
 import { refused, ok, type Outcome } from "../../model/outcome.ts";
@@ -27,26 +30,26 @@ import { checkVolumes } from "./volumes/volume-rules.ts";
 import { awaitedJobOf } from "./services/awaited-job.ts";
 
 export interface ComposeOptions extends ProjectOptions {
-  /** In place of the project's name. */
+  /** Overrides the project's name as the namespace. */
   readonly namespace?: string;
-  /** A variable without a value or a default is a fault. */
+  /** Treats a variable without a value or a default as an error. */
   readonly refusesUnset?: boolean | undefined;
 }
 
 export interface Composed {
-  /** Who is depended on comes first. */
+  /** The specs, with dependencies first. */
   readonly specs: readonly DeploymentSpec[];
-  /** The services that are jobs, as the ordinary deployments that 0.1.0 made of them. */
+  /** The services that are jobs, in the non-job form that 0.1.0 created for them. */
   readonly beforeJobs: readonly DeploymentSpec[];
   /** The services whose hosts, if any, come from labels for Traefik. */
   readonly routed: readonly DeploymentName[];
-  /** What may surprise, with its places. */
+  /** Warnings, with their positions. */
   readonly notes: readonly Fault[];
-  /** Of this machine. */
+  /** Bind mount sources that do not exist on this machine. */
   readonly missing: readonly MissingPath[];
-  /** Deployments of the services that no profile switches on: they are in the files all the same. */
+  /** Services that are in the files but not enabled by any profile. */
   readonly off: readonly DeploymentKey[];
-  /** Of which these are all, as `NAMESPACE/APPLICATION`. */
+  /** The application that these specs fully define, as `NAMESPACE/APPLICATION`. */
   readonly project: string;
 }
 
@@ -117,7 +120,7 @@ function deploymentsOf(context: ServiceContext, namespace: string): readonly Dep
     draft.setList("allow", allow);
     if (apart !== undefined) draft.set("private", "true", apart);
     const spec = specOf(draft.document(), namespace);
-    // Several projects may share a namespace that is given by `-n`.
+    // Record the application, because several projects may share a namespace through `-n`.
     if (spec.ok)
       specs.set(service, {
         ...withStartFirst(spec.value, value, report),
@@ -130,7 +133,7 @@ function deploymentsOf(context: ServiceContext, namespace: string): readonly Dep
   return inOrder(needs).flatMap((service) => specs.get(service) ?? []);
 }
 
-/** Told at the first service of a circle. */
+/** Reports dependency errors. A cycle is reported at its first service. */
 function checkOrder(
   specs: ReadonlyMap<string, DeploymentSpec>,
   needs: ReadonlyMap<string, readonly Need[]>,
@@ -168,7 +171,7 @@ function checkContainerName(service: MapTree, report: Report): void {
     );
 }
 
-/** Those that others need first; where they need each other, as the files have them. */
+/** Sorts services with their dependencies first. Services in a cycle keep their file order. */
 function inOrder(needs: ReadonlyMap<string, readonly Need[]>): readonly string[] {
   const ordered = new Set<string>();
   const met = new Set<string>();

@@ -1,22 +1,22 @@
-/** Whether a text is a Compose file, by what stands at its top. */
+/** Detects a Compose file by its top-level keys. */
 import { isMap, isScalar } from "yaml";
 import { readText } from "../../plain-text.ts";
 import { parseDocuments } from "../../yaml-documents.ts";
 
-/** What a manifest of Muster, and of Kubernetes, has at its top and a Compose file never. */
+/** Top-level keys of Muster and Kubernetes manifests, which a Compose file never has. */
 const foreignKeys = ["image", "containers", "apiVersion", "kind"];
 const ownKeys = ["services", "include"];
-/** A file that only adds to another one may have no service. */
+/** An override file may have no services. */
 const partKeys = [...ownKeys, "networks", "volumes", "configs", "secrets"];
 
-/** `isPart`: stands beside a Compose file. */
+/** Returns whether the text is a Compose file. Set `isPart` if it accompanies another Compose file. */
 export function isComposeText(text: string | Uint8Array, isPart = false): boolean {
   const keys = isPart ? partKeys : ownKeys;
   const { text: words } = readText(text);
-  // Most files are told apart without parsing them.
+  // Most files can be ruled out without parsing.
   if (!keys.some((key) => words.includes(key))) return false;
   const { parsed } = parseDocuments(text, undefined);
-  // What is wrong with it is told by whom it is for.
+  // On syntax errors, guess from the raw text. The matching reader reports the errors later.
   if (parsed.length === 0 || parsed.some(({ errors }) => errors.length > 0)) {
     const top = new Set([...words.matchAll(/^([\w-]+)[^\S\n]*:/gm)].map(([, key = ""]) => key));
     return hasKeys(top, keys);

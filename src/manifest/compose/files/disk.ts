@@ -1,15 +1,18 @@
-/** The machine that a Compose file is read on, as it is. */
+/** Implements `Surroundings` on the real file system. */
 import { readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { ok, refused } from "../../../model/outcome.ts";
 import type { Surroundings } from "./surroundings.ts";
 
-/** Far over what any such file may have. */
+/** Far above the size of any valid file. */
 const fileBytesMax = 8 * 1024 * 1024;
-/** More than a program is configured by. */
+/** More files than a configuration directory plausibly has. */
 const filesMax = 64;
 
-/** Links are followed as far as there is something; `path` is absolute. */
+/**
+ * Returns whether the absolute `path` is inside `folder`. Symlinks are resolved for the part of the path that
+ * exists.
+ */
 export function isBelow(path: string, folder: string): boolean {
   try {
     return !/^\.\.(\/|$)/.test(relative(realpathSync(folder), realpathSync(path)));
@@ -20,7 +23,7 @@ export function isBelow(path: string, folder: string): boolean {
 
 export const outsideWords = "lies outside of the files that are applied";
 
-/** With `within`, nothing outside of that folder is read or seen. */
+/** Returns the file system view. With `within`, everything outside that directory is hidden. */
 export function surroundingsOf(env: Surroundings["env"], folder = ".", within?: string): Surroundings {
   const isHidden = (path: string): boolean => within !== undefined && !isBelow(path, within);
   return {
@@ -31,7 +34,7 @@ export function surroundingsOf(env: Surroundings["env"], folder = ".", within?: 
       if (isHidden(path)) return refused({ isMissing: false, message: outsideWords });
       try {
         const stat = statSync(path);
-        // What is no file may have no end.
+        // Reading a device or a pipe might never end.
         if (!stat.isFile())
           return refused({ isMissing: false, message: stat.isDirectory() ? "is a folder" : "is no file" });
         if (stat.size > fileBytesMax) return refused({ isMissing: false, message: "is larger than 8 MiB" });

@@ -1,4 +1,4 @@
-/** Files of variables: `.env` beside a project, and those that `env_file` names. */
+/** Reads env files: the project's `.env` and those listed in `env_file`. */
 import { basename, dirname, join } from "node:path";
 import { readText } from "../../plain-text.ts";
 import { parseEnvLines, parseRawLines } from "./env-lines.ts";
@@ -8,16 +8,16 @@ import type { Lookup, Origin } from "./tree.ts";
 import { shownPath } from "./shown-path.ts";
 
 export interface EnvFile {
-  /** Absolute. */
+  /** The absolute path. */
   readonly path: string;
   readonly isRequired: boolean;
-  /** Quotes and dollar signs mean themselves. */
+  /** Treats quotes and dollar signs literally. */
   readonly isRaw?: boolean;
-  /** Where it is named; undefined: on the command line. */
+  /** The position that refers to the file. Undefined if it was given on the command line. */
   readonly at?: Origin;
 }
 
-/** Projects ship an example of the file that is their user's to write. */
+/** Returns a hint for a missing env file. Projects often ship an example file to copy. */
 function adviceFor(path: string, { look }: Surroundings): string {
   const folder = dirname(path);
   const name = basename(path);
@@ -30,7 +30,7 @@ function adviceFor(path: string, { look }: Surroundings): string {
     : `: copy ${example} to ${name}, and fill it in`;
 }
 
-/** Of a name in several files the last counts. */
+/** Reads the files and returns their variables. Later files override earlier ones. */
 export function envOfFiles(
   files: readonly EnvFile[],
   {
@@ -39,9 +39,9 @@ export function envOfFiles(
     surroundings,
     report,
   }: {
-    /** Counts over what the files say. */
+    /** Variables that take precedence over the files. */
     readonly lookup: Lookup;
-    /** What files before these have set. */
+    /** Variables from previously read files. */
     readonly earlier?: Lookup;
     readonly surroundings: Surroundings;
     readonly report: Report;

@@ -1,4 +1,4 @@
-/** `.env` files and those of `env_file`: names and values, a line each. No message shows what a line holds. */
+/** Parser for `.env` and `env_file` files. Error messages never include values. */
 import type { Lookup } from "./tree.ts";
 import { fillVariables } from "./variables.ts";
 
@@ -22,8 +22,8 @@ export interface EnvValues {
 const wordsOfForm = "a line is NAME=value, a name alone, or a comment that begins with #";
 
 /**
- * A name alone takes the value that `lookup` has. Variables in values are asked of `lookup`, then of the lines above, then of
- * what `earlier` files have set.
+ * Parses an env file. A bare name takes its value from `lookup`. Variables in values are resolved from
+ * `lookup`, then from earlier lines, then from `earlier` files.
  */
 export function parseEnvLines(text: string, lookup: Lookup, earlier: Lookup = () => undefined): EnvValues {
   const values = new Map<string, string>();
@@ -44,7 +44,7 @@ export function parseEnvLines(text: string, lookup: Lookup, earlier: Lookup = ()
   return { values, faults, unset };
 }
 
-/** As they stand, quotes and dollar signs included: `format: raw`. */
+/** Parses a file with `format: raw`, where quotes and dollar signs are literal. */
 export function parseRawLines(text: string, lookup: Lookup): EnvValues {
   const values = new Map<string, string>();
   for (const line of text.replace(/^\ufeff/, "").split(/\r\n?|\n/)) {
@@ -57,7 +57,7 @@ export function parseRawLines(text: string, lookup: Lookup): EnvValues {
 }
 
 type Statement =
-  /** Without a value nothing is set. */
+  /** An undefined value sets nothing. */
   | { readonly name: string; readonly value: string | undefined; readonly end: number }
   | {
       readonly name: string;
@@ -83,7 +83,7 @@ function readStatement(source: string, start: number, lookup: Lookup): Statement
   return filled(name, value, end + 1, lookup);
 }
 
-/** A quoted value may go on over lines. */
+/** Reads a quoted value, which may span several lines. */
 function quoted(source: string, open: number, name: string, lookup: Lookup): Statement {
   const quote = source[open];
   let close = open + 1;
@@ -103,14 +103,14 @@ function quoted(source: string, open: number, name: string, lookup: Lookup): Sta
 
 function filled(name: string, value: string, end: number, lookup: Lookup): Statement {
   const text = fillVariables(value, lookup);
-  // Its words may quote the line.
+  // The original error is dropped, because it may quote the value.
   if (!text.ok) return { message: `the value of ${name} has a variable that cannot be filled in`, end };
   return { name, value: text.value.text, end, unset: text.value.unset };
 }
 
 const escapes: Readonly<Record<string, string>> = {
   ...{ a: "\x07", b: "\b", f: "\f", n: "\n", r: "\r", t: "\t", v: "\v" },
-  // What fills in variables takes it for a dollar sign.
+  // Interpolation turns `$$` back into a literal dollar sign.
   $: "$$",
   '"': '"',
   "\\": "\\",

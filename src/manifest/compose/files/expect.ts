@@ -1,4 +1,4 @@
-/** What a value of a Compose file has to be; undefined, and reported, when it is something else. */
+/** Type checks for Compose values. Each reports an error and returns an empty result if the type is wrong. */
 import { describe } from "../../check.ts";
 import { nearest } from "../../nearest.ts";
 import { extensionMeantBy } from "./extension-keys.ts";
@@ -7,7 +7,7 @@ import { meantBy } from "../services/other-words.ts";
 import type { Report } from "./report.ts";
 import { isExtension, kindWords, writtenText, type MapTree, type TextTree, type Tree } from "./tree.ts";
 
-/** A value with nothing behind its key says nothing: undefined, and no fault. */
+/** Returns a string value. An empty value gives undefined without an error. */
 export function expectText(tree: Tree | undefined, what: string, report: Report): TextTree | undefined {
   if (tree?.kind === "text") return tree;
   if (tree !== undefined && tree.kind !== "nothing")
@@ -24,7 +24,7 @@ export function expectFlag(tree: Tree | undefined, report: Report): boolean | un
   return false;
 }
 
-/** A text alone is a list of one where Compose takes both. */
+/** Returns the items of a list. With `orText`, a single string counts as a list of one. */
 export function expectList(
   tree: Tree | undefined,
   what: string,
@@ -47,7 +47,7 @@ export function expectTexts(
   return expectList(tree, what, report, options).flatMap((item) => expectText(item, "a text", report) ?? []);
 }
 
-/** A map with no other keys than these, and `x-` ones. */
+/** Returns a map, and reports keys that are neither in `known` nor `x-` extensions. */
 export function expectMap(
   tree: Tree | undefined,
   known: readonly string[],
@@ -62,7 +62,7 @@ export function expectMap(
 export function withKnownKeys(map: MapTree, known: readonly string[], report: Report): MapTree {
   for (const [name, { key }] of map.entries) {
     if (known.includes(name) || isExtension(name)) continue;
-    // Only a service has Muster's own keys.
+    // Only services can have Muster's extension keys.
     const own = known.includes("x-api") ? extensionMeantBy(name) : undefined;
     const meant = meantBy(name, known) ?? own ?? nearest(name, known);
     const next = meant === undefined ? "a key of your own begins with x-" : `did you mean ${meant}?`;
@@ -71,7 +71,7 @@ export function withKnownKeys(map: MapTree, known: readonly string[], report: Re
   return map;
 }
 
-/** `{A: b}` or `[A=b]`, values that are texts or nothing. */
+/** Reads `{A: b}` or `[A=b]`. Each value is a string or empty. */
 export function expectNamed(
   tree: Tree | undefined,
   report: Report,
@@ -93,7 +93,7 @@ export function expectNamed(
   return [...map.entries].map(([name, { value }]) => [name, expectText(value, "a text", report), value]);
 }
 
-/** `[a, b]` or `{a: ..., b: ...}`. */
+/** Reads `[a, b]` or `{a: ..., b: ...}` as a map. */
 export function expectKeys(tree: Tree | undefined, what: string, report: Report): MapTree["entries"] {
   if (tree === undefined || tree.kind === "nothing") return new Map();
   if (tree.kind !== "text") return (tree.kind === "list" ? keysOf(tree) : tree).entries;

@@ -32,7 +32,8 @@ export function extensionMeantBy(key: string): string | undefined {
   const [, first = "", rest] = /^(?:x[-_.])?([^-_.]+)(?:[-_.](.+))?$/.exec(key.toLowerCase()) ?? [];
   const isPrefixed = rest !== undefined && nearest(first, ["muster"]) !== undefined;
   if (rest !== undefined && !isPrefixed) return undefined;
-  // Without the prefix the key may be another tool's, such as `x-app`, so only the singular and the plural count.
+  // Without the prefix, the key may belong to another tool, such as `x-app`, so match only the singular and
+  // plural spellings.
   const name = isPrefixed
     ? nearest(rest, names)
     : names.find((one) => one.replace(/s$/, "") === first.replace(/s$/, ""));

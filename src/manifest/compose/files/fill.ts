@@ -1,12 +1,17 @@
-/** Variables of a whole tree filled in. Keys stay as they are, and a value cannot bring structure with it. */
+/**
+ * Interpolates variables in a tree. Only string values are affected, so a variable cannot add keys or
+ * structure.
+ */
 import type { Report } from "./report.ts";
 import type { Entry, Origin, TextTree, Tree } from "./tree.ts";
 import { fillVariables } from "./variables.ts";
 
-/** UTF-16 units that variables may put into one file altogether. */
+/** Maximum growth of one file through interpolation, in UTF-16 units. */
 const grownLengthMax = 4 * 1024 * 1024;
 
-/** Coolify writes such a file as it stands: a dollar sign in it is the program's. */
+/**
+ * Returns true for the inline `content` of a volume. Coolify writes it verbatim, so it is not interpolated.
+ */
 function isBrought([top, , list, , key]: Origin["path"]): boolean {
   return top === "services" && list === "volumes" && key === "content";
 }

@@ -21,7 +21,7 @@ function found(
   });
 }
 
-test("the first of the usual names, with the override beside it", () => {
+test("finds the first default file name and its override file", () => {
   const files = { "/srv/shop/docker-compose.yml": "", "/srv/shop/compose.yaml": "" };
   expect(found("/srv/shop", files)).toEqual(["compose.yaml"]);
   const override = "/srv/shop/docker-compose.override.yaml";
@@ -31,7 +31,7 @@ test("the first of the usual names, with the override beside it", () => {
   ]);
 });
 
-test("from a folder inside the project, those of the nearest one around it", () => {
+test("from a subdirectory, finds the files of the nearest enclosing project", () => {
   const files = {
     "/srv/compose.yaml": "",
     "/srv/shop/compose.yml": "",
@@ -41,7 +41,7 @@ test("from a folder inside the project, those of the nearest one around it", () 
   expect(found("/home", files)).toEqual([]);
 });
 
-test("COMPOSE_FILE names them, in the shell or in .env", () => {
+test("COMPOSE_FILE selects the files, from the shell or from .env", () => {
   const files = { "/srv/.env": "COMPOSE_FILE=a.yaml:b.yaml\n", "/srv/compose.yaml": "" };
   expect(found("/srv", files)).toEqual(["a.yaml", "b.yaml"]);
   expect(found("/srv", files, { COMPOSE_FILE: "c.yaml" })).toEqual(["c.yaml"]);

@@ -1,4 +1,4 @@
-/** The Compose files that are meant where none is named. */
+/** Finds the default Compose files when none is given. */
 import { dirname, join, relative, resolve } from "node:path";
 import { envOfFiles } from "./env-files.ts";
 import { Report } from "./report.ts";
@@ -10,10 +10,13 @@ export const overrideNames = [
   ...["docker-compose.override.yml", "docker-compose.override.yaml"],
 ];
 
-/** As the variables say, or else those of the usual names in the working directory, or in the nearest one around it. */
+/**
+ * Returns the files in `COMPOSE_FILE`, or else those with default names in the working directory or its
+ * nearest ancestor that has one.
+ */
 export function findFiles(surroundings: Surroundings, { searchesParents = true } = {}): readonly string[] {
   const { env, folder } = surroundings;
-  // Its faults are told when the files are read.
+  // Errors in `.env` are reported later, when the project is read.
   const beside = envOfFiles([{ path: resolve(folder, ".env"), isRequired: false }], {
     lookup: (name) => env[name],
     surroundings,

@@ -1,4 +1,4 @@
-/** Compose files put together to one tree: variables filled in, `extends` and `include` followed. */
+/** Merges Compose files into one tree, with variables interpolated and `extends` and `include` resolved. */
 import { dirname, resolve } from "node:path";
 import { envOfFiles } from "./env-files.ts";
 import { filledTree } from "./fill.ts";
@@ -22,13 +22,13 @@ import {
   type Tree,
 } from "./tree.ts";
 
-/** Files of one project, followed ones included. */
+/** Maximum number of files in a project, including referenced ones. */
 const filesMax = 200;
 
-/** Services that extend each other in a row. */
+/** Maximum length of an `extends` chain. */
 const basesMax = 32;
 
-/** Sections that a file brings into the one that includes it. */
+/** The sections that are imported from an included file. */
 const includedSections: ReadonlySet<string> = new Set([
   "services",
   "networks",
@@ -39,7 +39,7 @@ const includedSections: ReadonlySet<string> = new Set([
 ]);
 
 interface Chain {
-  /** Files that include each other, the outermost first. */
+  /** The current `include` chain, outermost first. */
   readonly including: readonly string[];
 }
 
@@ -55,7 +55,7 @@ export class Loader {
     this.#report = report;
   }
 
-  /** Of several documents, in one file or in many, each counts over those before it. */
+  /** Merges the documents. Later ones override earlier ones. */
   load(documents: readonly Tree[], chain: Chain = { including: [] }): MapTree | undefined {
     let whole: MapTree | undefined;
     for (const document of documents) {
@@ -70,21 +70,21 @@ export class Loader {
     return whole;
   }
 
-  /** `home` says where relative paths in it begin, and what its variables are. */
+  /** Reads a referenced file. `home` gives its base directory and its variables. */
   documentsOf(path: string, home: Pick<SourceFile, "folder" | "lookup">, at: Origin): readonly Tree[] {
     this.#files += 1;
     if (this.#files === filesMax)
       this.#report.refuse(at, `more than ${filesMax} files belong to this project`);
     if (this.#files >= filesMax) return [];
     const text = this.#surroundings.read(path);
-    // As it would be typed.
+    // Show the path as the user would type it.
     const name = shownPath(path, this.#surroundings.folder);
     if (text.ok) return readTrees({ ...home, name, text: text.value }, this.#budget, this.#report);
     this.#report.refuse(at, `${name} ${text.error.message}; paths begin at ${at.source.folder}`);
     return [];
   }
 
-  /** Each service with what it extends put before it. */
+  /** Merges each service on top of the service that it extends. */
   #withBases(file: MapTree): MapTree {
     const services = file.entries.get("services");
     if (services?.value.kind !== "map") return file;
@@ -147,12 +147,12 @@ export class Loader {
   }
 }
 
-/** Services that others extend, of the same file and of others, each file read once. */
+/** Resolves `extends`, within a file and across files. Each file is read once. */
 class Bases {
   readonly #loader: Loader;
   readonly #report: Report;
   readonly #files = new Map<string, MapTree>();
-  /** By the services of a file: those that are whole already. */
+  /** Cache of resolved services, keyed by the `services` map of their file. */
   readonly #whole = new WeakMap<MapTree, Map<string, Tree>>();
 
   constructor(loader: Loader, report: Report) {
@@ -160,7 +160,7 @@ class Bases {
     this.#report = report;
   }
 
-  /** `way` names the services that extend each other up to this one. */
+  /** Returns the service with `extends` resolved. `way` is the chain so far, used to detect cycles. */
   extended(name: string, service: Tree, services: MapTree, way: readonly string[]): Tree {
     const done = this.#whole.get(services) ?? new Map<string, Tree>();
     this.#whole.set(services, done);

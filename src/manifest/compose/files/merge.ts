@@ -1,4 +1,4 @@
-/** What a later file, or a service that extends another, makes of what was said before. */
+/** Compose's merge rules, for override files and `extends`. */
 import type { Report } from "./report.ts";
 import {
   kindWords,
@@ -11,22 +11,25 @@ import {
 } from "./tree.ts";
 
 type Rule =
-  /** The later one, whole. */
+  /** The later value replaces the earlier one. */
   | "replace"
-  /** By name, written as a map or as a list of `NAME=value`. */
+  /** Merged by name. Written as a map or as a list of `NAME=value`. */
   | "named"
-  /** By name; a list is a map with nothing behind its keys. */
+  /** Merged by name. A list is treated as a map with empty values. */
   | "keys"
-  /** By name; in a list each has what is so by default. */
+  /** Merged by name. List items get the default condition. */
   | "conditions"
-  /** One behind the other; a text is a list of one, and a map one of `NAME=value`. */
+  /** Concatenated. A string is treated as a list of one, and a map as a list of `NAME=value`. */
   | "append"
-  /** A text is a map with a context. */
+  /** A string is treated as a map with `context`. */
   | "build"
-  /** Joined where the drivers are the same. */
+  /** Merged only if the drivers are the same. */
   | "logging";
 
-/** Of what is below a service. All else: maps key by key, lists one behind the other, and the later of two texts. */
+/**
+ * Rules for the keys of a service. By default, maps are merged by key, lists are concatenated, and the later
+ * string wins.
+ */
 const serviceRules: Readonly<Record<string, Rule>> = {
   annotations: "named",
   build: "build",
@@ -55,7 +58,8 @@ const serviceRules: Readonly<Record<string, Rule>> = {
 
 function ruleOf([top, , ...rest]: readonly string[]): Rule | undefined {
   if (top === "services") {
-    // A name without a value says that, too: it is handed on from outside.
+    // An entry without a value also overrides, because it means that the value is passed through from the
+    // environment.
     const isOneOfNamed = serviceRules[rest.slice(0, -1).join(".")] === "named";
     return isOneOfNamed || (rest[0] === "ulimits" && rest.length === 2)
       ? "replace"
@@ -64,7 +68,7 @@ function ruleOf([top, , ...rest]: readonly string[]): Rule | undefined {
   return rest.join(".") === "labels" ? "named" : undefined;
 }
 
-/** `path` begins with a key at the top of a file, such as `services`. */
+/** Merges two values. `path` starts with a top-level key such as `services`. */
 export function merged(earlier: Tree, later: Tree, path: readonly string[], report: Report): Tree {
   if (later.tag !== undefined || earlier.tag === "reset") return later;
   const rule = ruleOf(path);
@@ -94,7 +98,7 @@ export function mergedMaps(
   const entries = new Map(earlier.entries);
   for (const [key, entry] of later.entries) {
     const before = entries.get(key);
-    // What is taken away stays marked, for files that are still to be put before these.
+    // Keep `!reset` markers, because the result may still be merged on top of other files.
     if (before === undefined || entry.value.tag === "reset") entries.set(key, entry);
     else
       entries.set(key, {
@@ -105,7 +109,7 @@ export function mergedMaps(
   return { ...later, entries };
 }
 
-/** Once all is joined: without what is marked as taken away. */
+/** Removes the values marked `!reset`. Call after all merging. */
 export function withoutResets(tree: Tree): Tree {
   if (tree.kind === "list")
     return { ...tree, items: tree.items.filter(({ tag }) => tag !== "reset").map(withoutResets) };
@@ -142,7 +146,10 @@ function inOneForm(tree: Tree, rule: Rule | undefined): Tree {
   }
 }
 
-/** `[A=b, C]` as `{A: b, C: }`; of two equal names the last counts. What is no text stands under its number, for who checks the map. */
+/**
+ * Converts `[A=b, C]` to `{A: b, C: }`. The last duplicate wins. A non-string item is keyed by its index, so
+ * that validation can report it.
+ */
 export function namedValues(list: ListTree): MapTree {
   const entries = new Map<string, Entry>();
   list.items.forEach((item, index) => {
@@ -158,7 +165,7 @@ function splitAtEquals(text: TextTree): readonly [string, Tree] {
   return [text.value.slice(0, at), { ...text, value: text.value.slice(at + 1) }];
 }
 
-/** `{A: b, C: [d, e]}` as `[A=b, C=d, C=e]`. */
+/** Converts `{A: b, C: [d, e]}` to `[A=b, C=d, C=e]`. */
 export function linesOf(tree: Tree): Tree {
   if (tree.kind !== "map") return tree;
   const items = [...tree.entries].flatMap(([name, { value }]) =>
@@ -169,7 +176,7 @@ export function linesOf(tree: Tree): Tree {
   return { kind: "list", at: tree.at, items };
 }
 
-/** `[a]` as `{a: {condition: service_started}}`. */
+/** Converts `[a]` to `{a: {condition: service_started}}`. */
 function startedConditions(list: ListTree): MapTree {
   const keys = keysOf(list);
   const entries = [...keys.entries].map(([name, entry]): [string, Entry] => {
@@ -181,7 +188,7 @@ function startedConditions(list: ListTree): MapTree {
   return mapOf(list.at, entries);
 }
 
-/** `[a, b]` as `{a: , b: }`. */
+/** Converts `[a, b]` to `{a: , b: }`. */
 export function keysOf(list: ListTree): MapTree {
   return mapOf(
     list.at,

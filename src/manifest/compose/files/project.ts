@@ -1,4 +1,4 @@
-/** A project: its files as one tree, its name, and the services that are switched on. */
+/** Reads a Compose project: its merged files, its name and its enabled services. */
 import { basename, dirname, resolve } from "node:path";
 import { describe } from "../../check.ts";
 import { envOfFiles } from "./env-files.ts";
@@ -14,13 +14,13 @@ import { memberOf, textOf, type Entry, type Lookup, type MapTree, type Tree } fr
 import { fillVariables } from "./variables.ts";
 
 export interface ComposeFile {
-  /** As the user named it; `-` is standard input. */
+  /** The name as the user gave it. `-` is standard input. */
   readonly name: string;
   readonly text: string | Uint8Array;
 }
 
 export interface ProjectOptions {
-  /** In place of `.env`; of several the last counts. */
+  /** Env files to use instead of `.env`. Later files override earlier ones. */
   readonly envFiles?: readonly string[];
   readonly profiles?: readonly string[];
 }
@@ -28,16 +28,16 @@ export interface ProjectOptions {
 export interface Project {
   readonly name: string;
   readonly tree: MapTree;
-  /** Those that are switched on. */
+  /** The enabled services. */
   readonly services: ReadonlyMap<string, Entry>;
-  /** All that there are. */
+  /** The names of all services, including disabled ones. */
   readonly known: ReadonlySet<string>;
 }
 
-/** Services are compared in pairs. */
+/** The limit exists because some checks compare all pairs of services. */
 const servicesMax = 1_000;
 
-/** Files count over each other in their order. Undefined: nothing could be read. */
+/** Reads the project. Later files override earlier ones. Returns undefined if nothing could be read. */
 export function readProject(
   files: readonly ComposeFile[],
   options: ProjectOptions,
@@ -45,13 +45,13 @@ export function readProject(
   report: Report,
 ): Project | undefined {
   const [first] = files;
-  // What a shell puts in place of `<(command)` lies in no project's folder.
+  // A pipe such as `<(command)` has no project directory.
   const isPipe = first === undefined || first.name === "-" || /^\/(dev|proc)\//.test(first.name);
   const folder = isPipe ? surroundings.folder : dirname(resolve(surroundings.folder, first.name));
   const lookup = variablesOf(folder, options, surroundings, report);
   const budget = budgetOfProject();
   let name = "";
-  // It stands in the files, and is asked for there.
+  // The project name is defined in the files, which can also refer to it as a variable.
   const withName: Lookup = (variable) => (variable === "COMPOSE_PROJECT_NAME" ? name : lookup(variable));
   const documents = files.flatMap((file) => readTrees({ ...file, folder, lookup: withName }, budget, report));
   name = projectName(documents, folder, lookup, report);
@@ -91,7 +91,7 @@ export function readProject(
   return { name, tree, services: new Map(on), known: new Set(services.entries.keys()) };
 }
 
-/** The shell's go before those of files. */
+/** Returns the variable lookup. Shell variables take precedence over env files. */
 function variablesOf(
   folder: string,
   { envFiles = [] }: ProjectOptions,
@@ -125,7 +125,7 @@ function projectName(documents: readonly Tree[], folder: string, lookup: Lookup,
     .map((document) => textOf(memberOf(document, "name")) ?? "")
     .findLast((text) => text !== "");
   const filled = fillVariables(written ?? basename(folder), written === undefined ? () => undefined : lookup);
-  // What cannot be filled in is told where all variables are.
+  // Interpolation errors are reported later, with those of the whole tree.
   const name = (filled.ok ? filled.value.text : "")
     .toLowerCase()
     .replaceAll(/[^a-z0-9_-]/g, "")
@@ -139,7 +139,7 @@ function projectName(documents: readonly Tree[], folder: string, lookup: Lookup,
   return name === "" ? "project" : name;
 }
 
-/** A service without profiles always is. */
+/** Returns whether the service is enabled. A service without profiles always is. */
 function isOn(service: Tree, on: ReadonlySet<string>, report: Report): boolean {
   const profiles = expectTexts(memberOf(service, "profiles"), "profiles", report);
   return profiles.length === 0 || on.has("*") || profiles.some(({ value }) => on.has(value));

@@ -1,4 +1,4 @@
-/** A Compose file as trees, one for each document that holds something: anchors and merge keys are filled in. */
+/** Parses a Compose file into one tree per non-empty document, with aliases and merge keys expanded. */
 import {
   isAlias,
   isMap,
@@ -26,7 +26,7 @@ import {
 import type { Report } from "./report.ts";
 import type { Entry, MapTree, MergeTag, Origin, SourceFile, Tree } from "./tree.ts";
 
-/** Values of all files of a project, aliases filled in: what multiplies itself ends here. */
+/** The number of values that the project's files may still expand to. Guards against alias bombs. */
 export interface Budget {
   values: number;
 }
@@ -87,14 +87,16 @@ class TreeReader {
       );
     const source = scalarText(target);
     if (isNull(target)) return { ...nothing, ...common };
-    // As Compose writes them, whose yes and no are texts.
+    // Normalize booleans to lower case, as Compose does. `yes` and `no` remain strings.
     const isFlag =
       /^(true|false)$/i.test(source) &&
       (target.tag === undefined ? target.type === "PLAIN" : target.tag.endsWith(":bool"));
     return { ...common, kind: "text", value: isFlag ? source.toLowerCase() : source };
   }
 
-  /** What a map says itself wins over what it merges in, and of several merged maps the first. */
+  /**
+   * Returns a map's entries. Its own keys override merged ones, and earlier merged maps override later ones.
+   */
   #entriesOf(map: YAMLMap, path: readonly PathKey[], depth: number): MapTree["entries"] {
     const own = new Map<string, Entry>();
     const merged = new Map<string, Entry>();
@@ -108,7 +110,7 @@ class TreeReader {
         continue;
       }
       if (own.has(key.name)) this.#report.refuse(key.at, "this key stands here a second time");
-      // Nothing behind a key stands nowhere: its place is the key's.
+      // An empty value has no position, so it uses that of its key.
       const at = pair.value === null ? key.at : value.at;
       own.set(key.name, { key: key.at, value: { ...value, at } });
     }
@@ -147,7 +149,7 @@ class TreeReader {
     const tag = tagOf(node);
     if (tag === "!reset") return "reset";
     if (tag === "!override") return "override";
-    // Tags of YAML itself name the kind of a value, which here its place decides.
+    // Standard YAML tags are ignored, because the field determines the type.
     if (tag !== undefined && !tag.startsWith("tag:yaml.org,2002:"))
       this.#report.refuse(at, "unknown tag; Compose files have !reset and !override");
     return undefined;

@@ -1,18 +1,18 @@
-/** What is wrong with files, and what is worth knowing of them, each with its place. */
+/** Collects errors and warnings for Compose files, each with its position. */
 import type { FilePlace } from "../../../model/problem.ts";
 import { describe } from "../../check.ts";
 import type { Fault } from "../../source.ts";
 import { placeOf, type Origin, type TextTree } from "./tree.ts";
 
-/** More are only counted where problems are shown. */
+/** Maximum number of errors, and of notes, to collect. */
 const faultsMax = 1_000;
 
 export class Report {
   readonly #faults = new Map<string, Fault>();
   readonly #notes = new Map<string, Fault>();
-  /** As they were told: to hide values in one takes longer than to find it here. */
+  /** Notes before redaction. Checking for a duplicate here is cheaper than redacting it first. */
   readonly #noted = new Set<string>();
-  /** Texts that variables were put into. */
+  /** The strings in which variables were interpolated. */
   readonly #filled: TextTree[] = [];
   readonly #unfilled = new Set<string>();
   readonly #refusesUnset: boolean;
@@ -29,7 +29,7 @@ export class Report {
     return [...this.#notes.values()];
   }
 
-  /** Whatever else is wrong with a text that cannot be filled in comes of that. */
+  /** Reports an interpolation error, and suppresses follow-up errors for the same string. */
   refuseFilling(at: Origin, message: string): void {
     this.refuse(at, message);
     this.#unfilled.add(keyOf(at));
@@ -38,11 +38,11 @@ export class Report {
   refuse(at: Origin | FilePlace, message: string): void {
     if (this.#faults.size >= faultsMax || ("source" in at && this.#unfilled.has(keyOf(at)))) return;
     const fault = this.#faultOf(at, message);
-    // An anchor that is used ten times is wrong once.
+    // Deduplicate, so that an error in an anchor is reported once however often it is used.
     this.#faults.set(JSON.stringify([fault.file, fault.line, fault.column, fault.message]), fault);
   }
 
-  /** Nothing is wrong, and it may still surprise; told once, with its first place. */
+  /** Adds a warning. Each message is reported once, at its first position. */
   note(at: Origin | FilePlace, message: string): void {
     if (this.#notes.size >= faultsMax || this.#noted.has(message)) return;
     this.#noted.add(message);
@@ -50,20 +50,28 @@ export class Report {
     if (!this.#notes.has(note.message)) this.#notes.set(note.message, note);
   }
 
-  /** Reports a variable without a value or a default. `effect` makes it a note where it is no fault. */
+  /**
+   * Reports a variable without a value or a default. If unset variables are allowed, adds a note only when
+   * `effect` is given.
+   */
   unset(at: Origin | FilePlace, variable: string, effect?: string): void {
     const advice = `set it in a committed .env, write \${${variable}:-} if it may be empty, or use a secret`;
     if (this.#refusesUnset) this.refuse(at, `${unsetWords(variable)}: ${advice}`);
     else if (effect !== undefined) this.note(at, `${unsetWords(variable)}: ${effect}`);
   }
 
-  /** Notes an optional file of variables that is missing, where unset variables are refused: it was probably never committed. */
+  /**
+   * Notes a missing optional env file if unset variables are errors, because it was probably never committed.
+   */
   missingEnvFile(at: Origin, name: string): void {
     if (this.#refusesUnset)
       this.note(at, `the optional file ${name} is not in the repository, so its variables are not set`);
   }
 
-  /** Words about this text, and what it is a part of, show its variables by name: their values may be passwords. */
+  /**
+   * Registers a string for redaction. Messages about it or its parents show variable names instead of values,
+   * which may be passwords.
+   */
   hideValues(text: TextTree): void {
     this.#filled.push(text);
   }
@@ -79,7 +87,9 @@ export class Report {
   }
 }
 
-/** Values of what only belongs to the place of a fault: shorter ones would be found in words that have nothing to do with them. */
+/**
+ * Minimum length of a value to redact in a message about a parent. Shorter values would match unrelated text.
+ */
 const partLengthMin = 4;
 
 function isPartOf(part: Origin, whole: Origin): boolean {

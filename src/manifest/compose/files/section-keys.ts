@@ -1,4 +1,4 @@
-/** The sections of a Compose file, and what may be said of each of their members. */
+/** The top-level sections of a Compose file, and the keys allowed in their entries. */
 import { expectMap, withKnownKeys } from "./expect.ts";
 import type { Report } from "./report.ts";
 import { notedKeys, refusedKeys } from "../../not-supported.ts";
@@ -20,14 +20,14 @@ export const sectionKeys = {
 
 const topKeys = ["version", "name", "include", "models", ...Object.keys(sectionKeys)];
 
-/** Whatever is in use: a slip in a service that is switched off is one, too. */
+/** Checks the keys of all entries, including unused ones and disabled services. */
 export function checkKeys(tree: MapTree, report: Report): void {
   withKnownKeys(tree, topKeys, report);
   for (const [section, keys] of Object.entries(sectionKeys)) {
     const members = memberOf(tree, section);
     if (members?.kind === "map")
       for (const { value } of members.entries.values()) expectMap(value, keys, report);
-    // A list of services is told by who looks for one.
+    // `readProject` reports the error if `services` is a list.
     else if (members?.kind === "list" && section !== "services")
       report.refuse(members.at, "expected a map, found a list: write each as NAME: without the -");
   }

@@ -1,4 +1,4 @@
-/** What a Compose file asks of the machine that it is read on. */
+/** The environment and file system access that the Compose reader needs. */
 import type { Outcome } from "../../../model/outcome.ts";
 
 export interface Surroundings {
@@ -6,15 +6,21 @@ export interface Surroundings {
   readonly env: Readonly<Record<string, string | undefined>>;
   /** The working directory. */
   readonly folder: string;
-  /** Of the machine's processor, as images name it: `amd64`, `arm64`. */
+  /** The machine's CPU architecture in OCI notation, such as `amd64` or `arm64`. */
   readonly architecture: string;
-  /** The services run on other machines: this one's folders are not theirs, and theirs cannot be looked at. */
+  /**
+   * True for a remote client: the services cannot use local directories, and the nodes' directories cannot be
+   * inspected.
+   */
   readonly isOutside?: boolean;
-  /** `path` is absolute, and so are those of the others. */
+  /** Reads a file. All methods take absolute paths. */
   read(path: string): Outcome<Uint8Array, Unread>;
-  /** Undefined: there is nothing. */
+  /** Returns the file's type and mode, or undefined if it does not exist. */
   look(path: string): Look | undefined;
-  /** All files in a folder and in those below it, relative to it; undefined where there are many, or something is neither. */
+  /**
+   * Lists a directory's files recursively, as relative paths. Returns undefined if there are too many, or if
+   * one is not a regular file.
+   */
   filesBelow(path: string): readonly string[] | undefined;
 }
 
@@ -26,6 +32,6 @@ export interface Look {
 
 export interface Unread {
   readonly isMissing: boolean;
-  /** A phrase without a subject: `is not there`. */
+  /** A phrase without a subject, such as `does not exist`. */
   readonly message: string;
 }

@@ -1,32 +1,32 @@
 /**
- * What Compose files hold, before and after they are put together: texts, lists and maps that know where they stand.
- * A scalar stays the text in the file (`22:22` is no time, `1.10` is not 1.1); who uses it says what it has to be.
+ * The syntax tree of Compose files: strings, lists and maps with their source positions. Scalars remain
+ * strings (`22:22` is not a time, `1.10` is not 1.1), and the consumer decides their type.
  */
 import type { FilePlace } from "../../../model/problem.ts";
 import { formatPath, type PathKey } from "../../field-path.ts";
 
-/** Where something was written. */
+/** The source position of a value. */
 export interface Origin {
   readonly source: SourceFile;
   readonly offset: number;
-  /** In that file. */
+  /** The path of the value within that file. */
   readonly path: readonly PathKey[];
 }
 
-/** Undefined: there is no such variable. */
+/** Returns a variable's value, or undefined if it is not set. */
 export type Lookup = (name: string) => string | undefined;
 
 export interface SourceFile {
-  /** As messages name it. */
+  /** The name shown in messages. */
   readonly name: string;
-  /** Where relative paths in it begin; absolute. */
+  /** The absolute base directory for relative paths in the file. */
   readonly folder: string;
-  /** Variables in it: an included file may have some of its own. */
+  /** Resolves the file's variables. An included file may have its own. */
   readonly lookup: Lookup;
   placeAt(offset: number): FilePlace;
 }
 
-/** `!reset` takes away what earlier files say, `!override` stands in its place as a whole. */
+/** `!reset` removes the value from earlier files, and `!override` replaces it without merging. */
 export type MergeTag = "reset" | "override";
 
 interface Common {
@@ -37,25 +37,25 @@ interface Common {
 export interface TextTree extends Common {
   readonly kind: "text";
   readonly value: string;
-  /** What variables put into it; undefined: it stands in the file as it is. */
+  /** Interpolation details. Undefined if the string was not changed. */
   readonly filled?: Filled;
 }
 
 export interface Filled {
-  /** As it stands in the file. */
+  /** The string before interpolation. */
   readonly written: string;
   readonly values: readonly Variable[];
-  /** Names without a value: empty. */
+  /** Variables that were unset and replaced by an empty string. */
   readonly unset: readonly string[];
 }
 
 export interface Variable {
   readonly name: string;
-  /** Not for messages. */
+  /** Must never appear in a message. */
   readonly value: string;
 }
 
-/** A key with nothing behind it, or `null`. */
+/** An empty value or `null`. */
 export interface NothingTree extends Common {
   readonly kind: "nothing";
 }
@@ -71,7 +71,7 @@ export interface MapTree extends Common {
 }
 
 export interface Entry {
-  /** Where the key stands. */
+  /** The position of the key. */
   readonly key: Origin;
   readonly value: Tree;
 }
@@ -91,7 +91,7 @@ export function textOf(tree: Tree | undefined): string | undefined {
   return tree?.kind === "text" ? tree.value : undefined;
 }
 
-/** As a file has it, for messages: without what variables hold. */
+/** Returns the string before interpolation, which is safe to show in messages. */
 export function writtenText(tree: TextTree): string {
   return tree.filled?.written ?? tree.value;
 }
@@ -107,7 +107,7 @@ export function withMember(map: MapTree, key: string, entry: Entry | undefined):
   return { ...map, entries };
 }
 
-/** What a value is, in words for people. */
+/** Describes the type of a value for an error message. */
 export function kindWords(tree: Tree): string {
   return { text: "a text", nothing: "nothing", list: "a list", map: "a map" }[tree.kind];
 }

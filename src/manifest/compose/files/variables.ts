@@ -1,22 +1,25 @@
-/** `$NAME` and `${NAME...}` in a text, replaced as Compose does it. */
+/** Interpolates `$NAME` and `${NAME...}` in a string, as Compose does. */
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Lookup, Variable } from "./tree.ts";
 
 export interface FilledText {
   readonly text: string;
-  /** What was put in. */
+  /** The variables that were substituted. */
   readonly values: readonly Variable[];
-  /** Names that had no value and no word for that case. */
+  /** The variables that had neither a value nor a default. */
   readonly unset: readonly string[];
 }
 
-/** UTF-16 units of one text with everything filled in: variables that name each other grow fast. */
+/**
+ * Maximum length of an interpolated string in UTF-16 units. Variables that refer to each other can grow
+ * exponentially.
+ */
 export const filledLengthMax = 256 * 1024;
 const depthMax = 16;
 
 const named = /^[A-Za-z_][A-Za-z0-9_]*/;
 
-/** The error is a sentence that shows no value. */
+/** Interpolates the string. The error never contains a variable's value. */
 export function fillVariables(text: string, lookup: Lookup): Outcome<FilledText, string> {
   if (!text.includes("$")) return ok({ text, values: [], unset: [] });
   const filler = new Filler(lookup);
@@ -56,7 +59,7 @@ class Filler {
         at = end + 1;
       } else {
         const name = named.exec(text.slice(dollar + 1, dollar + 257))?.[0] ?? "";
-        // A dollar sign before anything else means itself.
+        // A dollar sign that is not followed by a name is literal.
         filled += name === "" ? "$" : this.#valueOf(name);
         at = dollar + 1 + name.length;
       }
@@ -68,7 +71,7 @@ class Filler {
     return ok(filled + text.slice(at));
   }
 
-  /** What stands between `${` and `}`. */
+  /** Evaluates the expression between `${` and `}`. */
   #braced(inside: string, depth: number): Outcome<string, string> {
     const name = named.exec(inside)?.[0] ?? "";
     const [operator = "", colon = "", sign = ""] = /^(:?)([-?+])/.exec(inside.slice(name.length)) ?? [];
@@ -94,7 +97,10 @@ class Filler {
   }
 }
 
-/** The brace that closes the one at `open`. Each `{` counts, as in `${A:-{}}`; where some stay open, the last `}` of the line does. */
+/**
+ * Returns the index of the brace that closes the one at `open`. Braces nest, as in `${A:-{}}`. If they are
+ * unbalanced, uses the last `}` of the line.
+ */
 function endOfBraces(text: string, open: number): number | undefined {
   let depth = 0;
   for (let at = open; at < text.length; at += 1) {

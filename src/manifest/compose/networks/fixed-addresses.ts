@@ -1,4 +1,7 @@
-/** Addresses that a file gives to networks and services. Replicas have others here, which matters to whoever is told one of these. */
+/**
+ * Checks static IP addresses of networks and services. Muster assigns its own, so any reference to a static
+ * address would break.
+ */
 import { BlockList, isIP } from "node:net";
 import { expectKeys } from "../files/expect.ts";
 import type { Project } from "../files/project.ts";
@@ -43,7 +46,7 @@ function familyOf(address: string): "ipv4" | "ipv6" {
   return isIP(address) === 6 ? "ipv6" : "ipv4";
 }
 
-/** An address, or a range such as `172.20.0.0/16`; false for what is neither. */
+/** Adds an address or a range such as `172.20.0.0/16`. Returns false if the text is neither. */
 function addTo(list: BlockList, text = ""): boolean {
   const [address = "", bits] = text.split("/");
   const length = isIP(address) === 6 ? 128 : 32;
@@ -54,7 +57,7 @@ function addTo(list: BlockList, text = ""): boolean {
 }
 
 interface AddressPlace {
-  /** With its bits, where it is a range. */
+  /** The address as written, including the prefix length of a range. */
   readonly written: string;
   readonly address: string;
   readonly isRange: boolean;
@@ -68,7 +71,7 @@ function placesIn(text: string): readonly AddressPlace[] {
   });
 }
 
-/** All that a service says beside its networks. */
+/** Returns all strings in a service, except those under `networks`. */
 function textsOf(tree: Tree): readonly TextTree[] {
   if (tree.kind === "text") return [tree];
   if (tree.kind === "list") return tree.items.flatMap(textsOf);

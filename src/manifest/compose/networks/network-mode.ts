@@ -1,4 +1,4 @@
-/** Which network a service has, where it is not one of its own with a way to everybody. */
+/** Translates `network_mode` and internal networks to the `network` field. */
 import type { Written } from "../../schemas/text-schemas.ts";
 import type { Draft, Made } from "../services/draft.ts";
 import { expectFlag, expectKeys, expectText } from "../files/expect.ts";
@@ -37,7 +37,10 @@ export function setNetwork(service: MapTree, project: Project, draft: Draft, rep
     );
 }
 
-/** Whoever is in one network with a way out has that way. */
+/**
+ * Returns the `internal` flag if all of the service's networks are internal. One other network is enough for
+ * outbound access.
+ */
 function enclosingNetwork(networks: Tree | undefined, declared: Tree | undefined, report: Report) {
   const named = [...expectKeys(networks, "networks", report).keys()];
   const flags = (named.length === 0 ? ["default"] : named).map((name) =>
@@ -46,7 +49,7 @@ function enclosingNetwork(networks: Tree | undefined, declared: Tree | undefined
   return flags.every((flag) => expectFlag(flag, report) === true) ? flags[0] : undefined;
 }
 
-/** In the machine's network a program has the port that it listens on, and Docker passes over any other. */
+/** Returns the service's ports. With `network_mode: host`, port mappings are ignored, as in Docker. */
 function portsIn(service: MapTree, report: Report): readonly Made[] {
   const ports = portsOf(memberOf(service, "ports"), report);
   if (!isInMachineNetwork(service)) return ports;

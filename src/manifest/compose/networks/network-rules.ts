@@ -1,4 +1,4 @@
-/** What networks of a project say beside who is on them. */
+/** Validates the network options of a Compose project. */
 import { expectFlag, expectKeys, expectMap, expectText } from "../files/expect.ts";
 import { checkAddresses } from "./fixed-addresses.ts";
 import { sectionKeys } from "../files/section-keys.ts";
@@ -12,7 +12,7 @@ const membershipKeys = [
   ...["link_local_ips", "mac_address", "priority"],
 ];
 
-/** Refuses what would be reached otherwise than the files say. */
+/** Rejects network settings that Muster cannot reproduce. */
 export function checkNetworks({ tree, services }: Project, report: Report): void {
   const declared = memberOf(tree, "networks");
   const inUse = new Set<string>();

@@ -1,4 +1,4 @@
-/** Names by which Docker finds a service beside its own: its deployment has them, too, where they say something new. */
+/** Translates the extra DNS names that Docker gives a service into deployment aliases. */
 import { parseAlias } from "../../reach.ts";
 import type { Made } from "../services/draft.ts";
 import { expectKeys, expectTexts } from "../files/expect.ts";
@@ -11,11 +11,14 @@ interface OtherName {
   /** In lower case. */
   readonly name: string;
   readonly from: TextTree;
-  /** `link`: one service alone asks by it. `aside`: it is there for another reason, and found by Docker all the same. */
+  /**
+   * The origin of the name. `link`: a link alias, which Docker shows to one service only. `aside`: the
+   * service name, container name or host name, which Docker also resolves.
+   */
   readonly kind: "alias" | "link" | "aside";
 }
 
-/** By service; `names` are those of deployments. */
+/** Returns the aliases of each service. `names` maps services to deployment names. */
 export function aliasesOf(
   { services }: Project,
   names: ReadonlyMap<string, string>,
@@ -45,7 +48,10 @@ export function aliasesOf(
   return aliases;
 }
 
-/** What a link calls a service all others call it, too: no other one may have the name. */
+/**
+ * Returns another service that has the link's alias. That is a conflict, because aliases are visible to all
+ * services.
+ */
 function otherMeaning({ service, name, kind }: OtherName, others: readonly OtherName[]): string | undefined {
   if (kind !== "link") return undefined;
   return others.find((other) => other.name === name && other.service !== service)?.service;
@@ -56,7 +62,7 @@ function asideOf(service: string, tree: Tree): readonly OtherName[] {
   const own: TextTree = { kind: "text", value: service, at: tree.at };
   return [own, ...written].flatMap((from) => {
     const alias = parseAlias(textOf(from) ?? "");
-    // What nobody can ask for is no name of the network.
+    // Skip names that are not valid in DNS.
     return from?.kind === "text" && alias.ok
       ? [{ service, name: alias.value, from, kind: "aside" as const }]
       : [];
@@ -74,7 +80,7 @@ function networkAliasesOf(service: string, tree: Tree, report: Report): readonly
   );
 }
 
-/** Of those that this service asks. */
+/** Returns the aliases that this service's `links` give to other services. */
 function linksOf(tree: Tree, report: Report): readonly OtherName[] {
   return expectTexts(memberOf(tree, "links"), "services", report).flatMap((from): readonly OtherName[] => {
     const [service = "", alias] = from.value.split(":");

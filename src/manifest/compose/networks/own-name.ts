@@ -1,4 +1,4 @@
-/** What a service's machine is called inside. */
+/** Sets the host name inside a service's containers. */
 import { describe } from "../../check.ts";
 import { parseHostname } from "../../container-values.ts";
 import type { Draft } from "../services/draft.ts";
@@ -9,14 +9,15 @@ import type { Report } from "../files/report.ts";
 import { memberOf, textOf, writtenText, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
 
 /**
- * With Docker a service reaches itself by its name, from the start: programs bind to it, and are asked for their health by it.
- * Here that name leads to replicas that are ready, and what the machine is called inside leads to itself.
+ * In Docker a service can resolve its own name from the start, and programs use it to bind and for health
+ * checks. In Muster that name resolves only to ready replicas, but the container's host name always resolves
+ * to itself, so it defaults to the service name.
  */
 export function setOwnName(name: string, service: MapTree, draft: Draft, report: Report): void {
   const replicas =
     textOf(memberOf(memberOf(service, "deploy"), "replicas")) ?? textOf(memberOf(service, "scale"));
   const hostname = withDomain(name, service, report);
-  // In the machine's network it is called as the machine.
+  // On the host network, the container keeps the host's name.
   const isAlone = replicas === undefined || replicas === "1";
   if (hostname === undefined && isAlone && !isInMachineNetwork(service)) {
     draft.set("hostname", name, service);
@@ -27,7 +28,7 @@ export function setOwnName(name: string, service: MapTree, draft: Draft, report:
   if (own !== name) refuseAskingItself(name, memberOf(memberOf(service, "healthcheck"), "test"), report);
 }
 
-/** With Docker the domain is a part of the name that `hostname -f` tells. */
+/** Appends `domainname` to the host name, to match `hostname -f` in Docker. */
 function withDomain(name: string, service: MapTree, report: Report): TextTree | undefined {
   const written = expectText(memberOf(service, "hostname"), "a text", report);
   const template = templateWords(written?.value ?? "");
@@ -39,7 +40,7 @@ function withDomain(name: string, service: MapTree, report: Report): TextTree | 
   return { ...domain, value: `${hostname?.value ?? name}.${domain.value}` };
 }
 
-/** Docker leaves capitals and underscores to whoever looks the name up. */
+/** Normalizes capitals and underscores, which Docker allows in a host name. */
 function plainName(hostname: TextTree, report: Report): string {
   const plain = hostname.value.toLowerCase().replaceAll("_", "-");
   if (plain === hostname.value || !parseHostname(plain).ok) return hostname.value;
@@ -50,7 +51,10 @@ function plainName(hostname: TextTree, report: Report): string {
   return plain;
 }
 
-/** As a host with its port, in a URL or a path such as `/dev/tcp/web/80`; folders may have the same name. */
+/**
+ * Rejects a health check that connects to the service's own name. Matches only `host:port`, URLs and paths
+ * such as `/dev/tcp/web/80`, because a directory may have the same name.
+ */
 function refuseAskingItself(name: string, test: Tree | undefined, report: Report): void {
   const texts = test?.kind === "list" ? test.items : [test];
   const host = RegExp.escape(name);

@@ -1,4 +1,4 @@
-/** `ports` of a service, as a manifest has them. */
+/** Translates the `ports` of a service to manifest form. */
 import { listLengthMax } from "../../fields.ts";
 import { describe } from "../../check.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
@@ -11,16 +11,16 @@ const portKeys = ["name", "mode", "host_ip", "target", "published", "protocol", 
 
 interface PortWords {
   readonly host: string;
-  /** Empty: a free one of the machine. */
+  /** Empty means any free port. */
   readonly published: string;
   readonly target: string;
   readonly protocol: string;
-  /** `mode: host`. */
+  /** True for `mode: host`. */
   readonly isDirect?: boolean;
 }
 
 export function portsOf(tree: Tree | undefined, report: Report): readonly Made[] {
-  // The same address, ports and protocol stand there once.
+  // Deduplicates entries with the same address, ports and protocol.
   const ports = new Map<string, Made>();
   for (const item of expectList(tree, "ports", report)) {
     const words = item.kind === "map" ? longPort(item, report) : shortPort(item, report);
@@ -66,7 +66,7 @@ function longPort(item: Tree, report: Report): PortWords | undefined {
   };
 }
 
-/** One for each port of a range. */
+/** Expands a port range into one entry per port. */
 function writtenPorts(
   words: PortWords,
   item: Tree,
@@ -74,7 +74,7 @@ function writtenPorts(
 ): readonly { readonly [key: string]: Written }[] {
   const targets = rangeOf(words.target);
   const range = /^0*$/.test(words.published) ? undefined : rangeOf(words.published);
-  // Docker takes the first of them that is free on its machine.
+  // Docker would pick the first free port of the range.
   const [first = ""] = range ?? [];
   const published = targets.length === 1 && range !== undefined ? [first] : range;
   if (published !== undefined && published.length !== range?.length)
@@ -93,7 +93,7 @@ function writtenPorts(
     container,
     published: published?.[index] ?? "auto",
     ...placeOfHost(words.host.replace(/^\[(.*)\]$/, "$1")),
-    // One that the machine chooses is so anyway.
+    // An `auto` port is always direct.
     ...(words.isDirect === true && published !== undefined ? { direct: "true" } : {}),
     protocol: words.protocol.toLowerCase(),
   }));
@@ -106,7 +106,7 @@ function placeOfHost(host: string): { readonly [key: string]: Written } {
     : { address: host };
 }
 
-/** `3000-3002` as its numbers; what is none stays, for the manifest to refuse. */
+/** Expands `3000-3002` to its numbers. Other text is passed through for the manifest schema to validate. */
 function rangeOf(text: string): readonly string[] {
   const [, from, to] = /^(\d{1,5})-(\d{1,5})$/.exec(text) ?? [];
   if (from === undefined || to === undefined || Number(to) < Number(from)) return [text];

@@ -1,4 +1,7 @@
-/** A published port is there on every machine, and leads to one service: of two in one file the second would never get a place. */
+/**
+ * Rejects a port that two services publish. A published port is open on every node, so the second service
+ * could never be scheduled.
+ */
 import { areOne, placeOf, placeWords, type PortPlace } from "../../../model/network/port-place.ts";
 import { anyPort, type DeploymentSpec } from "../../../model/spec.ts";
 import { portsOf } from "../../../model/template.ts";

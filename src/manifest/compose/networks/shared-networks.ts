@@ -1,4 +1,7 @@
-/** Who reaches whom by the networks of a project: services reach those with whom they share one, and no others. */
+/**
+ * Translates Compose networks into `allow` and `private`: services can reach each other only if they share a
+ * network.
+ */
 import type { Made } from "../services/draft.ts";
 import { expectFlag, expectKeys } from "../files/expect.ts";
 import { labelOf } from "../../../model/label.ts";
@@ -8,18 +11,20 @@ import { memberOf, textOf, type Tree } from "../files/tree.ts";
 
 export interface ServiceReach {
   readonly allow: readonly Made[];
-  /** What keeps it apart from others of the project; undefined: all of them reach it. */
+  /**
+   * The setting that isolates the service from others in the project. Undefined if all of them can reach it.
+   */
   readonly apart: Tree | undefined;
 }
 
 interface Member {
   readonly service: string;
-  /** By the names that Docker has for them. */
+  /** The service's networks, by their Docker names. */
   readonly networks: ReadonlySet<string>;
   readonly from: Tree;
 }
 
-/** By service; `names` are those of deployments. */
+/** Returns the access rules of each service. `names` maps services to deployment names. */
 export function reachOfServices(
   project: Project,
   { names, namespace }: { readonly names: ReadonlyMap<string, string>; readonly namespace: string },
@@ -43,7 +48,7 @@ export function reachOfServices(
   );
 }
 
-/** Those that have a network of their own. */
+/** Returns the services that have their own network namespace. */
 function membersOf(project: Project, report: Report): readonly Member[] {
   return [...project.services].flatMap(([service, { value }]): readonly Member[] => {
     if (!/^(|bridge)$/.test(textOf(memberOf(value, "network_mode")) ?? "")) return [];
@@ -56,7 +61,10 @@ function membersOf(project: Project, report: Report): readonly Member[] {
   });
 }
 
-/** Docker knows a network by this name, whichever keys of which projects stand for it. `external` is where the file says that it exists. */
+/**
+ * Returns the name that Docker gives the network, which is the same across projects. `external` is the
+ * setting that marks it as external.
+ */
 function networkOf(
   key: string,
   project: Project,
@@ -73,8 +81,8 @@ function networkOf(
 }
 
 /**
- * By its name, the namespace behind each network that exists already. Docker calls a network `PROJECT_default` where the file of
- * that project gives it no name.
+ * Maps each external network to the namespace that it represents. Docker names a project's unnamed network
+ * `PROJECT_default`.
  */
 function outsidersOf(
   project: Project,
@@ -103,7 +111,7 @@ function outsidersOf(
         `other projects on the network ${name} come in from the namespace ${outside} (apply -n ${outside}) by SERVICE.${namespace}; their services are SERVICE.${outside} here, and answer once they allow ${namespace}/*, or both are applied with the same -n`,
       );
     } else if (apart.length > 0)
-      // Otherwise whoever gives all of them one namespace has what Docker has.
+      // Without isolated services, one shared namespace behaves like Docker's network.
       report.note(
         external.at,
         `other projects on the network ${name} do not reach ${apart.map(({ service }) => service).join(", ")}: who is kept apart from some of the namespace lets in services of this file only`,

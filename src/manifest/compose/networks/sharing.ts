@@ -1,4 +1,4 @@
-/** What a service shares with the machine, and whom it asks for names. */
+/** Translates a service's `pid`, `ipc` and DNS settings. */
 import { noDomain } from "../../../model/spec.ts";
 import { describe } from "../../check.ts";
 import { isLoopback } from "../../resolver-values.ts";
@@ -7,7 +7,7 @@ import { expectText, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, writtenText, type MapTree } from "../files/tree.ts";
 
-/** What is so anyway. */
+/** Values that are equivalent to the default. */
 const own = { pid: ["", "private"], ipc: ["", "private", "shareable"] } as const;
 const advice = {
   pid: "known is host: without it a container sees its own processes",

@@ -1,4 +1,4 @@
-/** Which services of a Compose file are jobs, also over an upgrade. */
+/** Tests which Compose services become jobs, including after an upgrade. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
 import type { DeploymentSpec } from "../../../model/spec.ts";
@@ -43,7 +43,7 @@ test.each([
 test.each([
   ["whose start is awaited", file('restart: "no"', "service_started")],
   ["that runs on every machine", file('restart: "no", deploy: { mode: global }')],
-])("a service %s is no job", async (_what, text) => {
+])("a service %s is not a job", async (_what, text) => {
   const { migrate } = await declared(text);
   expect([migrate.job, migrate.template.restart]).toEqual([undefined, "never"]);
 });

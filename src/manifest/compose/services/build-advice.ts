@@ -1,4 +1,7 @@
-/** Muster builds no images: what to type where a service has none. */
+/**
+ * Returns a service's image. Muster does not build images, so a service with only `build` gets an error with
+ * the commands to run.
+ */
 import { describe } from "../../check.ts";
 import { expectText } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";

@@ -1,4 +1,4 @@
-/** `depends_on` and `links`: the order in which services begin. */
+/** Translates `depends_on` and `links` into startup dependencies. */
 import type { Milestone } from "../../../model/order.ts";
 import { expectFlag, expectKeys, expectMap, expectText, expectTexts } from "../files/expect.ts";
 import { readinessOf } from "./health.ts";
@@ -8,19 +8,19 @@ import { memberOf, textOf, type MapTree, type Origin, type Tree } from "../files
 
 export interface Need {
   readonly service: string;
-  /** What it has to have come to. */
+  /** The state that the dependency must reach. */
   readonly milestone: Milestone;
   readonly from: Tree;
 }
 
-/** Services that this one begins after, where they are a part of the project; each once. */
+/** Returns the service's dependencies within the project, without duplicates. */
 export function needsOf(name: string, service: MapTree, project: Project, report: Report): readonly Need[] {
   const needs = new Map<string, Need>();
   for (const need of [
     ...conditionsOf(memberOf(service, "depends_on"), project, report),
     ...linksOf(memberOf(service, "links"), report),
   ])
-    // What has a condition counts over a mere link.
+    // A `depends_on` entry takes precedence over a link.
     if (isThere(need, name, project, report) && !needs.has(need.service)) needs.set(need.service, need);
   return [...needs.values()];
 }
@@ -53,7 +53,10 @@ function conditionsOf(tree: Tree | undefined, project: Project, report: Report):
   });
 }
 
-/** What is wrong with a check is told where it stands. */
+/**
+ * Checks that a `service_healthy` dependency has a health check. Errors in the check itself are reported for
+ * its own service.
+ */
 function checkHealth(name: string, service: MapTree, condition: Tree, report: Report): void {
   const unheard = new Report();
   const readiness = readinessOf(service, unheard);

@@ -1,4 +1,4 @@
-/** How many of a service run, with what, and when they are started again: `deploy` and the keys that say the same. */
+/** Translates `deploy` and its equivalent service keys: replica count, resources and restart policy. */
 import { pidsDefault } from "../../../model/template.ts";
 import { describe } from "../../check.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
@@ -15,10 +15,10 @@ const deployKeys = [
   ...["restart_policy", "rollback_config", "update_config"],
 ];
 
-/** Most processes that the kernel has. */
+/** The kernel's maximum number of processes. */
 const pidsUnlimited = "4194304";
 export const pidsWords = `without pids_limit a container has ${pidsDefault} processes and threads at most, where Docker sets no limit: pids_limit: -1 lifts it`;
-/** With Docker a limit alone holds nothing back for the service, and limits may add up to more than the machine has. */
+/** In Docker a limit reserves nothing, and limits may add up to more than the machine has. */
 const reservesNothing = "0";
 
 export function setDeploy(service: MapTree, draft: Draft, report: Report): void {
@@ -53,7 +53,10 @@ function setReplicas(service: MapTree, deploy: MapTree | undefined, draft: Draft
   draft.set("replicas", replicas.value, replicas);
 }
 
-/** Compose's own `scale` is a number, and Docker passes over keys with `x-`. */
+/**
+ * Reads autoscaling from `x-muster-scale`. Compose's own `scale` is a plain number, and Docker ignores `x-`
+ * keys.
+ */
 function setScale(service: MapTree, draft: Draft, report: Report): void {
   const keys = ["min", "max", "cpu"];
   const scale = expectMap(memberOf(service, "x-muster-scale"), keys, report);
@@ -79,8 +82,9 @@ export function setRestart({ policy, from, limit }: Restart, draft: Draft): void
 }
 
 /**
- * Docker's default is `no`, where a machine that is lost takes everything along. Here others go on, and what says nothing
- * of it is started there; what has ended well still does not run again.
+ * Returns the service's restart policy. Docker defaults to `no`, but Muster defaults to `on-failure`: the
+ * service then restarts on another node if its node is lost, and still does not run again after a successful
+ * exit.
  */
 export function restartOf(service: MapTree, report: Report): Restart {
   const policy = expectMap(
@@ -89,7 +93,7 @@ export function restartOf(service: MapTree, report: Report): Restart {
     report,
   );
   const restart = expectText(memberOf(service, "restart"), "a policy", report);
-  // With Compose and with Swarm the policy counts over it.
+  // `deploy.restart_policy` overrides `restart`, as in Compose and Swarm.
   const own = textOf(memberOf(policy, "condition")) === undefined ? restart : undefined;
   for (const key of ["delay", "window"]) {
     const entry = policy?.entries.get(key);
@@ -109,7 +113,7 @@ export function restartOf(service: MapTree, report: Report): Restart {
   const result = { policy: value ?? "on-failure", from: text ?? policy ?? service };
   const attempts = expectText(memberOf(policy, "max_attempts"), "a number", report);
   const limit = attempts?.value ?? count;
-  // 0 is no limit with Docker.
+  // In Docker, 0 means no limit.
   if (limit === undefined || limit === "0" || value === "never") return result;
   return { ...result, limit: { value: limit, from: attempts ?? text ?? service } };
 }
@@ -164,7 +168,10 @@ function setResources(service: MapTree, tree: Tree | undefined, draft: Draft, re
   }
 }
 
-/** Docker gives a container as much swap as its limit of memory, where `memswap_limit`, which counts both, says nothing else. */
+/**
+ * Warns that there is no swap. Docker allows as much swap as the memory limit, unless `memswap_limit` (memory
+ * plus swap) says otherwise.
+ */
 function tellSwap(service: MapTree, memory: TextTree | undefined, report: Report): void {
   const both = expectText(memberOf(service, "memswap_limit"), "an amount", report);
   const limit = writtenSize(memory?.value ?? "0");
@@ -177,7 +184,7 @@ function tellSwap(service: MapTree, memory: TextTree | undefined, report: Report
     );
 }
 
-/** Who raises `nproc` counts on Docker, which has no other limit. */
+/** Warns if `nproc` exceeds the default pids limit, which Docker does not have. */
 function tellProcesses(nproc: Tree | undefined, report: Report): void {
   const most = Number(textOf(memberOf(nproc, "hard") ?? nproc));
   if (nproc !== undefined && (most < 0 || most > pidsDefault)) report.note(nproc.at, pidsWords);

@@ -1,4 +1,4 @@
-/** A manifest in the making, each field of which remembers what it was made of. */
+/** A manifest under construction that records the Compose source of each field. */
 import type { PathKey } from "../../field-path.ts";
 import type { Fault, SourceDocument } from "../../source.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
@@ -13,7 +13,7 @@ export interface Made {
 export class Draft {
   readonly #fields: Record<string, Written> = {};
   readonly #origins = new Map<string, Tree>();
-  /** By the places that were told. */
+  /** Maps each position returned by `document()` back to its source. */
   readonly #told = new Map<string, Tree>();
   readonly #whole: Tree;
 
@@ -44,7 +44,9 @@ export class Draft {
     for (const [name, { from }] of members) this.#origins.set(keyOf([field, name]), from);
   }
 
-  /** For the manifest's own schema, which tells faults at the lines of the Compose file. */
+  /**
+   * Returns the draft as a document for the manifest schema, with positions that point into the Compose file.
+   */
   document(): SourceDocument {
     return {
       value: this.#fields,
@@ -57,7 +59,7 @@ export class Draft {
     };
   }
 
-  /** Faults that the schema told of `document()`. */
+  /** Reports the errors that the schema found in `document()`. */
   tell(faults: readonly Fault[], report: Report): void {
     for (const fault of faults) report.refuse(this.#told.get(placeKey(fault))?.at ?? fault, fault.message);
   }

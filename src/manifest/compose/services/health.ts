@@ -1,4 +1,7 @@
-/** `healthcheck` as a readiness probe: who is not well gets no connections, and is not restarted, as with Docker. */
+/**
+ * Translates `healthcheck` into a readiness probe. An unhealthy container gets no connections but is not
+ * restarted, as in Docker.
+ */
 import { probeOf } from "../../../model/container/health-check.ts";
 import { describe } from "../../check.ts";
 import { writtenProbe } from "../../schemas/probe-schema.ts";
@@ -10,7 +13,7 @@ import { memberOf, writtenText, type MapTree, type Tree } from "../files/tree.ts
 
 const healthKeys = ["test", "interval", "timeout", "retries", "start_period", "start_interval", "disable"];
 
-/** `service` is that of the check: one that says nothing of its health leaves that to its image. */
+/** Returns the service's readiness probe. A service without `healthcheck` uses its image's check. */
 export function readinessOf(service: MapTree, report: Report): Made | undefined {
   const ofImage = { value: "image", from: service };
   const map = expectMap(memberOf(service, "healthcheck"), healthKeys, report);
@@ -31,7 +34,7 @@ export function readinessOf(service: MapTree, report: Report): Made | undefined 
   const intervalMs = spanOf(map, "interval", report);
   const timeoutMs = spanOf(map, "timeout", report);
   const retries = retriesOf(map, report);
-  // Nothing follows from them, but they have to be right.
+  // These values are validated but not used.
   spanOf(map, "start_period", report);
   spanOf(map, "start_interval", report);
   const probe = probeOf({
@@ -43,13 +46,13 @@ export function readinessOf(service: MapTree, report: Report): Made | undefined 
   return { value, from: map };
 }
 
-/** Undefined: there is none. */
+/** Returns the check's command, or undefined if it is disabled or invalid. */
 function commandOf(test: Tree, report: Report): readonly string[] | undefined {
   if (test.kind === "text") return ["/bin/sh", "-c", test.value];
   const [kind, ...words] = expectTexts(test, "texts", report).map(({ value }) => value);
   if (kind === "NONE") return undefined;
   if (kind === "CMD" && words.length > 0) return words;
-  // More words than one are arguments to the shell's text, as with Docker.
+  // Extra items become arguments of the shell command, as in Docker.
   if (kind === "CMD-SHELL" && words.length > 0) return ["/bin/sh", "-c", ...words];
   report.refuse(
     test.at,
@@ -58,7 +61,7 @@ function commandOf(test: Tree, report: Report): readonly string[] | undefined {
   return undefined;
 }
 
-/** As `spanOf`. */
+/** Returns `retries`, or "0" for the default. */
 function retriesOf(map: MapTree, report: Report): string {
   const text = expectText(memberOf(map, "retries"), "a whole number", report);
   if (text === undefined || /^\d+$/.test(text.value)) return text?.value ?? "0";
@@ -66,7 +69,7 @@ function retriesOf(map: MapTree, report: Report): string {
   return "0";
 }
 
-/** 0 and nothing stand for the default. */
+/** Returns a duration in milliseconds, or undefined for the default if it is 0 or absent. */
 function spanOf(map: MapTree, key: string, report: Report): number | undefined {
   const text = expectText(memberOf(map, key), "a span of time such as 30s", report);
   if (text === undefined) return undefined;

@@ -1,4 +1,4 @@
-/** `x-hosts` of a service is the field `hosts`. A service without it gets the hosts that its labels give Traefik. */
+/** Translates `x-hosts` to the `hosts` field. A service without it gets its hosts from its Traefik labels. */
 import { itemOfText } from "../../../model/entrance/site-values.ts";
 import { entranceProgram } from "../../../model/entrance/site.ts";
 import { programName } from "../../../model/programs.ts";
@@ -11,7 +11,7 @@ import { hostsOfLabels } from "../traefik/routers.ts";
 import type { Made } from "./draft.ts";
 import { writtenOf } from "./programs.ts";
 
-/** By service. */
+/** Returns the hosts of each service. */
 export function hostsOfServices(project: Project, report: Report): ReadonlyMap<string, readonly Made[]> {
   const services = new Map(
     [...project.services].flatMap(([name, { value: tree }]) =>
@@ -44,7 +44,7 @@ export function saysHosts(service: MapTree): boolean {
   return service.entries.has("x-hosts") || names.map(programName).includes(entranceProgram);
 }
 
-/** Of `ports` and `expose`. Their faults are told where the service is read. */
+/** Returns the TCP ports in `ports` and `expose`. Their errors are reported when the service is read. */
 function tcpPortsOf(service: MapTree): readonly string[] {
   const tcpOf = (tree: Tree | undefined): readonly string[] =>
     portsOf(tree, new Report()).flatMap(({ value }) =>
@@ -59,7 +59,7 @@ function saysTarget(item: Tree): boolean {
   return memberOf(item, "port") !== undefined || memberOf(item, "redirectTo") !== undefined;
 }
 
-/** A spec has no `expose`, so the item names the port. */
+/** Adds the port to a host item, because `expose` is not kept in the spec. */
 function withPort(item: Tree, [port]: readonly string[]): Made["value"] {
   const text = textOf(item);
   if (port === undefined || saysTarget(item) || (text === undefined && item.kind !== "map"))

@@ -31,7 +31,7 @@ export function setJob(service: MapTree, restart: Restart, draft: Draft, report:
     fields.set(name, { value: writtenOf(value), from: value });
   const short = service.entries.get("x-muster-schedule");
   if (short !== undefined) {
-    // An empty schedule must not make a job that runs at once.
+    // An empty schedule must not create a job that runs immediately.
     if (short.value.kind === "nothing") report.refuse(short.key, 'expected a schedule such as "30 2 * * *"');
     if (fields.has("schedule"))
       report.refuse(short.key, "x-muster-job has a schedule too: remove one of the two");

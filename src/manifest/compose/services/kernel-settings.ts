@@ -1,4 +1,4 @@
-/** What a service has of the kernel and of the machine's devices. */
+/** Translates `shm_size`, `extra_hosts`, `ulimits` and `devices`. */
 import { describe } from "../../check.ts";
 import { writtenSize } from "../amounts.ts";
 import type { Draft, Made } from "./draft.ts";
@@ -24,7 +24,7 @@ export function setKernel(service: MapTree, draft: Draft, report: Report): void 
   draft.setList("devices", devicesOf(memberOf(service, "devices"), report));
 }
 
-/** A number, or `{soft: 1024, hard: 2048}`. */
+/** Reads the ulimits. Each is a number or a map such as `{soft: 1024, hard: 2048}`. */
 function ulimitsOf(tree: Tree | undefined, report: Report): ReadonlyMap<string, Made> {
   const ulimits = new Map<string, Made>();
   if (tree !== undefined && tree.kind !== "map" && tree.kind !== "nothing")
@@ -41,7 +41,7 @@ function ulimitsOf(tree: Tree | undefined, report: Report): ReadonlyMap<string, 
   return ulimits;
 }
 
-/** By their places inside: the last one counts. */
+/** Returns the devices. If two have the same target, the last one wins. */
 function devicesOf(tree: Tree | undefined, report: Report): readonly Made[] {
   const devices = new Map<string, Made>();
   for (const item of expectList(tree, "devices", report)) {

@@ -1,4 +1,7 @@
-/** `logging` of a service: `json-file` and `local` keep files as Muster does, and other drivers send output elsewhere. */
+/**
+ * Translates `logging`. The `json-file` and `local` drivers keep log files as Muster does; other drivers send
+ * logs elsewhere.
+ */
 import { describe } from "../../check.ts";
 import { writtenSize } from "../amounts.ts";
 import type { Draft, Made } from "./draft.ts";
@@ -8,13 +11,13 @@ import { memberOf, writtenText, type Tree } from "../files/tree.ts";
 
 const keptHere: ReadonlySet<string> = new Set(["json-file", "local"]);
 
-/** Output stays on the machine with them, too, and is read there. */
+/** Drivers that also keep logs on the node, and are accepted with a note. */
 const keptElsewhere: Readonly<Record<string, string>> = {
   journald: "output is kept by Muster and not in the journal: muster logs reads it",
   none: "the last output is kept all the same: muster logs reads it",
 };
 
-/** How Docker packs its files, and what it writes beside each line: nobody reads those files here. */
+/** Options that affect only the format of Docker's log files, and are ignored. */
 const idleOptions: ReadonlySet<string> = new Set([
   ...["compress", "mode", "max-buffer-size"],
   ...["env", "env-regex", "labels", "labels-regex", "tag"],

@@ -1,8 +1,8 @@
-/** Labels of what is no service. */
+/** Handles labels on objects other than services. */
 import type { Report } from "../files/report.ts";
 import { memberOf, type Tree } from "../files/tree.ts";
 
-/** Of a volume, a network, a config or a secret. */
+/** Notes that the labels of a volume, network, config or secret are ignored. */
 export function tellLabels(part: Tree | undefined, report: Report): void {
   const labels = memberOf(part, "labels");
   if (labels !== undefined && labels.kind !== "nothing")

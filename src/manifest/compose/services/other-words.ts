@@ -1,4 +1,7 @@
-/** What people write for a key of Compose out of habit, from Dockerfiles, `docker run` and Swarm: named in errors, never understood. */
+/**
+ * Common wrong names for Compose keys, from Dockerfiles, `docker run` and Swarm. Used only for suggestions in
+ * errors.
+ */
 const otherWords: Readonly<Record<string, readonly string[]>> = {
   args: ["command"],
   cmd: ["command", "test"],
@@ -18,7 +21,7 @@ const otherWords: Readonly<Record<string, readonly string[]>> = {
   workdir: ["working_dir"],
 };
 
-/** The one of these keys that is meant. */
+/** Returns the key in `known` that `word` probably means. */
 export function meantBy(word: string, known: readonly string[]): string | undefined {
   const meant = Object.hasOwn(otherWords, word) ? otherWords[word] : undefined;
   return meant?.find((key) => known.includes(key));

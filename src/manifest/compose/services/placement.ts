@@ -1,11 +1,13 @@
-/** On which machines a service runs: `deploy.placement`, and `mode: global`. */
+/** Translates `deploy.placement` and `mode: global` into placement rules. */
 import { constraintOfDocker } from "../../place.ts";
 import type { Draft, Made } from "./draft.ts";
 import { expectMap, expectText, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, type MapTree, type TextTree } from "../files/tree.ts";
 
-/** What is so of every machine: all are managers and workers in one, and run Linux. */
+/**
+ * Matches constraints that cannot distinguish nodes: every node is both manager and worker, and runs Linux.
+ */
 const isTrivial = (text: string): boolean => /^node\.(role|platform\.os) *[=!]=/.test(text.trim());
 const isZone = (text: string): boolean => /^(node|engine)\.labels\.zone$/.test(text.trim());
 
@@ -29,7 +31,7 @@ export function setPlacement(deploy: MapTree | undefined, draft: Draft, report: 
   if (first !== undefined && on.length > 0) place.set("on", { value: on, from: first });
   tellPreferences(placement, report);
   const most = expectText(memberOf(placement, "max_replicas_per_node"), "a whole number", report);
-  // Docker's 0 is no limit.
+  // In Docker, 0 means no limit.
   if (most !== undefined && most.value !== "0") place.set("perNode", { value: most.value, from: most });
   draft.setMap("place", place);
 }

@@ -1,4 +1,4 @@
-/** The keys of a service that rows of the manifest's tables name: their values are taken as they are. */
+/** Copies the service keys that map directly to a row of the field tables. */
 import { allRows } from "../../tables/spec-fields.ts";
 import { expectFlag, expectNamed, expectText, expectTexts } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";

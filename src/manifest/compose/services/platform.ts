@@ -1,10 +1,10 @@
-/** `platform` of a service: a node takes the image that is made for its own processor. */
+/** Checks a service's `platform`. Each node pulls the image for its own architecture. */
 import { describe } from "../../check.ts";
 import { expectText } from "../files/expect.ts";
 import type { ServiceContext } from "./service-context.ts";
 import { writtenText, type Tree } from "../files/tree.ts";
 
-/** Other names that Docker takes for the same, with the variant that each processor has anyway. */
+/** Docker's aliases for architectures, including their default variants. */
 const sameAs: Readonly<Record<string, string>> = {
   x86_64: "amd64",
   "x86-64": "amd64",

@@ -1,4 +1,4 @@
-/** What a service's program may do beyond, or short of, what every container may. */
+/** Translates a service's capabilities and security options. */
 import { describe } from "../../check.ts";
 import type { Draft, Made } from "./draft.ts";
 import { expectFlag, expectTexts } from "../files/expect.ts";
@@ -29,13 +29,13 @@ function capabilitiesOf(service: MapTree, report: Report): ReadonlyMap<string, M
 }
 
 /**
- * SELinux confines no container here, and AppArmor forbids nothing that another setting has not forbidden before:
- * what switches them off changes nothing.
+ * Options that change nothing: SELinux does not confine containers here, and AppArmor forbids nothing that
+ * other settings allow.
  */
 const isSoAnyway = /^(?:apparmor[:=]unconfined|label[:=]disable|no-new-privileges[:=]false)$/;
 
 function setSecurity(service: MapTree, draft: Draft, report: Report): void {
-  // Docker lets programs such as sudo work unless it is told otherwise.
+  // Docker allows privilege escalation, such as sudo, by default.
   let mayGain = true;
   for (const option of expectTexts(memberOf(service, "security_opt"), "options", report)) {
     if (/^no-new-privileges(?:[:=]true)?$/.test(option.value)) mayGain = false;

@@ -1,4 +1,4 @@
-/** What a service runs: its program, and what is run inside before it is asked to end. */
+/** Translates a service's `entrypoint`, `command` and `pre_stop` hook. */
 import { wordsOf } from "../amounts.ts";
 import type { Draft } from "./draft.ts";
 import { expectList, expectMap, expectTexts } from "../files/expect.ts";
@@ -14,7 +14,7 @@ export function setProgram(service: MapTree, draft: Draft, report: Report): void
   setStopHook(memberOf(service, "pre_stop"), draft, report);
 }
 
-/** A text is split into words, and no shell runs. */
+/** Returns the arguments. A string is split into arguments without running a shell. */
 function wordsIn(tree: Tree | undefined, key: string, report: Report): readonly string[] | undefined {
   if (tree === undefined || tree.kind === "nothing") return undefined;
   if (tree.kind === "list") return expectTexts(tree, "texts", report).map(({ value }) => value);

@@ -1,4 +1,4 @@
-/** `x-programs` of a service is the field `programs`. Docker passes over keys with `x-`. */
+/** Translates `x-programs` to the `programs` field. Docker ignores `x-` keys. */
 import type { Written } from "../../schemas/text-schemas.ts";
 import { memberOf, type MapTree, type Tree } from "../files/tree.ts";
 import type { Draft } from "./draft.ts";
@@ -8,7 +8,7 @@ export function setPrograms(service: MapTree, draft: Draft): void {
   if (programs !== undefined) draft.set("programs", writtenOf(programs), programs);
 }
 
-/** A key with nothing behind it is an empty map. */
+/** Converts a tree to a manifest value. An empty value becomes an empty map. */
 export function writtenOf(tree: Tree): Written {
   if (tree.kind === "text") return tree.value;
   if (tree.kind === "list") return tree.items.map(writtenOf);

@@ -1,4 +1,4 @@
-/** What a service is translated with. */
+/** The context for translating a service. */
 import type { MissingPath } from "../volumes/brought-files.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
@@ -8,6 +8,6 @@ export interface ServiceContext {
   readonly project: Project;
   readonly surroundings: Surroundings;
   readonly report: Report;
-  /** Of the machine, by path: added to. */
+  /** Collects the bind mount sources that do not exist, by path. */
   readonly missing: Map<string, MissingPath>;
 }

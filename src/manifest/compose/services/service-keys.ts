@@ -1,15 +1,15 @@
-/** What a service may say; what it may not is in not-supported.ts. */
+/** The supported keys of a Compose service. Unsupported keys are in not-supported.ts. */
 import { allRows } from "../../tables/spec-fields.ts";
 
-/** Means nothing here, and nothing is lost without it. */
+/** Keys that can safely be ignored without a note. */
 export const idleKeys: ReadonlySet<string> = new Set([
-  // How `docker compose up` shows output, watches sources and picks services.
+  // These control how `docker compose up` shows output, watches sources and selects services.
   ...["attach", "develop", "profiles"],
   // All ports are open within a namespace.
   "expose",
 ]);
 
-/** Those whose values a manifest writes otherwise: each is read by the file with its subject. */
+/** Keys that need translation. Each is handled by the module for its subject. */
 const translatedKeys = [
   ...["build", "cap_add", "cap_drop", "command", "configs", "container_name"],
   ...["cpus", "depends_on", "deploy", "devices", "dns", "dns_opt"],

@@ -1,4 +1,4 @@
-/** One service as a deployment. */
+/** Translates one Compose service into a deployment manifest. */
 import { ofRegistry } from "../../../model/images/own-image.ts";
 import { describe } from "../../check.ts";
 import { notedKeys, refusedKeys } from "../../not-supported.ts";
@@ -26,7 +26,7 @@ import { memberOf, type MapTree, type Tree } from "../files/tree.ts";
 import { unnamedData } from "../volumes/unnamed-data.ts";
 import { variablesOf } from "./variables-of-service.ts";
 
-/** `name` is that of the deployment. */
+/** Returns the manifest draft. `name` is the deployment's name. */
 export function draftOf(name: string, service: MapTree, context: ServiceContext): Draft {
   const { project, report } = context;
   for (const [key, { key: at, value }] of service.entries) {
@@ -39,7 +39,7 @@ export function draftOf(name: string, service: MapTree, context: ServiceContext)
   const draft = new Draft(service);
   draft.set("name", name, service);
   const image = imageOf(name, service, project.name, report);
-  // Without one there is a fault already, and one is enough.
+  // A missing image is already reported, so a placeholder avoids a second error.
   draft.set("image", ofRegistry(image?.value ?? "none"), image ?? service);
   setProgram(service, draft, report);
   setPlainKeys(service, draft, report);
@@ -73,7 +73,7 @@ const soAnyway: Readonly<Record<string, string>> = {
   userns_mode: "host",
 };
 
-/** `oom_kill_disable: false` and the like are so anyway. */
+/** Returns true for empty and default values, such as `oom_kill_disable: false`. */
 function saysNothing(value: Tree, key: string): boolean {
   if (value.kind === "text")
     return /^(|false|no|0)$/i.test(value.value) ? key !== "mem_swappiness" : soAnyway[key] === value.value;
@@ -92,7 +92,7 @@ function setStopTimeout(service: MapTree, draft: Draft, report: Report): void {
 function setPull(service: MapTree, draft: Draft, report: Report): void {
   const pull = expectText(memberOf(service, "pull_policy"), "a policy", report);
   if (pull === undefined || pull.value === "") return;
-  // What is not built here is said of `build`.
+  // The `build` key has its own message about images not being built.
   if (/^(missing|if_not_present|build)$/.test(pull.value)) draft.set("pull", "missing", pull);
   else if (/^(always|never)$/.test(pull.value)) draft.set("pull", pull.value, pull);
   else if (/^(daily|weekly|every_.+)$/.test(pull.value)) {

@@ -1,8 +1,11 @@
-/** `{{.Node.Hostname}}` and its like, which Swarm fills in for each task in `hostname`, `environment` and the sources of volumes. */
+/**
+ * Detects Swarm templates such as `{{.Node.Hostname}}`, which Swarm expands per task in `hostname`,
+ * `environment` and volume sources.
+ */
 import type { Report } from "../files/report.ts";
 import type { Origin } from "../files/tree.ts";
 
-/** Programs have templates of their own in variables, which `docker compose` hands on: only these names are Swarm's. */
+/** Matches only Swarm's placeholders, because applications may have their own templates in variables. */
 const template =
   /\{\{[^{}]*?(\.(?:Node\.(?:ID|Hostname|Platform)|Service\.(?:ID|Name|Labels)|Task\.(?:ID|Name|Slot)))\b/;
 
@@ -12,14 +15,17 @@ const instead: Readonly<Record<string, string>> = {
   Task: "replicas of a service without a hostname are called NAME-0, NAME-1 and so on, and a volume that is only a target is each one's own",
 };
 
-/** Undefined: the text has none. It shows nothing else of the text, which may be a password. */
+/**
+ * Returns a message if the text has a Swarm template. The message omits the rest of the text, which may be a
+ * password.
+ */
 export function templateWords(text: string): string | undefined {
   const [, field] = template.exec(text) ?? [];
   if (field === undefined) return undefined;
   return `{{${field}}} is Swarm's, and is not filled in here: ${instead[field.split(".")[1] ?? ""] ?? ""}`;
 }
 
-/** Where the text is of use as it stands, as it is with `docker compose`. */
+/** Adds a note for a template in a value that is still usable literally, as it is with `docker compose`. */
 export function tellTemplate(text: string, at: Origin, report: Report): void {
   const words = templateWords(text);
   if (words !== undefined) report.note(at, words);

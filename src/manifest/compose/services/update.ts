@@ -1,4 +1,4 @@
-/** How a new version of a service comes out: `update_config`, as Swarm reads it. */
+/** Translates Swarm's `update_config` into the rolling update policy. */
 import { formatSpan } from "../../../format/duration.ts";
 import { replicasMax, type DeploymentSpec } from "../../../model/spec.ts";
 import { allVolumeMountsOf } from "../../../model/template.ts";
@@ -19,13 +19,13 @@ export function setUpdate(deploy: MapTree | undefined, draft: Draft, report: Rep
   const config = expectMap(memberOf(deploy, "update_config"), keys, report);
   const made = new Map<string, Made>();
   const parallelism = expectText(memberOf(config, "parallelism"), "a whole number", report);
-  // All at a time.
+  // A parallelism of 0 means all replicas at once.
   if (parallelism !== undefined)
     made.set("parallel", {
       value: parallelism.value === "0" ? `${replicasMax}` : parallelism.value,
       from: parallelism,
     });
-  // What is waited for between two of them is the time that each new one is watched.
+  // Both `delay` and `monitor` map to `watch`, so the longer one is used.
   const spans = [
     spanOf(expectText(memberOf(config, "delay"), "a span of time", report), report),
     spanOf(expectText(memberOf(config, "monitor"), "a span of time", report), report),
@@ -54,7 +54,7 @@ function spanOf(
 function setOrder(order: TextTree | undefined, made: Map<string, Made>, report: Report): void {
   if (order === undefined) return;
   if (order.value === "stop-first") made.set("order", { value: order.value, from: order });
-  // Whether the other one can be is known of the whole deployment only: `withStartFirst`.
+  // `withStartFirst` handles start-first, because it needs the whole spec.
   else if (order.value !== "start-first") report.refuse(order.at, "known are start-first and stop-first");
 }
 
@@ -67,10 +67,11 @@ function setFailureAction(action: TextTree | undefined, made: Map<string, Made>,
 }
 
 /**
- * With `order: start-first` where the service asks for it and it can be; else a note says why not.
+ * Applies `order: start-first` if the service requests it and it is safe. Otherwise adds a note with the
+ * reason.
  *
- * `docker compose` passes the order over, and files give one order to all their services: a database that runs alone must not
- * come to run twice on its data by that.
+ * `docker compose` ignores the order, so files often set it for all services. That must not cause two
+ * instances of a database to run on the same data.
  */
 export function withStartFirst(spec: DeploymentSpec, service: MapTree, report: Report): DeploymentSpec {
   const order = memberOf(memberOf(memberOf(service, "deploy"), "update_config"), "order");

@@ -1,4 +1,4 @@
-/** `environment` and `env_file`: what a container gets. */
+/** Builds a container's variables from `environment` and `env_file`. */
 import { resolve } from "node:path";
 import type { Made } from "./draft.ts";
 import { envOfFiles, type EnvFile } from "../files/env-files.ts";
@@ -15,7 +15,7 @@ export function variablesOf(service: MapTree, context: ServiceContext): Readonly
   const own = new Map<string, Variable>();
   const handedOn = new Set<string>();
   for (const [name, text, from] of expectNamed(memberOf(service, "environment"), report)) {
-    // Without a value it is handed on from whoever applies the file, if it is set there.
+    // A variable without a value is passed through from the client's environment, if it is set there.
     const value = text?.value ?? (from.kind === "nothing" ? from.at.source.lookup(name) : undefined);
     if (from.kind === "nothing" && /\s/.test(name.trim()))
       report.refuse(from.at, "a line here is NAME=value, or a name alone: this one has a blank and no =");

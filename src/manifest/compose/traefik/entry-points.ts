@@ -1,4 +1,7 @@
-/** Whom Traefik let in by each of its entrypoints: as its own service in the project says, else by the usual names. */
+/**
+ * Determines how each Traefik entrypoint is exposed, from the project's Traefik service or else from
+ * conventional names.
+ */
 import { expectNamed } from "../files/expect.ts";
 import { Report } from "../files/report.ts";
 import { memberOf, textOf, type MapTree } from "../files/tree.ts";
@@ -7,17 +10,17 @@ import { isFalse, isTrue } from "./labels.ts";
 
 export interface EntryPoint {
   readonly name: string;
-  /** On all addresses of the machine. Undefined: it is not known to be open to everybody. */
+  /** The port that is published on all addresses. Undefined if the entrypoint is not known to be public. */
   readonly port: number | undefined;
-  /** Middlewares or TLS options of its own stand before all its routers. */
+  /** True if the entrypoint applies its own middlewares or TLS options to all routers. */
   readonly isGuarded: boolean;
   readonly redirects: boolean;
 }
 
 export interface Traefik {
-  /** Without names: those of a router that names none. */
+  /** Resolves entrypoints by name. An empty list gives the default entrypoints. */
   entryPoints(names: readonly string[]): readonly EntryPoint[];
-  /** `exposedByDefault=false`. */
+  /** True for `exposedByDefault=false`. */
   readonly needsEnabling: boolean;
 }
 
@@ -39,11 +42,11 @@ export function traefikOf(services: readonly MapTree[]): Traefik {
       );
     const ports = all.map(({ settings, outside }) => {
       const address = settings.get(`entrypoints.${name}.address`);
-      // Its settings are in a file then.
+      // Without an address flag, the entrypoint is configured in a file, so assume its conventional port.
       if (address === undefined) return usual !== undefined && outside.has(usual) ? usual : undefined;
       return outside.of(Number(/^(?:0\.0\.0\.0|\[::\])?:(\d+)(?:\/tcp)?$/.exec(address)?.[1]));
     });
-    // Of two Traefiks nobody knows which one a router is for.
+    // With two Traefik services, the port is known only if they agree.
     const port = all.length === 0 ? usual : new Set(ports).size === 1 ? ports[0] : undefined;
     return {
       name,
@@ -68,7 +71,10 @@ export function traefikOf(services: readonly MapTree[]): Traefik {
   };
 }
 
-/** Of its flags and variables, in lower case. Their faults are told where the service is read. */
+/**
+ * Returns Traefik's settings from its flags and variables, with lower-case keys. Errors are reported when the
+ * service is read.
+ */
 function settingsOf(service: MapTree): ReadonlyMap<string, string> {
   const command = memberOf(service, "command");
   const line = (command?.kind === "list" ? command.items : [command])

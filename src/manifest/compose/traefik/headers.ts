@@ -1,8 +1,11 @@
-/** Traefik's middleware `headers`, as far as it sets fixed ones. */
+/** Converts the static headers of Traefik's `headers` middleware. */
 import { siteValues } from "../../../model/entrance/site-values.ts";
 import { isTrue, type Difference, type Part } from "./labels.ts";
 
-/** By the option: its header, and the value where the option is a flag. Of two with one header the later counts. */
+/**
+ * Maps each option to its header, and to a fixed value if the option is a boolean. If two set the same
+ * header, the later wins.
+ */
 const options: Readonly<Record<string, readonly [header: string, value?: string]>> = {
   framedeny: ["X-Frame-Options", "DENY"],
   customframeoptionsvalue: ["X-Frame-Options"],
@@ -22,7 +25,10 @@ export const convertedHeaders = new RegExp(
 
 type Headers = Readonly<Record<string, string>>;
 
-/** A request passes the middlewares in their order, an answer in the reverse; the last one to set a header wins. */
+/**
+ * Returns the headers to set. Requests pass the middlewares in order and responses in reverse, and the last
+ * one to set a header wins.
+ */
 export function headersOf(middlewares: readonly Part[]): {
   readonly request: Headers;
   readonly response: Headers;

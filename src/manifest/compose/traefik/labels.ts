@@ -1,11 +1,11 @@
-/** Traefik's labels of one service, by the router, service or middleware that they describe. Their names count in any case. */
+/** Groups a service's Traefik labels by router, service and middleware. Label names are case-insensitive. */
 import { expectNamed } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, type MapTree, type Tree } from "../files/tree.ts";
 import type { Options } from "./options.ts";
 
 export interface Label {
-  /** As it is written, behind the name of its part: `headers.customResponseHeaders.X-Robots-Tag`. */
+  /** The key after the part's name, in its original case: `headers.customResponseHeaders.X-Robots-Tag`. */
   readonly key: string;
   readonly value: string;
   readonly from: Tree;
@@ -15,34 +15,37 @@ export interface Label {
 export interface Part {
   readonly layer: "http" | "tcp" | "udp";
   readonly name: string;
-  /** By their keys in lower case. */
+  /** The labels, by lower-case key. */
   readonly labels: ReadonlyMap<string, Label>;
   readonly from: Tree;
 }
 
 export interface TraefikLabels {
-  /** `traefik.enable`. */
+  /** The value of `traefik.enable`. */
   readonly isEnabled: boolean | undefined;
   readonly routers: readonly Part[];
   readonly services: readonly Part[];
   readonly middlewares: readonly Part[];
-  /** Labels of no part. One may be a misspelt line that was to guard a router. */
+  /** Labels that belong to no part. One of them may be a misspelled access restriction. */
   readonly strays: readonly Label[];
 }
 
-/** Why a router is left out, at the line that says it. */
+/** The reason why a router is skipped, and the label that causes it. */
 export interface Obstacle {
   readonly from: Tree;
   readonly why: string;
 }
 
-/** A way in which a converted router behaves otherwise than with Traefik. It becomes a note. */
+/** A difference in behavior between a converted router and Traefik. It is reported as a note. */
 export interface Difference {
   readonly from: Tree;
   readonly message: string;
 }
 
-/** These say how Traefik reaches the container, give it a default certificate, or choose the public one of several Traefiks. */
+/**
+ * Ignorable labels: they tell Traefik how to reach the container, set a default certificate, or select the
+ * public Traefik instance.
+ */
 const idle =
   /^traefik\.(?:(?:docker|swarm)\.(?:network|lbswarm|allownonrunning)=|tls\.stores\.|constraint-label=.*public)/i;
 const ofPart = /^traefik\.(http|tcp|udp)\.(routers|services|middlewares)\.([\w@-]+)\.(.+)$/i;
@@ -57,7 +60,7 @@ export function itemsOf(text: string | undefined): readonly string[] {
     .filter((item) => item !== "");
 }
 
-/** A name of these labels' own provider, without it. */
+/** Removes the `@docker` or `@swarm` provider suffix from a name. */
 export function ownName(reference: string): string {
   return reference.toLowerCase().replace(/@(?:docker|swarm)$/, "");
 }
@@ -83,7 +86,7 @@ export function traefikLabelsOf(service: MapTree, report: Report): TraefikLabels
           labels: new Map<string, Label>(),
           from,
         };
-        // Which of two Traefik takes depends on the way it is run.
+        // For conflicting duplicates, Traefik's choice depends on how it is run.
         if ((part.labels.get(key.toLowerCase())?.value ?? value) !== value)
           strays.push({ key: whole, value, from });
         parts.set(id, part).get(id)?.labels.set(key.toLowerCase(), { key, value, from });
@@ -102,8 +105,8 @@ export function traefikLabelsOf(service: MapTree, report: Report): TraefikLabels
 const lineOf = ({ key, value }: Label): string => `${key}=${value}`.toLowerCase();
 
 /**
- * Returns the first label that `options` do not cover, or that matches `vital` and lacks a variable: an empty list of middlewares
- * would guard nothing.
+ * Returns an error for the first label that `options` do not cover, or that matches `vital` and uses an unset
+ * variable. For example, an empty middleware list would remove all protection.
  */
 export function unknownIn({ labels }: Part, options: Options, vital?: RegExp): Obstacle | undefined {
   for (const label of labels.values()) {

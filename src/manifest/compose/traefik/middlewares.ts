@@ -1,4 +1,4 @@
-/** Traefik's middlewares as fields of a host. options.ts says which of their options count. */
+/** Converts Traefik middlewares to host fields. options.ts lists the supported options. */
 import { siteValues } from "../../../model/entrance/site-values.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
@@ -30,7 +30,7 @@ function valueOf(middleware: Part, key: string): string | undefined {
   return middleware.labels.get(`${kindOf(middleware)}.${key}`)?.value;
 }
 
-/** Returns whether the middleware may keep somebody from the service. */
+/** Returns whether the middleware may restrict access to the service. */
 export function isGuard(middleware: Part): boolean {
   if (middleware.labels.has("headers.allowedhosts")) return true;
   const regex = valueOf(middleware, "regex");
@@ -41,7 +41,10 @@ export function isGuard(middleware: Part): boolean {
   );
 }
 
-/** Returns the middlewares that `label` names, with chains expanded. `defined` are of all services, by name: Traefik shares them. */
+/**
+ * Returns the middlewares that `label` names, with chains expanded. `defined` looks up a name in all
+ * services, because Traefik shares middlewares.
+ */
 export function middlewaresOf(
   label: Label | undefined,
   defined: (name: string) => readonly Part[],
@@ -177,7 +180,10 @@ function passwordsOf(
   });
 }
 
-/** The ingress counts within a span, so the span is as long as a burst needs. */
+/**
+ * Converts a rate limit. The ingress counts requests per window, so the window is made long enough for a
+ * burst.
+ */
 function rateOf(average: number, burst: number, period: string): Converted {
   if (average === 0) return ok({});
   const span = spanMsOf(/^\d+$/.test(period) ? `${period}s` : period);

@@ -1,11 +1,11 @@
 /**
- * The options of Traefik's middlewares and services, by what Muster does with them. An option is converted, or it is ignored with a note.
- * Any other option may keep clients out, so its router is left out. The patterns match `key=value` in lower case.
+ * Classifies the options of Traefik middlewares and services as converted, or ignored with a note. Any other
+ * option may restrict access, so its router is skipped. The patterns match `key=value` in lower case.
  */
 import { convertedHeaders } from "./headers.ts";
 
 export interface Options {
-  /** These are converted, or make no difference to a client. */
+  /** Options that are converted, or that make no difference to a client. */
   readonly converted?: RegExp;
   /** The first pattern that matches gives the consequence of ignoring an option. */
   readonly ignored?: readonly (readonly [pattern: RegExp, consequence: string])[];
@@ -18,7 +18,10 @@ const allowList = (kind: string): Options => ({
   ignored: [[/\.rejectstatuscode=/, "refused clients get 403"]],
 });
 
-/** By kind. `addprefix`, `replacepath`, `digestauth`, `forwardauth` and `plugin` are missing, because each restricts what a client reaches. */
+/**
+ * The options of each middleware type. `addprefix`, `replacepath`, `digestauth`, `forwardauth` and `plugin`
+ * are absent on purpose, because each restricts what a client can reach.
+ */
 export const middlewareOptions: ReadonlyMap<string, Options> = new Map<string, Options>([
   ["basicauth", { converted: /^basicauth\.(?:users|realm|removeheader|headerfield)=/ }],
   [
@@ -74,7 +77,8 @@ export const middlewareOptions: ReadonlyMap<string, Options> = new Map<string, O
 
 export const serviceOptions: Readonly<Record<"http" | "tcp", Options>> = {
   http: {
-    // Probes decide here which replicas get requests, and responses are always passed on at once.
+    // Health checks and flush settings are irrelevant: probes select the replicas, and responses are never
+    // buffered.
     converted:
       /^loadbalancer\.(?:server\.port=|server\.scheme=(?:https?|h2c)$|passhostheader=(?:true|t|1)$|sticky(?:\.cookie(?:\.\w+)?)?=|(?:passive)?healthcheck\.|responseforwarding\.)/,
     ignored: [

@@ -1,6 +1,9 @@
 /** The middlewares `redirectregex` and `replacepathregex`. The ingress has no regular expressions, so most of them cannot be converted. */
 
-/** A scheme, a name and one group for all the rest: two samples then show what the redirect does to every URL. */
+/**
+ * Matches a scheme, a host and one group for the rest. For such a pattern, two sample URLs determine the
+ * whole redirect.
+ */
 const simpleRegex =
   /^\^?(?:https?\??|\((?:\?:)?https?\??\)):\\?\/\\?\/(?:[\w.-]|\\[.-]|\((?:\?:)?www\\?\.\)\??){0,253}(?:\\?\/)?\(\.[*+]\)\$?$/;
 

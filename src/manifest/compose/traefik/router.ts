@@ -1,4 +1,7 @@
-/** One router of Traefik as items of `hosts`, unless it has an option that may keep somebody out and cannot be converted. */
+/**
+ * Converts one Traefik router to `hosts` items. A router is skipped if it has an unconvertible option that
+ * may restrict access.
+ */
 import { somePort, faultWords, httpsPort, readSites } from "../../../model/entrance/site.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { makesUser } from "../../schemas/hosts-schema.ts";
@@ -10,19 +13,19 @@ import { serviceOptions, type Options } from "./options.ts";
 import { readRule, type Match } from "./rule.ts";
 
 export interface Router {
-  /** Of the Compose file. */
+  /** The name of the Compose service. */
   readonly service: string;
   readonly part: Part;
-  /** The requests that it takes from the public, or more. */
+  /** The public requests that the router matches, or a superset of them. */
   readonly matches: readonly Match[];
-  /** Of two routers that take a request, Traefik chooses the higher. */
+  /** If two routers match a request, Traefik chooses the one with the higher priority. */
   readonly priority: number;
-  /** It may keep somebody out. */
+  /** True if the router may restrict access. */
   readonly isGuarded: boolean;
-  /** It takes no requests by HTTPS. */
+  /** True if the router serves only plain HTTP. */
   readonly isPlainOnly: boolean;
   readonly hasTls: boolean;
-  /** One for each match. An item without `port` and `redirectTo` gets its port from the image. */
+  /** One item per match. An item without `port` and `redirectTo` gets its port from the image. */
   readonly items: Outcome<readonly Fields[], Obstacle>;
   readonly differences: readonly Difference[];
 }
@@ -32,7 +35,7 @@ export interface RouterContext {
   readonly labels: TraefikLabels;
   /** TCP ports of `ports` and `expose`. */
   readonly ports: readonly string[];
-  /** Of all services, by `LAYER NAME`. */
+  /** The middlewares of all services, keyed by `LAYER NAME`. */
   readonly middlewares: ReadonlyMap<string, readonly Part[]>;
   readonly traefik: Traefik;
 }
@@ -42,9 +45,9 @@ const routerOptions: Readonly<Record<"http" | "tcp", Options>> = {
   http: { converted: new RegExp(`^(?:${ofAll})`) },
   tcp: { converted: new RegExp(`^(?:${ofAll}|tls\\.passthrough=)`) },
 };
-/** An unset variable in one of these may have removed a guard. */
+/** An unset variable in one of these options may have removed an access restriction. */
 const vitalOptions = /^(?:rule|entrypoints|middlewares|service|priority|tls\.options|tls\.passthrough)=/;
-/** Labels of Traefik 1 that guard nothing. Files that were migrated often still have them. */
+/** Traefik 1 labels that do not restrict access. Migrated files often still have them. */
 const harmlessStray =
   /^traefik\.(?:port$|protocol$|weight$|domain$|backend(?:$|\.)|frontend\.(?:rule$|priority$|passhostheader$))/i;
 
@@ -53,7 +56,9 @@ const silenceWords = {
   tcp: "Traefik keeps an idle TCP connection without limit. Here it ends after 1 h: x-hosts with a timeout raises that",
 };
 
-/** Undefined: it only sends plain HTTP on to HTTPS, as the entrance does anyway. */
+/**
+ * Converts a router. Returns undefined if it only redirects HTTP to HTTPS, which the ingress does by default.
+ */
 export function routerOf(part: Part, context: RouterContext): Router | undefined {
   const { layer, labels } = part;
   const value = (key: string): string | undefined => labels.get(key)?.value;
@@ -100,7 +105,7 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
     );
   const plain = entries.filter(({ port, redirects }) => port === 80 && !redirects);
   if (isPlainOnly && (sendsOn || plain.length === 0)) return undefined;
-  // Without `tls` and without entrypoints it has only ever seen plain HTTP.
+  // A router without `tls` and without entrypoints receives only plain HTTP.
   if (layer === "http" && sendsOn && !hasTls && named.length === 0) return undefined;
 
   const rule = readRule(text, layer);
@@ -152,7 +157,7 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
   return { ...base, matches: rule.matches, isGuarded, isPlainOnly, hasTls, items: items(), differences };
 }
 
-/** Traefik's prefixes know no segments: `/admin` takes `/admin.php`. */
+/** Converts a path prefix. Traefik's prefixes ignore segment boundaries: `/admin` matches `/admin.php`. */
 function pathOf({ prefix }: Match): string | undefined {
   if (prefix === "/") return undefined;
   return prefix.endsWith("/") ? prefix.slice(0, -1) : `${prefix}*`;
@@ -165,7 +170,7 @@ function passedOn(entries: readonly EntryPoint[]): readonly Fields[] {
   return [...ports].map((port) => ({ protocol: "tls", listen: port === httpsPort ? undefined : `${port}` }));
 }
 
-/** Returns the services of Traefik that the router may mean. */
+/** Returns the Traefik services that the router may refer to. */
 function servicesOf({ layer, labels }: Part, { labels: { services } }: RouterContext): readonly Part[] {
   const named = labels.get("service");
   return services.filter(
@@ -187,7 +192,7 @@ function targetOf(
   const unknown = service && unknownIn(service, options, /^loadbalancer\.server\./);
   if (unknown !== undefined) return refused(unknown);
   const value = (key: string): string | undefined => service?.labels.get(`loadbalancer.${key}`)?.value;
-  // Traefik takes the lowest port, too.
+  // Traefik also uses the lowest port.
   const port = value("server.port") ?? ports.toSorted((a, b) => Number(a) - Number(b))[0];
   const differences = service === undefined ? [] : [...differencesIn(service, options)];
   if (value("server.port") === undefined && ports.length > 1)

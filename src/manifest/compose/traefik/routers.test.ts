@@ -65,37 +65,37 @@ test.each<[string, readonly string[], string]>([
     ["r.admin.rule=Host(`a.org`)", "r.admin.middlewares=auth", auth],
     "something else",
   ],
-])("%s opens nothing by the wider router", (_name, lines, why) => {
+])("%s is not exposed through a broader router", (_name, lines, why) => {
   const { places, notes } = read([open, ...lines]);
   expect(places).toEqual([]);
   expect(notes).toContain(why);
   expect(notes).toContain("the router open of web is left out");
 });
 
-test("routers stay that serve nothing of one that is left out", () => {
+test("routers that do not overlap a skipped router are kept", () => {
   const others = ["r.b.rule=Host(`b.org`)", "r.hook.rule=Host(`a.org`) && PathPrefix(`/hook/`)"];
   expect(read([open, "r.open.middlewares=sso@file", ...others]).places).toEqual(["b.org/", "a.org/hook/"]);
   expect(read([open, "r.x.rule=Host(`a.org`) && Method(`GET`)"]).places).toEqual(["a.org/"]);
 });
 
-test("a wildcard does not serve a name that is left out", () => {
+test("a wildcard does not serve the host of a skipped router", () => {
   expect(read(["r.all.rule=Host(`*.org`)", open, "r.open.middlewares=sso@file"]).places).toEqual([]);
 });
 
-test("a guarded router that Traefik prefers is not passed by", () => {
+test("a protected router that Traefik prefers cannot be bypassed", () => {
   expect(read([open, "r.open.middlewares=auth", "r.open.priority=99", auth, admin]).places).toEqual([
     "a.org/",
   ]);
 });
 
-test("a prefix guards what only begins like it", () => {
+test("a protected prefix also covers paths that merely start with it", () => {
   expect(read([open, admin, "r.admin.middlewares=auth", auth]).sites[1]).toMatchObject({
     prefix: "/admin",
     users: [{ name: "ann" }],
   });
 });
 
-test("what the public never reached stays closed", () => {
+test("a service that was not public under Traefik is not exposed", () => {
   const traefik = (more: object) => ({
     proxy: { image: "traefik:v2.11", ports: ["80:80", "443:443"], ...more },
   });
@@ -149,7 +149,7 @@ test.each<[readonly string[], string]>([
   [rewrite("redirect", "^https://a.org/app$", "https://a.org/app/"), "not redirected"],
   [rewrite("redirect", "^https://a.org/(.*)", "https://b.org/${1}"), "permanent redirect"],
   [rewrite("replacepath", "^/.well-known/ca(l|rd)dav", "/dav/"), "their own path"],
-])("a middleware that keeps nobody out leaves the router its name: %j", (options, note) => {
+])("a router is kept if its middleware does not restrict access: %j", (options, note) => {
   const { places, notes } = withMiddleware(...options);
   expect(places).toEqual(["a.org/"]);
   expect(notes).toContain(note);
@@ -171,7 +171,7 @@ test.each<[readonly string[]]>([
   [rewrite("redirect", "^https://a.org/.*", "https://b.org/")],
   [rewrite("replacepath", "^/metrics", "/404")],
   [rewrite("replacepath", "^/(.*)", "/public/$1")],
-])("a middleware that may keep somebody out drops the router: %j", (options) => {
+])("a router is skipped if its middleware may restrict access: %j", (options) => {
   const { places, notes } = withMiddleware(...options);
   expect(places).toEqual([]);
   expect(notes).toContain("the router open of web is left out");
@@ -187,11 +187,9 @@ test.each([
   "traefik.http.services.s.loadbalancer.responseforwarding.flushinterval=1ms",
   "traefik.http.services.s.loadbalancer.strategy=p2c",
   "r.secure.rule=Host(`a.org`)",
-])("the label %s leaves the router its name", (label) =>
-  expect(read([open, label]).places).toEqual(["a.org/"]),
-);
+])("a router with the label %s is kept", (label) => expect(read([open, label]).places).toEqual(["a.org/"]));
 
-test("middlewares of a service open nothing by the wider router", () => {
+test("a router whose service has middlewares is not exposed through a broader router", () => {
   const services = ["s.loadbalancer.server.port=80", "t.middlewares=auth"].map(
     (one) => `traefik.http.services.${one}`,
   );
@@ -214,7 +212,7 @@ test("a converted router has a note on the timeout that Traefik lacks", () => {
   expect(read([open]).notes).toContain("504 after 60 s");
 });
 
-test("of two routers without guards for one name, the one with TLS stays", () => {
+test("of two unprotected routers for one host, the one with TLS is kept", () => {
   const secure = [
     "r.s.rule=Host(`a.org`)",
     "r.s.tls=true",
@@ -224,12 +222,12 @@ test("of two routers without guards for one name, the one with TLS stays", () =>
   expect(read([open, ...secure]).sites).toMatchObject([{ headers: [{ name: "X-Frame-Options" }] }]);
 });
 
-test("the routers of a service are counted before they are compared", () => {
+test("all routers of a service are skipped if it has too many", () => {
   const routers = Array.from({ length: 257 }, (_, index) => `r.r${index}.rule=Host(\`a.org\`)`);
   expect(read(routers).notes).toBe("all routers of web are left out: it has more than 256");
 });
 
-test("labels take the names that Docker takes, but no control characters", () => {
+test("label names may be anything that Docker accepts, except control characters", () => {
   const names = ["caddy_0.@match", "a[0].b", "com.example/größe 1", "-x_"];
   expect(Object.keys(read(names.map((name) => `${name}=1`)).specs[0]?.template.labels ?? {})).toEqual(
     names.toSorted(),

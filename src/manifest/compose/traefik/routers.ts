@@ -1,6 +1,7 @@
 /**
- * The routers of a project together. The entrance chooses the longest path and Traefik the highest priority, and a router that is left
- * out hands its requests to a wider one: either way a request could pass by its password, so more routers are left out then.
+ * Converts all Traefik routers of a project. The ingress prefers the longest path while Traefik prefers the
+ * highest priority, and a skipped router's requests fall through to a broader one. Either could bypass
+ * authentication, so the routers involved are skipped too.
  */
 import { somePort, faultWords, readSites, sitesMax } from "../../../model/entrance/site.ts";
 import { refused } from "../../../model/outcome.ts";
@@ -17,14 +18,23 @@ import { common, covers, type Match } from "./rule.ts";
 export interface LabelledService {
   readonly tree: MapTree;
   readonly ports: readonly string[];
-  /** It says its hosts itself: its routers do not count, its middlewares do. */
+  /**
+   * True if the service sets its own hosts. Its routers are then ignored, but its middlewares remain
+   * available.
+   */
   readonly hasHosts: boolean;
 }
 
-/** Of one service: one for HTTP and one for HTTPS for each of its hosts. Routers are compared in pairs. */
+/**
+ * Maximum number of routers per service: one HTTP and one HTTPS router for each host. The limit exists
+ * because routers are compared pairwise.
+ */
 const routersMax = 2 * sitesMax;
 
-/** By service. Nothing is refused: labels are free text, and the file was applicable without an entrance. */
+/**
+ * Returns the hosts of each service. Problems are notes, never errors, because labels are free text and the
+ * file is valid without an ingress.
+ */
 export function hostsOfLabels(
   services: ReadonlyMap<string, LabelledService>,
   report: Report,
@@ -61,7 +71,7 @@ export function hostsOfLabels(
     const items = joined(own);
     const json = JSON.stringify(items.map(({ value }) => value));
     const [fault] = readSites(JSON.parse(json), somePort).faults;
-    // Room for the program's name.
+    // Leave 64 bytes for the program's name.
     const why =
       json.length > programsBytesMax - 64
         ? "its hosts are too large together"
@@ -111,7 +121,7 @@ function meet(a: Router, b: Router, how: (ofA: Match, ofB: Match) => boolean): b
   );
 }
 
-/** But for `redirect`: a router for HTTP and one for HTTPS make one site. */
+/** Returns an item's identity, ignoring `redirect`, so that an HTTP and an HTTPS router form one site. */
 function keyOf({ redirect: _redirect, ...item }: Fields): string {
   return JSON.stringify(item);
 }
@@ -119,7 +129,10 @@ function keyOf({ redirect: _redirect, ...item }: Fields): string {
 const placeOf = ({ host, path, listen }: Fields): string => JSON.stringify([host, path, listen]);
 const itemsOf = ({ items }: Router): readonly Fields[] => (items.ok ? items.value : []);
 
-/** Of the router that Traefik would choose where the entrance would choose this one. */
+/**
+ * Returns the reason to skip `router` if Traefik would choose another router for a request that the ingress
+ * would send to this one.
+ */
 function rivalWords(router: Router, all: readonly Router[]): string | undefined {
   for (const other of all) {
     if (!meet(router, other, (own, theirs) => common(own, theirs) !== undefined)) continue;
@@ -142,7 +155,10 @@ function rivalWords(router: Router, all: readonly Router[]): string | undefined 
   return undefined;
 }
 
-/** Returns whether `router` keeps a host and path about which it differs from `other`. The router for HTTPS does. */
+/**
+ * Returns whether `router` wins over `other` when both claim a host and path with different settings. An
+ * HTTPS router wins.
+ */
 function prevails(router: Router, other: Router): boolean {
   if (router.isPlainOnly !== other.isPlainOnly) return other.isPlainOnly;
   if (router.isGuarded || other.isGuarded) return false;
@@ -151,7 +167,9 @@ function prevails(router: Router, other: Router): boolean {
   return router.service === other.service && router.part.name < other.part.name;
 }
 
-/** Until no router serves what a guarded one of its service took before that was left out. */
+/**
+ * Repeatedly skips routers that would serve the requests of a skipped, protected router of the same service.
+ */
 function withoutExposing(routers: readonly Router[]): readonly Router[] {
   const closed = routers.filter(({ items, isGuarded }) => !items.ok && isGuarded);
   const next = routers.map((router) => {

@@ -1,17 +1,17 @@
-/** A router's rule, in the syntax of Traefik 2 and 3, as the hosts and paths that it takes. */
+/** Parses a Traefik 2 or 3 router rule into the hosts and paths that it matches. */
 import { parseHost } from "../../../model/entrance/site-values.ts";
 
 export interface Match {
-  /** Undefined: any. */
+  /** Undefined matches any host. */
   readonly host?: string;
-  /** What paths begin with, letter by letter. */
+  /** The path prefix, compared character by character. */
   readonly prefix: string;
 }
 
 export interface Rule {
-  /** With `unknown`: these and maybe fewer. */
+  /** If `unknown` is set, this is a superset of the real matches. */
   readonly matches: readonly Match[];
-  /** Words for the first part that a site cannot say. */
+  /** Describes the first part of the rule that a host entry cannot express. */
   readonly unknown?: string;
 }
 
@@ -79,7 +79,7 @@ export function readRule(text: string, layer: "http" | "tcp"): Rule {
   return { matches, ...(unknown === undefined ? {} : { unknown }) };
 }
 
-/** Whether `wide` takes every request that `narrow` takes. */
+/** Returns whether `wide` matches every request that `narrow` matches. */
 export function covers(wide: Match, narrow: Match): boolean {
   return coversHost(wide.host, narrow.host) && narrow.prefix.startsWith(wide.prefix);
 }
@@ -88,7 +88,7 @@ function coversHost(wide: string | undefined, narrow: string | undefined): boole
   return wide === undefined || wide === narrow || wide === narrow?.replace(/^[^.]+/, "*");
 }
 
-/** The requests that both take; undefined: none. */
+/** Returns the intersection of two matches, or undefined if it is empty. */
 export function common(a: Match, b: Match): Match | undefined {
   const named = coversHost(a.host, b.host) ? b : coversHost(b.host, a.host) ? a : undefined;
   const longer = b.prefix.startsWith(a.prefix) ? b : a.prefix.startsWith(b.prefix) ? a : undefined;

@@ -1,7 +1,10 @@
-/** A volume of the project that is a folder of the machine: `driver_opts` of `type: none`, `o: bind` and a `device`. */
+/**
+ * Detects a Compose volume that is really a bind mount: `driver_opts` with `type: none`, `o: bind` and a
+ * `device`.
+ */
 import { memberOf, textOf, type TextTree, type Tree } from "../files/tree.ts";
 
-/** Its value may be empty. */
+/** Returns the `device` of such a volume, which may be an empty string. */
 export function boundFolderOf(volume: Tree | undefined): TextTree | undefined {
   const options = memberOf(volume, "driver_opts");
   const device = memberOf(options, "device");

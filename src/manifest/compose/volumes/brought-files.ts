@@ -1,4 +1,4 @@
-/** Files that a Compose file brings along for its mounts, as templates of Coolify do: made where there are none yet. */
+/** Inline files for bind mounts, as used by Coolify templates. They are created if they do not exist. */
 import { ok } from "../../../model/outcome.ts";
 import { describe } from "../../check.ts";
 import { parseMode } from "../../container-values.ts";
@@ -13,17 +13,17 @@ export interface BroughtFile {
   readonly mode: number;
 }
 
-/** What is mounted and not there yet: a folder, unless a file is brought along for it. */
+/** A bind mount source that does not exist yet. It is a directory unless `file` is set. */
 export interface MissingPath {
-  /** Absolute. */
+  /** The absolute path. */
   readonly path: string;
   readonly file?: BroughtFile;
 }
 
-/** In the long form of a volume, beside the keys of Compose. */
+/** Extra keys in the long form of a volume, in addition to those of Compose. */
 export const broughtKeys = ["content", "is_directory", "isDirectory", "mode"] as const;
 
-/** Undefined: it is a folder, or nothing is said of it. */
+/** Returns the inline file, or undefined if the source is a directory or unspecified. */
 export function broughtFileOf(volume: MapTree | undefined, report: Report): BroughtFile | undefined {
   const folder = memberOf(volume, "is_directory") ?? memberOf(volume, "isDirectory");
   const isFolder = expectFlag(folder, report);
@@ -35,7 +35,7 @@ export function broughtFileOf(volume: MapTree | undefined, report: Report): Brou
   return { content: content?.value ?? "", mode: mode.value };
 }
 
-/** As they are once it is made. What is there already stays. */
+/** Returns a file system view in which the inline file exists. An existing file takes precedence. */
 export function withFile(surroundings: Surroundings, path: string, file: BroughtFile): Surroundings {
   if (surroundings.look(path) !== undefined) return surroundings;
   return {

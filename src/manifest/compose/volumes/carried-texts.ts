@@ -1,6 +1,6 @@
 /**
- * Texts beside the Compose file that nobody writes to: with their content in the declaration they are on every machine,
- * and a service that reads them runs on any.
+ * Embeds read-only text files from the project directory in the spec, so that a service that mounts them can
+ * run on any node.
  */
 import { posix } from "node:path";
 import { readText } from "../../plain-text.ts";
@@ -8,16 +8,19 @@ import type { Surroundings } from "../files/surroundings.ts";
 
 export interface CarriedText {
   readonly [key: string]: string;
-  /** In the container. */
+  /** The path in the container. */
   readonly path: string;
   readonly content: string;
   readonly mode: string;
 }
 
-/** Bytes of all texts of a service, whose declaration has to have room for the rest. */
+/** Maximum total size of a service's embedded files in bytes. Leaves room for the rest of the spec. */
 export const carriedBytesMax = 128 * 1024;
 
-/** The text at `source`, or all below it; undefined where something there is no text, is missing or is too much. */
+/**
+ * Returns the text file at `source`, or all files under it. Returns undefined if any is binary or missing, or
+ * if they are too large.
+ */
 export function carriedTexts(
   { source, target }: { readonly source: string; readonly target: string },
   bytesMax: number,

@@ -1,4 +1,4 @@
-/** `volumes` and `tmpfs` of a service, as a manifest has them. */
+/** Translates a service's `volumes` and `tmpfs` into manifest mounts and files. */
 
 import { posix } from "node:path";
 import { describe } from "../../check.ts";
@@ -29,7 +29,7 @@ const mountKeys = [
   ...broughtKeys,
 ];
 
-/** What a container's own /sys lacks of the machine's, beside the network. */
+/** The part of the host's /sys that a container's own /sys lacks, apart from the network. */
 const controlGroups = "/sys/fs/cgroup";
 
 interface MountWords {
@@ -38,17 +38,17 @@ interface MountWords {
   readonly target: string;
   readonly isReadOnly: boolean;
   readonly size?: string;
-  /** Of a volume: what is mounted of it. */
+  /** For a volume, the subdirectory or file to mount. */
   readonly subpath?: string | undefined;
-  /** As the manifest has it; undefined for Docker's default. */
+  /** The propagation mode in manifest notation. Undefined for Docker's default. */
   readonly propagation?: string | undefined;
-  /** Of a path: nobody makes it. */
+  /** For a bind mount, true if a missing source must not be created. */
   readonly mustExist?: boolean;
-  /** Of a path: what it is where there is nothing yet. */
+  /** For a bind mount, the file to create if the source is missing. */
   readonly brought?: BroughtFile | undefined;
 }
 
-/** What is mounted, by its place inside: the last one counts. */
+/** Returns the mounts and embedded files. If two have the same target, the last one wins. */
 export function mountsOf(
   service: MapTree,
   context: ServiceContext,
@@ -78,11 +78,11 @@ export function mountsOf(
       carried += bytesOf(text);
       const own = posix.resolve("/", text.path);
       isFile ||= own === place;
-      // Of a folder's files, those that something else is mounted over are not seen.
+      // Skip a directory's files that another mount covers.
       if (own === place || !all.has(own)) files.push({ value: text, from });
     }
     if (isFile) continue;
-    // A folder hides what the image has at its place.
+    // An embedded directory gets a tmpfs, so that it hides the image's content as a bind mount would.
     const value =
       texts === undefined ? writtenMount(words, from, context) : { target: words.target, tmpfs: "0" };
     const own = value !== undefined && "perReplica" in value ? String(value["volume"]) : "";
@@ -96,7 +96,7 @@ export function mountsOf(
   return { mounts, files };
 }
 
-/** Undefined: it is mounted from where it lies. */
+/** Returns the files to embed, or undefined if the source must be bind-mounted. */
 function textsOf(
   { type, source, target, isReadOnly, brought }: MountWords,
   from: Tree,
@@ -114,12 +114,12 @@ const knownOptions =
 
 const noCopy = "an empty volume gets what the image has there: leave nocopy out";
 
-/** `[SOURCE:]TARGET[:OPTIONS]`. */
+/** Parses `[SOURCE:]TARGET[:OPTIONS]`. */
 function shortMount(item: Tree, report: Report): MountWords | undefined {
   const text = expectText(item, "a volume such as data:/var/lib/data", report);
   if (text === undefined) return undefined;
   const [first = "", second, options = "", ...more] = text.value.split(":");
-  // The colon of a drive is none between source and target.
+  // The colon of a Windows drive letter is not a separator.
   const isOfWindows =
     /^[a-z]$/i.test(first) && (second?.startsWith("\\") === true || options.startsWith("/"));
   if (more.length > 0 || isOfWindows || first === "" || second === "") {
@@ -129,7 +129,8 @@ function shortMount(item: Tree, report: Report): MountWords | undefined {
     );
     return undefined;
   }
-  // Others are for Docker's own way to a file: SELinux, caches of a desktop, copying from the image.
+  // Most known options are Docker-specific and ignored: SELinux labels, Docker Desktop caching and copying
+  // from the image.
   const unknown = options.split(",").find((option) => !knownOptions.test(option));
   if (unknown !== undefined)
     report.note(text.at, `${describe(unknown)} says nothing behind a volume: ro is for reading only`);
@@ -200,7 +201,7 @@ function propagationOf(word: string | undefined): string | undefined {
 
 const openMemory = "memory is writable for all inside, whatever mode and owner are named";
 
-/** `TARGET[:size=64m,mode=1777]`. */
+/** Parses `TARGET[:size=64m,mode=1777]`. */
 function memoryMount(text: TextTree, report: Report): MountWords {
   const [target = "", options = ""] = text.value.split(":");
   const words: MountWords = { type: "tmpfs", source: "", target, isReadOnly: false };
@@ -209,7 +210,7 @@ function memoryMount(text: TextTree, report: Report): MountWords {
     const [name = "", value = ""] = option.split("=");
     if (name === "size") size = sizeOf({ ...text, value }, report);
     else if (/^(uid|gid|mode)=0?(?!0?1?777$)/.test(option)) report.note(text.at, openMemory);
-    // What Muster's memory is anyway: writable for all, without devices and programs.
+    // These options match Muster's tmpfs defaults: world-writable, nodev and noexec.
     else if (!/^(|rw|nosuid|nodev|noexec|mode=0?1?777)$/.test(option))
       report.refuse(text.at, `memory has no option ${describe(name)} here; known is size`);
   }
@@ -244,7 +245,7 @@ function writtenMount(
       ...(propagation === undefined ? {} : { propagation }),
     };
   const part = subpath === undefined ? {} : { subpath };
-  // Without a name it is the container's own.
+  // An anonymous volume belongs to one replica.
   if (source === "") return { ...ownVolume(target), ...part, readOnly };
   const folder = boundFolderOf(memberOf(memberOf(project.tree, "volumes"), source));
   if (folder !== undefined) {
@@ -252,7 +253,8 @@ function writtenMount(
       folder.at,
       "this folder is mounted as it is: an empty one does not get what the image has there",
     );
-    // Whoever writes to the folder could put a link in the way, and a path of the machine is taken on trust.
+    // Reject `subpath`: anyone who can write to the directory could plant a symlink, and host paths are not
+    // checked for symlinks.
     if (subpath !== undefined)
       report.refuse(
         from.at,
@@ -260,9 +262,10 @@ function writtenMount(
       );
     return writtenMount({ ...words, type: "bind", source: folder.value, mustExist: true }, from, context);
   }
-  // Of a volume it is refused by the manifest's own schema.
+  // Pass `propagation` through, so that the manifest schema rejects it for a volume.
   const passed = propagation === undefined ? {} : { propagation };
-  // Also that of one service: others may mount it in the next version of the file.
+  // The volume is shared even if only one service mounts it, because a later version of the file may add
+  // others.
   return { target, volume: volumeNameOf(source), ...part, shared: "true", readOnly, ...passed };
 }
 
@@ -278,7 +281,7 @@ function boundPath(
       from.at,
       `${describe(source)} is a path of Windows: name one of the machine that runs the service`,
     );
-  // Docker's own reading of it is a folder of that name in one's own.
+  // Docker would treat `~name` as a directory inside the current user's home.
   if (/^~[^/]/.test(source))
     report.refuse(
       from.at,
@@ -295,7 +298,7 @@ function boundPath(
     if (brought === undefined && /[^/]\.(?!d$)[a-z]\w{1,9}$/i.test(path))
       report.note(from.at, `${describe(source)} is not there, and is made as a folder: is it to be a file?`);
   }
-  // Those of the system are alike everywhere.
+  // System paths exist on every node, so only project and home paths get a note.
   if (isBeside(source) || source.startsWith("~")) {
     const canTravel =
       isBeside(source) && carriedTexts({ source: path, target: "/" }, carriedBytesMax, surroundings);
@@ -328,7 +331,7 @@ function checkFromOutside(
     );
 }
 
-/** Programs that look after Docker's containers go on doing that, beside Muster's. */
+/** Allows the Docker socket if it exists, so that tools that manage Docker's containers keep working. */
 function checkSocket(isThere: boolean, from: Tree, report: Report): void {
   if (isThere)
     report.note(from.at, "by Docker's socket a program sees Docker's containers and none of Muster's");
@@ -339,12 +342,12 @@ function checkSocket(isThere: boolean, from: Tree, report: Report): void {
     );
 }
 
-/** From the Compose file on. */
+/** Returns whether the path is relative to the Compose file. */
 function isBeside(source: string): boolean {
   return !/^[/~]/.test(source);
 }
 
-/** What begins so is a path and no name. */
+/** Returns whether the source is a path rather than a volume name. */
 export function isPath(source: string): boolean {
   return /^[./~]/.test(source);
 }
@@ -353,7 +356,7 @@ function absolutePath(source: string, from: Tree, { env }: Surroundings): string
   return posix.resolve(from.at.source.folder, source.replace(/^~(?=\/|$)/, env["HOME"] ?? "/root"));
 }
 
-/** A name that the manifest takes: the name itself is seen by `muster volume` only. */
+/** Converts a Compose volume name to a valid manifest name. Users see it only in `muster volume`. */
 export function volumeNameOf(name: string): string {
   return name
     .toLowerCase()
@@ -361,7 +364,7 @@ export function volumeNameOf(name: string): string {
     .replaceAll(/^-|-$/g, "");
 }
 
-/** Of each replica, without a name in the file. */
+/** Returns a per-replica volume for an anonymous Compose volume. */
 export function ownVolume(target: string): { readonly [key: string]: Written } {
   const volume = `own-${volumeNameOf(target)}`.slice(0, 60).replace(/-$/, "");
   return { target, volume, perReplica: "true" };
