@@ -38,7 +38,8 @@ function named(declarations: readonly Declaration[], name: string): Declaration 
     own.length > 0 ? own : declarations.filter(({ spec }) => spec.aliases?.includes(name) === true);
   const [first, second] = found;
   if (first !== undefined && second === undefined) return first;
-  if (first !== undefined) throw unusable(`${name} may be any of ${namesOf(found)}`, "name one of these");
+  if (first !== undefined)
+    throw unusable(`${name} is ambiguous: it matches ${namesOf(found)}`, "name one of these");
   throw unusable(`the files declare no ${JSON.stringify(name)}`, `name one of ${namesOf(declarations)}`);
 }
 

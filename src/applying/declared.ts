@@ -36,7 +36,7 @@ export function asApplication(declared: Declared, application: string): Declared
   const other = parts.find((spec) => (spec.application ?? application) !== application);
   if (other !== undefined)
     throw unusable(
-      `${deploymentName(other)} says that it is a part of ${other.application}, and not of ${application}`,
+      `${deploymentName(other)} belongs to the application ${other.application}, not to ${application}`,
       "apply the files of one application at a time",
     );
   const asPart = <D extends Declaration>(one: D): D => ({ ...one, spec: { ...one.spec, application } });

@@ -31,7 +31,7 @@ function messageOf(question: Question): string {
     case "is-whole":
       return "pruning deletes what is not declared, and the declarations may be only a part of the application";
     case "may-give-way":
-      return `${question.name} was not created: port ${question.port} is that of ${question.holder}, which is not in the file any more`;
+      return `${question.name} was not created: port ${question.port} is used by ${question.holder}, which is not in the file any more`;
     case "which-compose-file":
       return "variables and profiles are for Compose files, and none is named";
   }

@@ -25,7 +25,7 @@ const besideMax = 5;
 
 const manifestEnding = /\.(ya?ml|json)$/i;
 
-const composeNext = "correct the places named above; docs/reference/compose.md lists what is taken";
+const composeNext = "fix the errors above; docs/reference/compose.md lists the supported keys";
 
 /** The path of a file or a directory of manifests, or in-memory content. */
 export type Source = string | Content;
@@ -230,7 +230,7 @@ async function manifestsIn(
   options: ReadOptions,
   visited = new Set<string>(),
 ): Promise<readonly string[]> {
-  if (parents.length > depthMax) throw unusable(`${directory} lies more than ${depthMax} directories deep`);
+  if (parents.length > depthMax) throw unusable(`${directory} is more than ${depthMax} directories deep`);
   const real = await realpath(onDisk(directory, options));
   // Skip a symlink to an ancestor directory, which would pull in all of its other contents.
   if (visited.has(real) || parents.some((parent) => isBelow(parent, real))) return [];

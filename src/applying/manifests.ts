@@ -27,7 +27,7 @@ const otherFormats = [
   },
   // Only Compose files found in a directory get here. They must be named explicitly, because they form a
   // project with its own directory.
-  { keys: ["services"], message: "this is a Compose file, which is applied by its own name: -f FILE" },
+  { keys: ["services"], message: "this is a Compose file: apply it by name, with -f FILE" },
 ] as const;
 
 /** Parses all files. `namespace` is the default for declarations that do not set one. */

@@ -81,7 +81,7 @@ function refuseBrokenLinks(path: string, folder: string, surroundings: Surroundi
     const file = join(folder, name);
     if (surroundings.look(file) === undefined && lstatSync(file, { throwIfNoEntry: false }) !== undefined)
       throw unusable(
-        `${join(path, name)} is a link to no file of the repository`,
+        `${join(path, name)} is a link that does not point to a file in the repository`,
         "correct or remove the link",
       );
   }

@@ -94,7 +94,7 @@ function* unreadFile(path: string, size: number): Generator<Unread> {
   const text = read?.unreadable === undefined ? read?.text : undefined;
   if (text !== undefined && !isLfsPointer(text)) yield { path, text };
   else if (manifestLikeName.test(basename(path)))
-    yield { path, reason: text === undefined ? "is too large or no text" : "is stored in Git LFS" };
+    yield { path, reason: text === undefined ? "is too large or not text" : "is stored in Git LFS" };
 }
 
 function isListedSubmodule(path: string): boolean {

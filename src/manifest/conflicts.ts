@@ -56,7 +56,7 @@ export function conflictsOf(
       const path = at(list, index);
       const first = names.get(container.name);
       if (first !== undefined)
-        conflicts.push({ path: [...path, "name"], message: `is the name of ${words(first)}, too` });
+        conflicts.push({ path: [...path, "name"], message: `is also the name of ${words(first)}` });
       names.set(container.name, first ?? path);
       const own = [
         ...containerConflicts(container, template.stopTimeoutMs),
@@ -88,11 +88,17 @@ export function conflictsOf(
 function programConflicts(container: ContainerTemplate): readonly Conflict[] {
   const conflicts: Conflict[] = [];
   if (container.image !== noImageName)
-    conflicts.push({ path: ["image"], message: `the runtime process takes none: write ${noImageName}` });
+    conflicts.push({
+      path: ["image"],
+      message: `the process runtime does not use an image: write ${noImageName}`,
+    });
   if ((container.entrypoint ?? container.command ?? []).length === 0)
-    conflicts.push({ path: ["command"], message: "command is missing: it names the program" });
+    conflicts.push({ path: ["command"], message: "command is missing: the process runtime requires it" });
   if (container.probes.asksImage === true)
-    conflicts.push({ path: ["probes"], message: "the runtime process has no image that could be asked" });
+    conflicts.push({
+      path: ["probes"],
+      message: "the process runtime has no image to take a health check from",
+    });
   return [...conflicts, ...treeNeedsOf({ ...container, ...container.resources }).map(treeConflict)];
 }
 
@@ -108,7 +114,7 @@ function sidecarConflicts({ containers: [first] }: ReplicaTemplate, path: Path):
 
 function socketConflicts({ mounts, files }: ContainerTemplate): readonly Conflict[] {
   const taken = [socketDirectoryInside, `${socketDirectoryInside}/${socketName}`];
-  const message = `the socket of api is mounted there: choose another place than ${socketDirectoryInside}`;
+  const message = `${socketDirectoryInside} is reserved for the API socket: choose another path`;
   return [
     ...mounts.flatMap(({ target }, at) => (taken.includes(target) ? { path: ["mounts", at], message } : [])),
     ...files.flatMap(({ path }, at) => (taken.includes(path) ? { path: ["files", at], message } : [])),
@@ -119,7 +125,7 @@ function treeConflict({ key, words }: ReturnType<typeof treeNeedsOf>[number]): C
   return {
     // The disk limit has no row of its own.
     path: [allRows.find((row) => row.key === key)?.name ?? "resources"],
-    message: `the runtime process cannot give ${words}: it runs programs in the machine's own file tree`,
+    message: `the process runtime does not support ${words}: it runs programs in the host's file system`,
   };
 }
 
@@ -131,12 +137,12 @@ function sysctlConflicts({ sysctls = {}, initContainers, containers }: ReplicaTe
   if (![...initContainers, ...containers].some(({ userNamespace }) => userNamespace)) return [];
   return Object.keys(sysctls)
     .filter((name) => !name.startsWith("net."))
-    .map((name) => ({ path: ["sysctls", name], message: `${name} cannot be set beside userNamespace` }));
+    .map((name) => ({ path: ["sysctls", name], message: `${name} cannot be set with userNamespace` }));
 }
 
 /** A file or mount at /etc/hosts conflicts with `extraHosts`, because one would override the other. */
 function hostsConflicts({ files, mounts }: ContainerTemplate): readonly Conflict[] {
-  const message = "takes the place of /etc/hosts, and so of extraHosts: say it in one of the two";
+  const message = "replaces /etc/hosts and would override extraHosts: use only one of the two";
   return [
     ...files.flatMap(({ path }, at) =>
       path === "/etc/hosts" ? [{ path: ["files", at, "path"], message }] : [],
@@ -168,11 +174,11 @@ function portConflicts(
     else if (holder.container !== container) {
       conflicts.push({
         path,
-        message: `${own} is that of ${words(holder.path)}: the containers of a replica share one network`,
+        message: `${own} is already used by ${words(holder.path)}: the containers of a replica share one network`,
       });
       continue;
     } else if (seen.has(`${own} ${port.published ?? ""} ${port.address ?? ""}`)) {
-      conflicts.push({ path, message: `stands here a second time, first as ${words(holder.path)}` });
+      conflicts.push({ path, message: `is a duplicate of ${words(holder.path)}` });
       continue;
     }
     seen.add(`${own} ${port.published ?? ""} ${port.address ?? ""}`);
@@ -187,17 +193,15 @@ function portConflicts(
 }
 
 function placeConflicts({ published, local, address, direct }: PortSpec): readonly string[] {
-  if (direct === true && published === undefined)
-    return ["is direct without being published: say by which port"];
+  if (direct === true && published === undefined) return ["is direct but not published: set published"];
   if (direct === true && published === anyPort)
-    return ["is direct anyway, as a port that the node chooses is: leave direct out"];
-  if (published === undefined && local === true)
-    return ["is local without being published: say by which port"];
+    return ["is published as auto, which is always direct: leave direct out"];
+  if (published === undefined && local === true) return ["is local but not published: set published"];
   if (address === undefined) return [];
-  if (published === undefined) return ["has an address without being published: say by which port"];
-  if (local === true) return ["is local and on another address: write two ports for that"];
+  if (published === undefined) return ["has an address but is not published: set published"];
+  if (local === true) return ["has both local and address: write two ports instead"];
   return published === anyPort
-    ? ["has an address and no number: the node that chooses a port may be one without the address"]
+    ? ["has an address, so it cannot be published as auto: the replica's node may not have that address"]
     : [];
 }
 
@@ -206,12 +210,18 @@ function sharedConflicts({ mounts, files, userNamespace }: ContainerTemplate): r
   return mounts.flatMap((mount, index): readonly Conflict[] => {
     if (mount.kind !== "bind" || mount.propagation !== "shared") return [];
     const path = ["mounts", index];
-    if (userNamespace) return [{ path, message: "cannot be shared beside userNamespace: make it slave" }];
+    if (userNamespace)
+      return [{ path, message: "cannot use shared propagation with userNamespace: use slave" }];
     const targets = [...mounts.map(({ target }) => target), ...files.map((file) => file.path)];
     const inner = targets.find((target) => target !== mount.target && isWithin(target, mount.target));
     return inner === undefined
       ? []
-      : [{ path, message: `is shared, and ${inner} lies in it: the machine would have that there, too` }];
+      : [
+          {
+            path,
+            message: `has shared propagation and contains ${inner}, which would also be mounted on the host`,
+          },
+        ];
   });
 }
 
@@ -226,26 +236,29 @@ function containerConflicts(container: ContainerTemplate, stopTimeoutMs: number)
     ...privilegeConflicts(container),
   ];
   if (container.preStop !== undefined && stopTimeoutMs === 0)
-    conflicts.push({ path: ["preStop"], message: "has no time: the stop timeout is 0" });
+    conflicts.push({ path: ["preStop"], message: "cannot run, because the stop timeout is 0" });
   const both = container.capabilities.add.findIndex((name) => container.capabilities.drop.includes(name));
   if (both >= 0)
     conflicts.push({
       path: ["capabilities", "add", both],
-      message: `${container.capabilities.add[both] ?? ""} is dropped, too`,
+      message: `${container.capabilities.add[both] ?? ""} is both added and dropped`,
     });
   const { asksImage, ...probes } = container.probes;
   if (asksImage === true && probes.readiness !== undefined)
-    conflicts.push({ path: ["probes"], message: "asks the image, and has a readiness probe: one is meant" });
+    conflicts.push({
+      path: ["probes"],
+      message: "has both the image's health check and a readiness probe: set only one",
+    });
   for (const [name, probe] of Object.entries(probes)) {
     if (probe.timeoutMs > probe.periodMs && !isHealthCheck(name, probe))
       conflicts.push({
         path: ["probes", name],
-        message: "its timeout is longer than its period: the next question would come before the answer",
+        message: "its timeout is longer than its period, so checks would overlap",
       });
     if (name !== "readiness" && probe.successThreshold !== 1)
       conflicts.push({
         path: ["probes", name],
-        message: "its successThreshold must be 1: only readiness has something to come back from",
+        message: "its successThreshold must be 1: only a readiness probe may have a higher one",
       });
   }
   return conflicts;
@@ -270,12 +283,12 @@ function mountConflicts(mounts: readonly Mount[], memoryBytes: number): readonly
   return mounts.flatMap((mount, index): readonly Conflict[] => {
     const path = ["mounts", index];
     if (mount.kind === "tmpfs" && memoryBytes > 0 && mount.sizeBytes > memoryBytes)
-      return [{ path, message: "is larger than the memory of its container, which it counts towards" }];
+      return [{ path, message: "is larger than the container's memory limit, which it counts towards" }];
     const { target } = mount;
     if (mount.kind === "bind" ? !isPlaceFor(mount.source, target) : isSystemPath(target))
-      return [{ path, message: `has the target ${target}, which is the system's own` }];
+      return [{ path, message: `has the target ${target}, which is a reserved system path` }];
     const other = mounts.findIndex((one) => one.target === target);
-    return other < index ? [{ path, message: `has the target of mounts[${other}]` }] : [];
+    return other < index ? [{ path, message: `has the same target as mounts[${other}]` }] : [];
   });
 }
 
@@ -289,19 +302,24 @@ function privilegeConflicts(container: ContainerTemplate): readonly Conflict[] {
   ].filter((name) => name !== "");
   return beside.map((name) => ({
     path: [name],
-    message: "cannot stand beside privileged, which gives all that root of the machine has",
+    message: "cannot be combined with privileged, which grants all privileges of root on the host",
   }));
 }
 
 function deviceConflicts({ devices = [], userNamespace }: ContainerTemplate): readonly Conflict[] {
   if (userNamespace && devices.length > 0)
-    return [{ path: ["devices"], message: "cannot be had beside userNamespace, whose users own no devices" }];
+    return [
+      {
+        path: ["devices"],
+        message: "cannot be combined with userNamespace, whose users have no access to host devices",
+      },
+    ];
   const targets = devices.map((device) => devicePartsOf(device).target);
   return targets.flatMap((target, at) => {
     const first = targets.indexOf(target);
     return first === at || devices[first] === devices[at]
       ? []
-      : [{ path: ["devices", at], message: `has the target of devices[${first}]` }];
+      : [{ path: ["devices", at], message: `has the same target as devices[${first}]` }];
   });
 }
 
@@ -316,7 +334,7 @@ function fileConflicts(files: readonly FileSpec[], mounts: readonly Mount[]): re
           message:
             mount.target === file.path
               ? `is the target of the mount ${mount.target}`
-              : `is a directory of the mount ${mount.target}`,
+              : `is a parent directory of the mount ${mount.target}`,
         },
       ];
     const other = files.findIndex(
@@ -325,7 +343,12 @@ function fileConflicts(files: readonly FileSpec[], mounts: readonly Mount[]): re
     if (other < 0) return [];
     const same = files[other]?.path === file.path;
     return [
-      { path, message: same ? `is that of files[${other}]` : `lies inside files[${other}], which is a file` },
+      {
+        path,
+        message: same
+          ? `is the same path as files[${other}]`
+          : `lies inside files[${other}], which is a file`,
+      },
     ];
   });
 }
@@ -336,12 +359,13 @@ function contentConflicts(files: readonly FileSpec[]): readonly Conflict[] {
     const path = ["files", index, "content"];
     if (from === undefined && reload !== undefined)
       return [{ path: ["files", index, "reload"], message: "only a file with from is reloaded" }];
-    if (from !== undefined && content !== undefined) return [{ path, message: "cannot stand beside from" }];
+    if (from !== undefined && content !== undefined)
+      return [{ path, message: "cannot be combined with from" }];
     if (from !== undefined && binary === true)
       return [
         {
           path: ["files", index, "binary"],
-          message: "cannot stand beside from: the config says whether it is binary",
+          message: "cannot be combined with from: the config determines whether it is binary",
         },
       ];
     if (from !== undefined)
@@ -349,17 +373,19 @@ function contentConflicts(files: readonly FileSpec[]): readonly Conflict[] {
         ? [
             {
               path: ["files", index, "secret"],
-              message: "cannot stand beside from: a file from a secret is secret anyway",
+              message: "cannot be combined with from: a file from a secret is always secret",
             },
           ]
         : [];
     if (content === undefined && secret !== true)
-      return [{ path, message: "content is missing: only a secret file keeps what it had" }];
+      return [
+        { path, message: "content is missing: only a secret file may omit it to keep its current content" },
+      ];
     if (secret !== true && isSealed(content ?? ""))
-      return [{ path, message: "is sealed, and only a secret file is opened: add secret: true" }];
+      return [{ path, message: "is sealed, but only secret files are unsealed: add secret: true" }];
     if (content === undefined || isSealed(content)) return [];
     if (binary === true && !isBase64(content))
-      return [{ path, message: "is not base64, as binary: true demands" }];
+      return [{ path, message: "is not valid base64, which binary: true requires" }];
     const isTooLong = secret === true && bytesOfContent(file).byteLength > secretBytesMax;
     return isTooLong ? [{ path, message: `is a secret of more than ${secretBytesMax / 1024} KiB` }] : [];
   });

@@ -35,13 +35,13 @@ export function parsePath(text: string): Outcome<string, string> {
   if (!text.startsWith("/")) return refused("is not an absolute path");
   if (text.length > pathLengthMax) return refused(`is longer than ${pathLengthMax} characters`);
   const parts = text.split("/").filter((part) => part !== "" && part !== ".");
-  if (parts.includes("..")) return refused("must not hold .. in a path");
+  if (parts.includes("..")) return refused("must not contain ..");
   return ok(`/${parts.join("/")}`);
 }
 
 /** Parses a relative path inside a volume. */
 export function parseSubpath(text: string): Outcome<string, string> {
-  if (text.startsWith("/")) return refused("is a path inside the volume: leave the first / out");
+  if (text.startsWith("/")) return refused("must be relative to the volume: remove the leading /");
   const path = parsePath(`/${text}`);
   if (!path.ok) return path;
   return path.value === "/" ? refused("is the whole volume: leave subpath out") : ok(path.value.slice(1));
@@ -51,7 +51,7 @@ export function parseSubpath(text: string): Outcome<string, string> {
 export function parseTarget(text: string): Outcome<string, string> {
   const path = parsePath(text);
   if (!path.ok) return path;
-  return isSystemPath(path.value) ? refused("is the system's own") : path;
+  return isSystemPath(path.value) ? refused("is a reserved system path") : path;
 }
 
 /** Parses `user[:group]`, with names or numeric IDs. */
@@ -72,7 +72,7 @@ export function parseStopSignal(text: string): Outcome<string, string> {
   if (name !== undefined) return ok(name);
   const meant = nearest(/^sig/i.test(text) ? text : `SIG${text}`, signalNames);
   return refused(
-    `is no signal${meant === undefined ? " such as SIGTERM, INT or 15" : `; did you mean ${meant}?`}`,
+    `is not a signal${meant === undefined ? " such as SIGTERM, INT or 15" : `; did you mean ${meant}?`}`,
   );
 }
 
@@ -81,7 +81,7 @@ export function parseCapabilityName(text: string): Outcome<string, string> {
   if (name !== undefined) return ok(name);
   const meant = nearest(text.replace(/^cap_/i, ""), capabilityNames);
   return refused(
-    `is no capability${meant === undefined ? " such as NET_ADMIN, SYS_TIME or ALL" : `; did you mean ${meant}?`}`,
+    `is not a capability${meant === undefined ? " such as NET_ADMIN, SYS_TIME or ALL" : `; did you mean ${meant}?`}`,
   );
 }
 
@@ -118,7 +118,7 @@ export function parseUlimit(name: string, text: string): Outcome<string, string>
   if (!ulimitNumbers.has(name)) {
     const meant = nearest(name, [...ulimitNumbers.keys()]);
     return refused(
-      `${describe(name)} is no limit${meant === undefined ? " such as nofile or memlock" : `; did you mean ${meant}?`}`,
+      `${describe(name)} is not a ulimit${meant === undefined ? " such as nofile or memlock" : `; did you mean ${meant}?`}`,
     );
   }
   const parts = text.split(":").map((part) => (part === "-1" ? unlimited : part));
@@ -135,7 +135,7 @@ export function parseUlimitLine(text: string): Outcome<readonly [string, string]
   if (at < 0) return refused("is not of the form NAME=SOFT[:HARD], such as nofile=1024:2048");
   const name = text.slice(0, at);
   const value = parseUlimit(name, text.slice(at + 1));
-  return value.ok ? ok([name, value.value]) : refused(`does not fit: ${value.error}`);
+  return value.ok ? ok([name, value.value]) : refused(`is invalid: ${value.error}`);
 }
 
 /** Parses Docker's `SOURCE[:TARGET][:ACCESS]`. The target must be under /dev. */
@@ -183,7 +183,7 @@ export function parseFlag(text: string): Outcome<boolean, string> {
 }
 
 export function parseVolumeName(text: string): Outcome<string, string> {
-  if (text === tmpfsSource) return refused("cannot be the name of a volume: it stands for memory");
+  if (text === tmpfsSource) return refused("cannot be a volume name: it is reserved for tmpfs mounts");
   return namePattern.test(text)
     ? ok(text)
     : refused("is not the name of a volume: use lower-case letters, digits and hyphens");
@@ -215,7 +215,7 @@ export function parseMount(text: string): Outcome<Mount, string> {
   const propagation = isPath ? parsePropagation(words[0] ?? "private") : ok(undefined);
   if (words.length > (isPath ? 1 : 0) || !propagation.ok)
     return refused(
-      `has the option ${JSON.stringify(words.join().slice(0, 32))}; known are ro and rw, and of a path of the machine slave and shared`,
+      `has the unknown option ${JSON.stringify(words.join().slice(0, 32))}; use ro or rw, and for a host path also slave or shared`,
     );
   const readOnly = options.includes("ro");
   if (isPath) {
@@ -225,7 +225,7 @@ export function parseMount(text: string): Outcome<Mount, string> {
     return ok(propagation.value === undefined ? mount : { ...mount, propagation: propagation.value });
   }
   if (/^[.~]/.test(source))
-    return refused("has a source that is no absolute path; what it is relative to differs between machines");
+    return refused("has a relative source path, which is ambiguous across nodes: use an absolute path");
   const volume = parseVolumeName(source);
   return volume.ok
     ? ok({ kind: "volume", volume: volume.value, target: target.value, readOnly })

@@ -74,7 +74,7 @@ const namesShownMax = 12;
 
 function unknownKey(key: string, known: string): string {
   const unknown = `unknown field ${quotedWords(key.slice(0, 64))}`;
-  if (known === "") return `${unknown}; none is known here`;
+  if (known === "") return `${unknown}; no fields are allowed here`;
   const names = known.split(" ");
   const instead = notSupported.get(key);
   const ours = ourNameOf(key, names);

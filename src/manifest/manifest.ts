@@ -31,7 +31,7 @@ export function formatPlace(place: FilePlace): string {
 
 export function manifestProblem(
   faults: readonly Fault[],
-  next = "correct the places named above; muster explain describes every field",
+  next = "fix the errors above; muster explain describes every field",
 ): Problem {
   const files = [...new Set(faults.map((fault) => fault.file).filter((file) => file !== undefined))];
   const where = files.length === 1 ? ` in ${files[0] ?? ""}` : "";

@@ -83,7 +83,7 @@ function unknownPath(
   const meant = beside === undefined ? elsewhere?.path : pathIn(parent, beside);
   return {
     message: `${where} has no field ${JSON.stringify(key.slice(0, 64))}${meant === undefined ? "" : `; did you mean ${rootName}.${meant}?`}`,
-    next: `muster explain ${siblings.length === 0 ? rootName : where} lists what there is`,
+    next: `muster explain ${siblings.length === 0 ? rootName : where} lists the fields`,
   };
 }
 

@@ -15,16 +15,15 @@ export function isFreeLabel(name: string): boolean {
 /** Parses a label change: `disk=ssd` sets a label, and `disk-` removes it. */
 export function parseLabelChange(text: string): Outcome<MarksChange["labels"], string> {
   const [, name = "", value] = /^([^=]*?)(?:=(.*)|-)$/.exec(text) ?? [];
-  if (ownLabels.some((own) => own === name))
-    return refused(`is no label to set: what ${name} is, each node says itself`);
+  if (ownLabels.some((own) => own === name)) return refused(`cannot be set: ${name} is a built-in label`);
   if (isFreeLabel(name) && (value === undefined || labelValuePattern.test(value)))
     return ok({ [name]: value ?? null });
-  return refused("is neither of the form KEY=VALUE, which sets a label, nor KEY-, which takes it away");
+  return refused("is not of the form KEY=VALUE to set a label, or KEY- to remove one");
 }
 
 /** Parses a taint change: `gpu` sets a taint, and `gpu-` removes it. */
 export function parseTaintChange(text: string): Outcome<MarksChange["taints"], string> {
   const name = text.replace(/-$/, "");
   if (taintPattern.test(name)) return ok({ [name]: name === text });
-  return refused("is neither a word such as gpu, which sets a taint, nor gpu-, which takes it away");
+  return refused("is not of the form NAME to set a taint, or NAME- to remove one, such as gpu or gpu-");
 }

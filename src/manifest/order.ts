@@ -78,7 +78,7 @@ export function orderConflicts(
   return Object.keys(written).flatMap((name) => {
     const full = fullNameOf(name, own.namespace);
     if (full === deploymentName(own)) return [{ name, message: "a deployment cannot wait for itself" }];
-    if (seen.has(full)) return [{ name, message: `${full} is named a second time` }];
+    if (seen.has(full)) return [{ name, message: `${full} is listed twice` }];
     seen.add(full);
     return [];
   });
@@ -107,14 +107,14 @@ export function orderFaults(
       if (milestone === "ended" && known.get(other)?.template.restart === "always")
         faults.push({
           ...placeOf(name, other),
-          message: `${other} never ends for good, because it is always started again: let it restart on failure or never`,
+          message: `${other} never ends, because it has restart: always; set its restart to on-failure or never`,
         });
     const circle = told.has(name) || begun.has(name) ? undefined : circleThrough(name, awaitedBy);
     if (circle === undefined) continue;
     for (const member of circle) told.add(member);
     faults.push({
       ...placeOf(name, circle[1] ?? name),
-      message: `none of these would ever begin: ${circleWords(circle)}`,
+      message: `dependency cycle: ${circleWords(circle)}`,
     });
   }
   return faults;

@@ -24,10 +24,12 @@ export function parseConstraint(text: string): Outcome<string, string> {
   if (name === "runs")
     return value !== undefined && deploymentPattern.test(value)
       ? ok(text)
-      : refused("names no deployment: write runs=NAME or runs=NAMESPACE/NAME, with != for apart from it");
+      : refused(
+          "needs a deployment name: write runs=NAME or runs=NAMESPACE/NAME, or use != for anti-affinity",
+        );
   return value === undefined || labelValuePattern.test(value)
     ? ok(text)
-    : refused("has a value that no label can have");
+    : refused("has an invalid label value");
 }
 
 /** Docker's names for the built-in node labels. */
@@ -45,7 +47,7 @@ export function constraintOfDocker(text: string): Outcome<string, string> {
   const [, docker = "", not = "", value = ""] = /^([\w./-]+?) *([=!])= *(.*?)$/.exec(text.trim()) ?? [];
   const name = dockerNames.get(docker) ?? /^(?:node|engine)\.labels\.(.+)$/.exec(docker)?.[1];
   if (name === undefined)
-    return refused("is none of node.labels.NAME, node.hostname and node.platform.arch, with == or !=");
+    return refused("must compare node.labels.NAME, node.hostname or node.platform.arch with == or !=");
   const own = name === "arch" ? (dockerArchitectures.get(value) ?? value) : value;
   return parseConstraint(`${name}${not === "!" ? "!" : ""}=${own}`);
 }
@@ -61,11 +63,13 @@ export function placeConflict(
   { namespace, name }: { readonly namespace: string; readonly name: string },
 ): string | undefined {
   const isOwn = on.some((one) => one === `runs=${name}` || one === `runs=${namespace}/${name}`);
-  return isOwn ? "asks for machines on which it runs already: it would never begin" : undefined;
+  return isOwn
+    ? "requires a node that already runs this deployment, so the first replica could never start"
+    : undefined;
 }
 
 export function parseTaint(text: string): Outcome<string, string> {
-  return taintPattern.test(text) ? ok(text) : refused("is not a word such as gpu");
+  return taintPattern.test(text) ? ok(text) : refused("is not a valid taint name such as gpu");
 }
 
 export function parsePerNode(text: string): Outcome<number, string> {
@@ -83,16 +87,16 @@ export const placeSchema = closedObject({
     field(constraints("a list such as [disk=ssd]"), {
       type: "list of KEY=VALUE, KEY!=VALUE, KEY or !KEY",
       meaning:
-        "Labels that a machine must have or lack. Every machine has `node` (its name), `zone`, `arch`, and `runs` for each of its deployments. `runs=cache` places beside `cache`, `runs!=db` apart from `db`, and `runs!=` with the own name allows one replica per machine.",
+        "Label constraints that a node must satisfy. Every node has the labels `node` (its name), `zone` and `arch`, and a `runs` label for each deployment on it. `runs=cache` co-locates the replicas with `cache`, and `runs!=db` keeps them away from `db`. `runs!=` with the deployment's own name allows one replica per node.",
       example: '[disk=ssd, zone!=b, "!gpu", runs!=db]',
     }),
     [],
   ),
   prefer: v.optional(
     field(constraints("a list such as [zone=a]"), {
-      type: "list of the same",
+      type: "list of constraints, as in `on`",
       meaning:
-        "Machines that meet the first condition are taken first, and the second condition decides among them. Other machines are taken when there is no room.",
+        "Preferred label constraints, in order of importance. Nodes that match the first are chosen first, and the next one breaks ties. Other nodes are used if the preferred ones have no capacity.",
       example: "[zone=a, runs=cache]",
     }),
     [],
@@ -100,7 +104,7 @@ export const placeSchema = closedObject({
   tolerate: v.optional(
     field(listOf("a list such as [gpu]", parsedText("a taint", parseTaint), constraintsMax), {
       type: "list of taints",
-      meaning: "Machines with these taints take the replicas, too.",
+      meaning: "Taints to tolerate. Replicas may also be scheduled on nodes with these taints.",
       example: "[gpu]",
     }),
     [],
@@ -108,16 +112,16 @@ export const placeSchema = closedObject({
   perNode: v.optional(
     field(parsedText("a whole number", parsePerNode), {
       type: "whole number",
-      meaning: "The most replicas on one machine.",
+      meaning: "Maximum number of replicas on one node.",
       example: "2",
-      absent: "as many as there is room for",
+      absent: "limited only by capacity",
     }),
   ),
   everywhere: v.optional(
     field(parsedText("true or false", parseFlag), {
       type: "true or false",
       meaning:
-        "One replica on each machine that fits, also on those that come later (Swarm: `mode: global`, Kubernetes: DaemonSet). `replicas` is left out then.",
+        "Runs one replica on every matching node, including nodes that join later (Swarm: `mode: global`, Kubernetes: DaemonSet). Omit `replicas` when you set this.",
       example: "true",
     }),
     "false",
@@ -126,7 +130,7 @@ export const placeSchema = closedObject({
     field(choice(priorities), {
       type: priorities.join(", "),
       meaning:
-        "When no machine has room, a replica displaces less important ones: the least important first, and no more than needed. These move or wait. A replica bound to its machine, by data for example, is never displaced.",
+        "Scheduling priority. If no node has capacity, a replica preempts replicas of lower priority, lowest first and no more than needed. Preempted replicas move or wait. A replica that is tied to its node, for example by data, is never preempted.",
       example: "high",
     }),
     "normal",
@@ -136,14 +140,14 @@ export const placeSchema = closedObject({
 export const placeFlags: readonly Flag[] = [
   {
     usage: "--constraint <constraint>",
-    help: "what its machines have to have, such as disk=ssd, zone!=b or runs=cache",
+    help: "node label constraint, such as disk=ssd, zone!=b or runs=cache",
     member: "on",
     repeats: "items",
     translate: parseAnyConstraint,
   },
   {
     usage: "--prefer <constraint>",
-    help: "the same for machines that are taken first",
+    help: "like --constraint, but only a preference",
     member: "prefer",
     repeats: "items",
     translate: parseAnyConstraint,
@@ -151,28 +155,28 @@ export const placeFlags: readonly Flag[] = [
   },
   {
     usage: "--tolerate <taint>",
-    help: "go to machines with this taint, too",
+    help: "also allow nodes with this taint",
     member: "tolerate",
     repeats: "items",
     check: parseTaint,
   },
   {
     usage: "--per-node <number>",
-    help: "the most replicas on one machine",
+    help: "maximum number of replicas on one node",
     member: "perNode",
     check: parsePerNode,
     others: { "--replicas-max-per-node": "--per-node N" },
   },
   {
     usage: "--everywhere",
-    help: "one replica on each machine that fits, also on those that come later",
+    help: "run one replica on every matching node, including nodes that join later",
     member: "everywhere",
     conflicts: "replicas",
     others: { "--mode": "--everywhere for global, --replicas N for replicated" },
   },
   {
-    usage: "--priority <word>",
-    help: "where there is no room, less important replicas make it",
+    usage: "--priority <level>",
+    help: "preempt replicas of lower priority if no node has capacity",
     member: "priority",
     choices: priorities,
     default: "normal",

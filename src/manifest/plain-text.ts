@@ -33,7 +33,7 @@ export function readText(source: string | Uint8Array): {
     typeof source === "string" ? source : new TextDecoder("utf-8", { ignoreBOM: true }).decode(source);
   // Matches control characters other than tab, line endings and those that YAML and JSON allow.
   const control = text.search(/[^\P{Cc}\t\n\r\x7f-\x9f]/u);
-  const message = "this is no text: a manifest is YAML or JSON in UTF-8";
+  const message = "this is not a text file: a manifest must be YAML or JSON in UTF-8";
   if (control >= 0) return { text, unreadable: { offset: control, message } };
   const broken = typeof source === "string" ? -1 : firstBroken(text, source);
   if (broken < 0) return { text, unreadable: undefined };

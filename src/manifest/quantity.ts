@@ -60,7 +60,7 @@ export function parseCpu(text: string): Outcome<number, string> {
     return refused(
       suffix === "M"
         ? `is ${count} million cores; m means thousandths, write ${count}m`
-        : `is more cores than there are: ${suffix} is for bytes`,
+        : `is too many cores: the suffix ${suffix} is for bytes`,
     );
   return value;
 }
@@ -107,7 +107,7 @@ function parseBytes(text: string, what: string, min: number): Outcome<number, st
   if (!value.ok || value.value === 0 || value.value >= min) return value;
   return refused(
     /[0-9]m$/.test(text)
-      ? `is less than a byte's worth: m means thousandths, write ${text.slice(0, -1)}Mi`
+      ? `is less than a byte: m means thousandths, write ${text.slice(0, -1)}Mi`
       : `is less than ${exactBytes(min)}`,
   );
 }
@@ -126,7 +126,7 @@ const spanUnits: ReadonlyMap<string, number> = new Map([
  * `1m30s`.
  */
 export function parseSpan(text: string): Outcome<number, string> {
-  const noSpan = refused("is not a span of time such as 10s, 500ms, 1m30s or 1h");
+  const noSpan = refused("is not a duration such as 10s, 500ms, 1m30s or 1h");
   if (!/^\d{1,9}(?:\.\d{1,6})?$|^(?:\d{1,9}(?:\.\d{1,6})?(?:ms|s|m|h|d))+$/.test(text)) return noSpan;
   let spanMs = 0;
   let before = Number.POSITIVE_INFINITY;

@@ -21,8 +21,6 @@ export function parseAlias(text: string): Outcome<string, string> {
   if (name.length > aliasLengthMax) return refused(`is longer than ${aliasLengthMax} characters`);
   const labels = name.split(".");
   if (!labels.every((label) => labelPattern.test(label)))
-    return refused(
-      "is not a name that programs can ask for: use letters, digits, _, - and dots between labels",
-    );
-  return /^[\d.]+$/.test(name) ? refused("is a number, or an address, and no name") : ok(name);
+    return refused("is not a valid DNS name: use letters, digits, _, - and dots between labels");
+  return /^[\d.]+$/.test(name) ? refused("is a number or an IP address, not a name") : ok(name);
 }

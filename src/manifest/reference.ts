@@ -21,7 +21,7 @@ interface Section {
 }
 
 function referenceOf(fields: readonly FieldManual[]): string {
-  const sections: Section[] = [{ heading: "A deployment", text: tableOf(fields) }];
+  const sections: Section[] = [{ heading: "Top-level fields", text: tableOf(fields) }];
   const written = new Map<string, FieldManual>();
   addSections(fields, sections, written);
   return sections.map(({ heading, text }) => `### ${heading}\n\n${text}`).join("\n");
@@ -39,8 +39,8 @@ function addSections(
     if (same !== undefined) {
       const names = new Set(field.fields.map(({ name }) => name));
       const without = same.fields.map(({ name }) => name).filter((name) => !names.has(name));
-      const less = without.length === 0 ? "" : `, without ${without.map(code).join(", ")}`;
-      const text = `The fields of ${code(same.path)}${less}.\n`;
+      const less = without.length === 0 ? "" : `, except ${without.map(code).join(", ")}`;
+      const text = `Has the same fields as ${code(same.path)}${less}.\n`;
       sections.push({ heading: code(field.path), text });
       continue;
     }

@@ -19,11 +19,10 @@ export function parseExtraHost(text: string): Outcome<string, string> {
   const [, written = "", host = ""] = /^([^:=]+)[:=](.+)$/.exec(text) ?? [];
   if (written === "") return refused("is not of the form NAME:ADDRESS, such as db.example.com:192.0.2.7");
   const name = written.toLowerCase();
-  if (name.length > hostLengthMax || !hostPattern.test(name))
-    return refused("has a name that is none for a host");
+  if (name.length > hostLengthMax || !hostPattern.test(name)) return refused("has an invalid host name");
   const address = canonicalAddress(host);
   return address === undefined
-    ? refused(`has an address that is neither one such as 192.0.2.7 or 2001:db8::7 nor ${nodeAsHost}`)
+    ? refused(`has an invalid address: use an IP address such as 192.0.2.7 or 2001:db8::7, or ${nodeAsHost}`)
     : ok(`${name}:${address}`);
 }
 
@@ -42,10 +41,10 @@ const ipcSettings: ReadonlySet<string> = new Set([
 /** Validates and normalizes a sysctl value. The sysctl must be namespaced. */
 export function parseSysctl(name: string, text: string): Outcome<string, string> {
   if (!/^[a-z]+(?:\.[A-Za-z0-9_-]+)+$/.test(name))
-    return refused(`${describe(name)} is no setting of the kernel such as net.core.somaxconn`);
-  if (name === "kernel.hostname") return refused(`${name} is what hostname says`);
+    return refused(`${describe(name)} is not a kernel parameter such as net.core.somaxconn`);
+  if (name === "kernel.hostname") return refused(`${name} cannot be set here: use hostname`);
   if (!/^(?:net|fs\.mqueue)\./.test(name) && !ipcSettings.has(name))
-    return refused(`${name} is the whole machine's, not a replica's: set it on the machines`);
+    return refused(`${name} applies to the whole host, not to one replica: set it on the nodes`);
   const value = text.trim().replaceAll(/\s+/g, " ");
   return value === "" ? refused(`${name} has no value`) : ok(value);
 }
@@ -58,7 +57,7 @@ export function parseSysctlLine(text: string): Outcome<readonly [string, string]
   if (at < 0) return refused("is not of the form NAME=VALUE, such as net.core.somaxconn=1024");
   const name = text.slice(0, at);
   const value = parseSysctl(name, text.slice(at + 1));
-  return value.ok ? ok([name, value.value]) : refused(`does not fit: ${value.error}`);
+  return value.ok ? ok([name, value.value]) : refused(`is invalid: ${value.error}`);
 }
 
 /** Parses a label given as `NAME=value`. */
@@ -67,7 +66,7 @@ export function parseLabelLine(text: string): Outcome<readonly [string, string],
   if (at < 0) return refused("is not of the form NAME=value");
   return deploymentLabelPattern.test(text.slice(0, at))
     ? ok([text.slice(0, at), text.slice(at + 1)])
-    : refused("has a name that is none for a label");
+    : refused("has an invalid label name");
 }
 
 export function parseStopTimeout(text: string): Outcome<number, string> {

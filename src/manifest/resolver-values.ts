@@ -13,7 +13,9 @@ export function isLoopback(address: string): boolean {
 export function parseResolver(text: string): Outcome<string, string> {
   const address = parseAddress(text);
   return address.ok && isLoopback(address.value)
-    ? refused("is the loopback of whoever asks, and the node asks for its replicas: name another address")
+    ? refused(
+        "is a loopback address, which would refer to the node because it forwards the queries: use another address",
+      )
     : address;
 }
 

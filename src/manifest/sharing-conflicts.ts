@@ -8,19 +8,22 @@ export function sharingConflicts(template: ReplicaTemplate): readonly Conflict[]
   const conflicts: Conflict[] = [];
   const refuse = (path: Conflict["path"], message: string): void => void conflicts.push({ path, message });
   if (networkMode === "none" && !needsImages(template))
-    refuse(["network"], "the runtime process cannot give a program no network");
+    refuse(["network"], "the process runtime does not support network: none");
   if (networkMode === "none" && resolvers !== undefined)
-    refuse(["dns"], "nobody can be asked beside network: none");
+    refuse(["dns"], "cannot be combined with network: none");
   if (networkMode === "internal" && resolvers?.servers !== undefined)
-    refuse(["dns", "servers"], "nobody outside is asked beside network: internal");
+    refuse(
+      ["dns", "servers"],
+      "cannot be combined with network: internal, which blocks external DNS servers",
+    );
   if (ipc === "host" && sharedMemoryBytes !== undefined)
-    refuse(["sharedMemory"], "/dev/shm is the machine's beside ipc: host, with the size that it has");
+    refuse(["sharedMemory"], "cannot be combined with ipc: host, which uses the host's /dev/shm");
   for (const name of Object.keys(sysctls)) {
     const isOfNetwork = name.startsWith("net.");
     if (isOfNetwork ? networkMode === "host" : ipc === "host")
       refuse(
         ["sysctls", name],
-        `${name} is the machine's beside ${isOfNetwork ? "network" : "ipc"}: host: set it on the machines`,
+        `${name} is a host setting with ${isOfNetwork ? "network" : "ipc"}: host; set it on the nodes`,
       );
   }
   return conflicts;
@@ -36,12 +39,12 @@ export function containerSharingConflicts(
   if (container.userNamespace && shared !== undefined)
     conflicts.push({
       path: ["userNamespace"],
-      message: `cannot stand beside ${shared}: host, which belongs to root of the machine`,
+      message: `cannot be combined with ${shared}: host, because the host's root user owns that namespace`,
     });
   if (container.init === true && template.pid === "host")
     conflicts.push({
       path: ["init"],
-      message: "cannot stand beside pid: host, where the machine's is first",
+      message: "cannot be combined with pid: host, where the host's init is PID 1",
     });
   if (template.networkMode === "host") conflicts.push(...portConflicts(container));
   if (template.networkMode === "none") conflicts.push(...networkNeeds(container));
@@ -54,15 +57,21 @@ function portConflicts({ ports }: ContainerTemplate): readonly Conflict[] {
     if (published === undefined) return [];
     const path = ["ports", index];
     if (published !== container)
-      return { path, message: `is published as another one: beside network: host write ${container}` };
+      return {
+        path,
+        message: `cannot be published on a different port with network: host; write ${container}`,
+      };
     return local === undefined && address === undefined
       ? []
-      : { path, message: `names an address: beside network: host the program chooses on which it listens` };
+      : {
+          path,
+          message: "cannot have an address with network: host, where the process chooses its listen address",
+        };
   });
 }
 
 function networkNeeds({ ports, probes, preStop }: ContainerTemplate): readonly Conflict[] {
-  const message = "takes a network, and there is none beside network: none";
+  const message = "needs a network, but the deployment has network: none";
   const { startup, readiness, liveness } = probes;
   const asking = Object.entries({ startup, readiness, liveness }).filter(
     ([, probe]) => probe !== undefined && probe.action.kind !== "exec",

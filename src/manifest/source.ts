@@ -102,7 +102,7 @@ class DocumentReader {
     if (offset !== undefined) this.#values.set(JSON.stringify(path), offset);
     this.#budget.values -= 1;
     if (this.#budget.values === 0)
-      this.#fault(path, "value", "the file holds too many values, aliases filled in");
+      this.#fault(path, "value", "the file has too many values after aliases are expanded");
     if (this.#budget.values <= 0) return null;
     if (tagOf(target) !== undefined && !knownTags.has(tagOf(target) ?? "")) {
       this.hasMetTag = true;
@@ -119,7 +119,7 @@ class DocumentReader {
         const entry = this.#readPair(pair, path, depth);
         if (entry === undefined) continue;
         const [key, value] = entry;
-        if (entries.has(key)) this.#fault([...path, key], "key", "this key stands here a second time");
+        if (entries.has(key)) this.#fault([...path, key], "key", "duplicate key");
         entries.set(key, value);
       }
       return Object.fromEntries(entries);
@@ -129,7 +129,7 @@ class DocumentReader {
       this.#fault(
         path,
         "value",
-        `&${target.anchor} names a value for aliases, and there is none; as text it is "&${target.anchor}"`,
+        `&${target.anchor} is a YAML anchor without a value; for a string, write "&${target.anchor}"`,
       );
     return isNull(target) ? null : scalarText(target);
   }

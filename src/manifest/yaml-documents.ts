@@ -78,7 +78,8 @@ export function parseDocuments(
 function nameOddSpace(error: YAMLError, text: string): void {
   const start = text.lastIndexOf("\n", error.pos[0] - 1) + 1;
   if (/^[^#"'\n]*[\u00a0\u2000-\u200b\u202f\u3000]/.test(text.slice(start, start + 1_000)))
-    error.message = "a space in this line is none for YAML, but a no-break or wide one: type it anew";
+    error.message =
+      "this line contains a no-break or wide space, which YAML does not treat as a space: retype it";
 }
 
 /**
@@ -132,8 +133,7 @@ function faultsOfSyntax({ errors, warnings }: Document): readonly YAMLError[] {
 }
 
 /** The message omits the alias name, because it may be a password that starts with `*`. */
-export const unknownAnchor =
-  "no anchor of this name stands before it; a text that begins with * needs quotes";
+export const unknownAnchor = "undefined YAML alias; a string that starts with * needs quotes";
 
 export function syntaxMessage({ code, message }: YAMLError): string {
   switch (code) {
@@ -143,11 +143,11 @@ export function syntaxMessage({ code, message }: YAMLError): string {
       return "a tab cannot indent; use spaces";
     default:
       if (message.startsWith("All mapping items must"))
-        return "this key begins further left or right than the others of its map";
+        return "this key is indented differently from the other keys of its map";
       if (message.startsWith("Nested mappings are not allowed in compact"))
-        return "a text with a colon and a space in it needs quotes";
+        return "a string that contains a colon followed by a space needs quotes";
       if (/^Implicit (map )?keys need/.test(message))
-        return "a colon and a space are missing behind a key, as in NAME: value";
+        return "a key must be followed by a colon and a space, as in NAME: value";
       // Drop the quoted input, because it may be a password.
       return (message.split("\n", 1)[0] ?? message).replace(/(?<=extra characters): .*/, "");
   }

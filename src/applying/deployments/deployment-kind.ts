@@ -34,14 +34,14 @@ function awaitedWords({ namespace }: Key, awaits: Prerequisites | undefined): st
 }
 
 function changeWords({ action, desired, replaced, images, runs, awaits, job }: DeploymentChange): string {
-  if (runs === "again") return "has failed, and runs again";
+  if (runs === "again") return "failed, will run again";
   if (runs === "once") return awaits === undefined ? "runs once" : "runs";
   if (job !== undefined && action !== "delete")
     return `${action === "none" ? "unchanged" : action}, ${jobWords(job, desired === 0)}`;
   if (action === "none") return "unchanged";
   if (action === "delete") return `delete, ${replicas(replaced)} of ${images}`;
   if (action === "create") return `create, ${replicas(desired)} of ${images}`;
-  return replaced === 0 ? "change, nothing that runs is replaced" : `change, ${replicas(replaced)} replaced`;
+  return replaced === 0 ? "change, no replicas replaced" : `change, ${replicas(replaced)} replaced`;
 }
 
 function jobWords(job: JobSpec, isStopped: boolean): string {

@@ -105,12 +105,12 @@ export function heldUp(
     if (taken !== undefined && !isPruning) return new OpenQuestion({ kind: "may-give-way", name, ...taken });
     const cause =
       taken === undefined
-        ? "it writes a volume of a deployment that stays"
-        : `port ${taken.port} is that of ${taken.holder}, which stays`;
+        ? "it writes to a volume that another deployment still uses"
+        : `port ${taken.port} is still used by ${taken.holder}`;
     return new ProblemError({
       code: "unplaceable",
       message: `${name} was not ${successors.includes(spec) ? "created" : "changed"}: ${cause}`,
-      next: "correct what was refused, then apply again",
+      next: "fix the errors, then apply again",
     });
   });
 }
@@ -128,7 +128,7 @@ async function missingImages(
   const refusals: Error[] = [];
   for (const spec of [...successors, ...last]) {
     const tags = tagsToAsk(spec.template, false).filter((tag) => !known.has(tag));
-    for (const { image, digest, message = "its registry does not answer" } of tags.length === 0
+    for (const { image, digest, message = "its registry does not respond" } of tags.length === 0
       ? []
       : await client.tags(tags)) {
       if (
@@ -142,7 +142,7 @@ async function missingImages(
       refusals.push(
         new ProblemError({
           code: "not-found",
-          message: `${deploymentName(spec)} was not declared in place of ${staying}: the image ${image} was not found: ${message}`,
+          message: `${deploymentName(spec)} did not replace ${staying}: the image ${image} was not found: ${message}`,
           next: `correct the image; if only the machines have it, first delete ${staying} with muster delete`,
         }),
       );

@@ -56,13 +56,13 @@ export async function withImagePort(
       ? `the image's ports cannot be read: ${exposed.problem.message}`
       : `the image exposes ${port === undefined ? "no TCP port" : `the ports ${exposed.join(", ")}`}`;
   if (isFromTraefik) {
-    const reason = `${host} leads nowhere: its router names no port, and ${cause}; add the label loadbalancer.server.port`;
+    const reason = `${host} is not routed: its router has no port, and ${cause}; add the label loadbalancer.server.port`;
     return { spec, notes: [{ kind: "host-port", reason }] };
   }
   throw new ProblemError({
     code: "invalid-spec",
     message: `${deploymentName(spec)}: ${host} needs a port: the deployment names none, and ${cause}`,
-    next: `say where the program listens, as in {host: ${host}, port: ${port ?? 80}}`,
+    next: `set the port that the container listens on, as in {host: ${host}, port: ${port ?? 80}}`,
   });
 }
 

@@ -57,8 +57,8 @@ async function make({ path, file }: MissingPath): Promise<readonly Undo[]> {
     throw new ProblemError(
       {
         code: "invalid-request",
-        message: `${path} is mounted, and cannot be made: ${error instanceof Error ? error.message : ""}`,
-        next: "make it, or name another one",
+        message: `cannot create the mount source ${path}: ${error instanceof Error ? error.message : ""}`,
+        next: "create it yourself, or mount another path",
       },
       { cause: error },
     );

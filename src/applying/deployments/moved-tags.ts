@@ -117,7 +117,7 @@ function judged(answers: readonly TagAnswer[], wanted: readonly string[], held: 
   const pins: Pin[] = [];
   const moved: MovedTag[] = [];
   const notes: Note[] = [];
-  for (const { image, digest, message = "its registry has not said" } of answers) {
+  for (const { image, digest, message = "its registry did not respond" } of answers) {
     const isWanted = wanted.includes(image);
     if (digest === undefined) {
       if (isWanted) notes.push({ kind: "tag-not-known", image, reason: message });

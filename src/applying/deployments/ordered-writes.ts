@@ -73,8 +73,8 @@ export class OrderedWrites {
     if (refused !== undefined && (await this.#differs(spec)))
       throw new ProblemError({
         code: "conflict",
-        message: `${deploymentName(spec)} was not declared: it waits for ${refused}, which was refused`,
-        next: "correct what was refused, then apply again",
+        message: `${deploymentName(spec)} was not applied: it depends on ${refused}, which was rejected`,
+        next: "fix the errors, then apply again",
       });
     const afterVersions = Object.fromEntries(
       Object.keys(awaited).map((name) => {

@@ -92,6 +92,6 @@ function failureOf(view: DeploymentView, version: string, isOther: boolean): str
   // A scheduled job is retried at its next scheduled time.
   if (isOther || view.spec.job?.schedule !== undefined || !hasFailed(view)) return undefined;
   return view.job === undefined
-    ? "a replica has ended for good"
-    : `its run has failed: ${view.job.last?.reason ?? "it was ended"}`;
+    ? "a replica has exited and will not be restarted"
+    : `its run has failed: ${view.job.last?.reason ?? "it was stopped"}`;
 }

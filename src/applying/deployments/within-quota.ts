@@ -52,7 +52,7 @@ function refusalOf(error: unknown): ProblemError {
 export function withoutRoom(spec: DeploymentSpec): ProblemError {
   return new ProblemError({
     code: "over-quota",
-    message: `${deploymentName(spec)} was not declared: the quota has room for it only without what was to be pruned`,
-    next: "correct what was refused, then apply again",
+    message: `${deploymentName(spec)} was not applied: it fits the quota only after pruning`,
+    next: "fix the errors, then apply again",
   });
 }

@@ -22,9 +22,7 @@ const spanUnits: Readonly<Record<string, number>> = {
 export function spanMsOf(text: string): Outcome<number, string> {
   if (text === "0") return ok(0);
   if (!/^(?:\d{1,15}(?:\.\d{1,9})?(?:ns|us|µs|ms|s|m|h|d))+$/.test(text))
-    return refused(
-      `is not a span of time such as 30s or 1m30s${/^\d+$/.test(text) ? `; write ${text}s` : ""}`,
-    );
+    return refused(`is not a duration such as 30s or 1m30s${/^\d+$/.test(text) ? `; write ${text}s` : ""}`);
   let spanMs = 0;
   for (const [, count, unit = ""] of text.matchAll(/([\d.]+)([a-zµ]+)/g))
     spanMs += Number(count) * (spanUnits[unit] ?? 0);
@@ -48,7 +46,7 @@ export function wordsOf(text: string): Outcome<readonly string[], string> {
     const char = text[at] ?? "";
     if (quote !== "'" && char === "\\") {
       at += 1;
-      if (at === text.length) return refused("ends in a backslash, which stands for nothing alone");
+      if (at === text.length) return refused("ends with an unescaped backslash");
       word = `${word ?? ""}${text[at] ?? ""}`;
     } else if (char === quote) quote = "";
     else if (quote !== "") word = `${word ?? ""}${char}`;
@@ -59,12 +57,10 @@ export function wordsOf(text: string): Outcome<readonly string[], string> {
       if (word !== undefined) words.push(word);
       word = undefined;
     } else if (/[;&|<>()`]/.test(char))
-      return refused(
-        `has ${char}, which takes a shell, and none runs here: write [sh, -c, "..."], or put it in quotes`,
-      );
+      return refused(`contains ${char}, which needs a shell: write [sh, -c, "..."], or put it in quotes`);
     else word = `${word ?? ""}${char}`;
   }
-  if (quote !== "") return refused(`has a quote ${quote} that nothing closes`);
+  if (quote !== "") return refused(`has an unclosed ${quote} quote`);
   if (word !== undefined) words.push(word);
   return ok(words);
 }

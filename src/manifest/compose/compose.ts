@@ -97,7 +97,7 @@ function deploymentsOf(context: ServiceContext, namespace: string): readonly Dep
     const name = names.get(service) ?? service;
     if (value.kind !== "map") {
       if (value.kind === "nothing")
-        report.refuse(key, `${service} says nothing: a service is a map with an image`);
+        report.refuse(key, `${service} is empty: a service must be a map with an image`);
       continue;
     }
     const draft = draftOf(name, value, context);
@@ -154,7 +154,10 @@ function namesOf({ services }: Project, report: Report): ReadonlyMap<string, str
     const name = labelOf(service);
     const other = [...names].find(([, taken]) => taken === name)?.[0];
     if (other !== undefined)
-      report.refuse(key, `${service} and ${other} have one name here, ${name}: rename one of them`);
+      report.refuse(
+        key,
+        `${service} and ${other} both map to the deployment name ${name}: rename one of them`,
+      );
     names.set(service, name);
   }
   return names;
@@ -165,10 +168,7 @@ function checkContainerName(service: MapTree, report: Report): void {
   const replicas =
     textOf(memberOf(memberOf(service, "deploy"), "replicas")) ?? textOf(memberOf(service, "scale"));
   if (name !== undefined && Number(replicas ?? "1") > 1)
-    report.refuse(
-      name.at,
-      `one name cannot be that of ${replicas ?? ""} containers: leave container_name out`,
-    );
+    report.refuse(name.at, `container_name cannot be used with ${replicas ?? ""} replicas: remove it`);
 }
 
 /** Sorts services with their dependencies first. Services in a cycle keep their file order. */

@@ -12,7 +12,7 @@ const capabilitiesSchema = closedObject({
   add: v.optional(
     field(capabilityList, {
       type: "list of capabilities",
-      meaning: "Given in addition, with or without `CAP_`; `ALL` means all.",
+      meaning: "Capabilities to add, with or without the `CAP_` prefix. `ALL` adds every capability.",
       example: "[NET_ADMIN]",
     }),
     [],
@@ -20,7 +20,7 @@ const capabilitiesSchema = closedObject({
   drop: v.optional(
     field(capabilityList, {
       type: "list of capabilities",
-      meaning: "Taken away, before any is added; `ALL` means all.",
+      meaning: "Capabilities to drop. They are dropped before any are added. `ALL` drops every capability.",
       example: "[ALL]",
     }),
     [],

@@ -42,9 +42,13 @@ function refusedEntries(keys: readonly string[], why: (key: string) => string) {
 }
 
 const containerName = parsedText("a name", parseName);
-const nameWords = { type: "name", meaning: "Unique among the containers of a replica.", example: "web" };
+const nameWords = {
+  type: "name",
+  meaning: "Name of the container, unique within the replica.",
+  example: "web",
+};
 const named = {
-  name: v.optional(field(containerName, { ...nameWords, absent: "`main` for a container that is alone" })),
+  name: v.optional(field(containerName, { ...nameWords, absent: "`main` if there is only one container" })),
 };
 
 /** Rejects the fields that init containers cannot have, with a specific error. */
@@ -62,7 +66,7 @@ export const longEntries = {
     {
       type: "list of containers",
       meaning:
-        "The containers of a replica run on one node, and share network, host name and IPC. They start in this order and stop in the reverse. The fields of a single container may stand at the top instead.",
+        "Containers of each replica. They run on the same node and share the network, host name and IPC namespace. They start in the listed order and stop in reverse order. For a single container, you can put its fields at the top level instead.",
       example: "[{name: web, image: nginx}, {name: log, image: tail}]",
     },
   ),
@@ -76,7 +80,7 @@ export const longEntries = {
       {
         type: "list of containers",
         meaning:
-          "Run one after another, each to a successful end, before any of `containers` starts. They have no ports, probes, hook and stop signal.",
+          "Containers that run one at a time before any of `containers` starts. Each must exit successfully. Init containers cannot have ports, probes, a `preStop` hook or a stop signal.",
         example: "[{name: init, image: busybox, command: [sleep, 1]}]",
       },
     ),
@@ -128,7 +132,7 @@ const shortSchema = v.pipe(
 /** Rejects container fields at the top level when `containers` is present. */
 const misplaced = refusedEntries(
   Object.keys(containerEntries),
-  () => "cannot stand beside containers: move it into the container that it is for",
+  () => "cannot be combined with containers: move it into one of the containers",
 );
 
 const longSchema = v.pipe(
@@ -139,7 +143,7 @@ const longSchema = v.pipe(
       const isAlone = fields.containers.length === 1;
       if (container.name === undefined && !isAlone) {
         const path = issuePath(fields, ["containers", index, "name"]);
-        const message = "name is missing: a container that is not alone needs one";
+        const message = "name is missing: it is required when there are several containers";
         addIssue({ message, ...(path === undefined ? {} : { path }) });
       }
       return containerOf(container.name ?? mainContainerName, container);
@@ -163,7 +167,7 @@ function scaleCheck(written: unknown) {
   return v.rawCheck<ReturnType<typeof specOf>>(({ dataset, addIssue }) => {
     if (!dataset.typed) return;
     const [name, message] = hasNumberBesideScale(written)
-      ? ["replicas", "cannot stand beside scale, by which the load decides the number: leave it out"]
+      ? ["replicas", "cannot be combined with scale, which sets the number of replicas: leave it out"]
       : ["scale", scaleConflict(dataset.value)];
     const path = issuePath(dataset.value, [name]);
     if (message !== undefined) addIssue({ message, ...(path === undefined ? {} : { path }) });
@@ -195,7 +199,8 @@ export const deploymentSchema = (namespace: string) =>
       const { after = {}, name, namespace: own = namespace, place, replicas } = dataset.value;
       if (place?.everywhere === true && replicas > 1) {
         const path = issuePath(dataset.value, ["replicas"]);
-        const message = "is a number, and there is one on each machine: leave it out";
+        const message =
+          "cannot be combined with place.everywhere, which runs one replica on each node: leave it out";
         addIssue({ message, ...(path === undefined ? {} : { path }) });
       }
       const unplaceable = place === undefined ? undefined : placeConflict(place, { namespace: own, name });

@@ -18,103 +18,104 @@ import { field, listOf, shortOrLong, textOf, type FieldWords, type Written } fro
 const words: Readonly<Record<SiteField, FieldWords>> = {
   host: {
     type: "host name",
-    meaning: "The name that visitors ask for. `*.example.org` stands for any one label in that place.",
+    meaning: "Host name that clients request. In `*.example.org`, the wildcard matches exactly one label.",
     example: "shop.example.org",
   },
   path: {
     type: "path",
     meaning:
-      "Only requests at or below this path, by whole segments; `/api*` also takes `/api.php`. The longest path wins.",
+      "Path prefix to match, by whole segments. A trailing `*` also matches within a segment: `/api*` matches `/api.php`. The longest matching path wins.",
     example: "/api",
     absent: "all paths",
   },
   port: {
     type: "port number",
-    meaning: "The port that the program listens on. It need not be among `ports`.",
+    meaning: "Container port to forward requests to. It does not have to be listed in `ports`.",
     example: "8080",
-    absent: "the only TCP port of `ports`, or else of the image's `EXPOSE`",
+    absent: "the only TCP port in `ports`, or else in the image's `EXPOSE`",
   },
   stripPath: {
     type: "true or false",
-    meaning: "The replica gets the request without `path` at its beginning.",
+    meaning: "Removes the `path` prefix from the request before forwarding it.",
     example: "true",
     absent: "false",
   },
   protocol: {
     type: "http, h2c, https or tls",
     meaning:
-      "What the replica speaks: `h2c` is HTTP/2 without TLS, as for gRPC. With `tls` the entrance passes connections on by their name, and the replica ends TLS itself.",
+      "Protocol used to connect to the replica. `h2c` is HTTP/2 without TLS, as used by gRPC. With `tls`, the ingress routes connections by SNI and the replica terminates TLS itself.",
     example: "h2c",
     absent: "http",
   },
   sticky: {
     type: "true or false",
-    meaning: "A cookie keeps each visitor with one replica.",
+    meaning: "Enables sticky sessions: a cookie pins each client to one replica.",
     example: "true",
     absent: "false",
   },
   maxBody: {
     type: "size",
-    meaning: "A request that announces a larger body is refused.",
+    meaning: "Maximum request body size. Requests that declare a larger body are rejected.",
     example: "10Mi",
     absent: "no limit",
   },
   timeout: {
-    type: "span of time",
-    meaning: "How long the replica may be silent, 1s to 24h.",
+    type: "duration",
+    meaning: "Maximum time to wait for data from the replica, from 1s to 24h.",
     example: "5m",
     absent: "60s; 1h with `protocol: tls`",
   },
   headers: {
-    type: "map of texts",
-    meaning: "Headers that are set in each answer. An empty text takes a header away.",
+    type: "map of strings",
+    meaning: "Headers to set on every response. An empty value removes the header.",
     example: "{X-Frame-Options: DENY}",
   },
   requestHeaders: {
-    type: "map of texts",
-    meaning: "The same for each request, on its way to the replica.",
+    type: "map of strings",
+    meaning: "Headers to set on every request forwarded to the replica. An empty value removes the header.",
     example: "{X-Script-Name: /api}",
   },
   redirect: {
     type: "true or false",
-    meaning: "Plain HTTP is sent on to HTTPS. With `false` both are served.",
+    meaning: "Redirects HTTP requests to HTTPS. If false, both HTTP and HTTPS are served.",
     example: "false",
     absent: "true",
   },
   redirectTo: {
     type: "address",
-    meaning: "Visitors are sent there for good, with their path and query, and reach no replica.",
+    meaning:
+      "Permanently redirects all requests to this address, keeping their path and query. No request reaches a replica.",
     example: "example.org",
   },
   users: {
     type: "list of NAME:HASH",
     meaning:
-      "Visitors need the password of one of these users. `muster entrance password NAME` makes a line. Viewers do not see the hashes.",
+      "Users for HTTP basic authentication. Generate an entry with `muster ingress password NAME`. The hashes are hidden from users with the viewer role.",
     example: '["ann:$2b$05$TMmNJ6K16l58ms4YbxgA4Ojn2NUbzDC64HVtVlGQQXhxHwOvqL1uC"]',
     absent: "no password",
   },
   addresses: {
     type: "list of addresses and networks",
-    meaning: "Only visitors from there are let in.",
+    meaning: "Client IP addresses and CIDR ranges that are allowed. All other clients are rejected.",
     example: "[192.0.2.0/24]",
     absent: "everybody",
   },
   rateLimit: {
-    type: "REQUESTS/SPAN",
-    meaning: "More requests from one address to one machine are refused.",
+    type: "REQUESTS/DURATION",
+    meaning: "Maximum request rate per client address on each node. Requests above it are rejected.",
     example: "100/s",
     absent: "no limit",
   },
   listen: {
     type: "port number",
-    meaning: "With `protocol: tls`: the entrance's port.",
+    meaning: "Port on which the ingress listens for this host. Applies only with `protocol: tls`.",
     example: "993",
     absent: "443",
   },
   proxyProtocol: {
     type: "v1 or v2",
     meaning:
-      "Each connection to the replica begins with the visitor's address, by the PROXY protocol. `true` is `v2`.",
+      "Sends the client's address to the replica at the start of each connection, using this version of the PROXY protocol. `true` means `v2`.",
     example: "v2",
     absent: "none",
   },
@@ -168,7 +169,7 @@ export const hostsForm: Form<readonly Json[] | undefined> = {
 /** Validates the argument of `--site`. The port is resolved later. */
 export function checkHost(text: string): Outcome<unknown, string> {
   const [fault] = readSites([text], somePort).faults;
-  return fault === undefined ? ok(text) : refused(`is no NAME or NAME/PATH: ${fault.message}`);
+  return fault === undefined ? ok(text) : refused(`is not of the form NAME or NAME/PATH: ${fault.message}`);
 }
 
 interface WithHosts {
@@ -197,9 +198,14 @@ export function hostConflicts(spec: WithHosts & { readonly template: ReplicaTemp
   const settings = spec.hosts ?? long;
   if (settings === undefined) return [];
   if (spec.hosts !== undefined && long !== undefined)
-    return [{ path: ["hosts"], message: "is short for programs.entrance: say it in one of the two" }];
+    return [{ path: ["hosts"], message: "is short for programs.entrance: set only one of the two" }];
   if (Buffer.byteLength(JSON.stringify(hostsInPrograms(spec).programs)) > programsBytesMax)
-    return [{ path: ["hosts"], message: `with programs larger than ${programsBytesMax / 1024} KiB as JSON` }];
+    return [
+      {
+        path: ["hosts"],
+        message: `together with programs is larger than ${programsBytesMax / 1024} KiB as JSON`,
+      },
+    ];
   // Without a TCP port, `apply` and `run` use the port that the image exposes.
   const ports = portsOf(spec.template).filter(({ protocol }) => protocol === "tcp");
   return readSites(settings, ports.length === 0 ? somePort : ports).faults.map(({ at, message }) => ({
@@ -208,4 +214,4 @@ export function hostConflicts(spec: WithHosts & { readonly template: ReplicaTemp
   }));
 }
 
-export const makesUser = "muster entrance password NAME makes a line";
+export const makesUser = "generate an entry with muster ingress password NAME";

@@ -36,14 +36,14 @@ export function parseScheduleText(text: string): Outcome<string, string> {
  */
 export function parseTimeZone(text: string): Outcome<string, string> {
   if (/^(UTC|GMT)?[+-]\d/i.test(text))
-    return refused("is an offset, which knows no summer time: name a place, such as Europe/Berlin");
+    return refused("is a fixed offset, which ignores daylight saving time: use a zone such as Europe/Berlin");
   if (/^[a-z][\w/+-]{0,63}$/i.test(text) && isTimeZone(text)) return ok(text);
   const zones = Intl.supportedValuesOf("timeZone");
   const cityOf = (zone: string): string => zone.split("/").at(-1) ?? "";
   const city = nearest(cityOf(text), zones.map(cityOf));
   const meant = text.length < 5 ? undefined : zones.find((zone) => cityOf(zone) === city);
   return refused(
-    `is no time zone${meant === undefined ? " such as Europe/Berlin" : `; did you mean ${meant}?`}`,
+    `is not a time zone${meant === undefined ? " such as Europe/Berlin" : `; did you mean ${meant}?`}`,
   );
 }
 
@@ -61,24 +61,24 @@ function upTo(max: number): (text: string) => Outcome<number, string> {
       : refused(`is not a whole number from 1 to ${max}`);
 }
 
-const span = parsedText("a span of time such as 1h", parseJobSpan);
+const span = parsedText("a duration such as 1h", parseJobSpan);
 const count = (max: number) => parsedText("a whole number", upTo(max));
 
 const jobFields = closedObject({
   schedule: v.optional(
     field(parsedText('a schedule such as "30 2 * * *"', parseScheduleText), {
-      type: "five fields of cron, or @daily and the like",
+      type: "cron expression, or a macro such as @daily",
       meaning:
-        "When a run is due: minute, hour, day of the month, month and day of the week, as in a crontab. `L` is the last day of a month.",
+        "Schedule in crontab format: minute, hour, day of month, month and day of week. `L` means the last day of the month.",
       example: '"30 2 * * *"',
-      absent: "one run when it is declared, and one whenever its template changes",
+      absent: "runs when created and whenever the template changes",
     }),
   ),
   timeZone: v.optional(
     field(parsedText("a time zone such as Europe/Berlin", parseTimeZone), {
       type: "name of a time zone",
       meaning:
-        "The zone of the schedule. A time that the clocks skip is due when the gap ends, and a time that they show twice is due once.",
+        "Time zone of the schedule. When daylight saving time skips a scheduled time, the run starts at the end of the gap. When it repeats a time, the job runs once.",
       example: "Europe/Berlin",
     }),
     jobDefaults.timeZone,
@@ -87,15 +87,15 @@ const jobFields = closedObject({
     field(count(triesMax), {
       type: "whole number",
       meaning:
-        "How often the program is started before the run has failed, with pauses of 10 s, 1 min and then 5 min. A lost machine counts as a try. With `guarantee: exclusive`, 1 means at most once; without it, both sides of a network partition may run the job.",
+        "Number of attempts before the run fails, with delays of 10 s, 1 min and then 5 min between them. Losing the node counts as an attempt. With `guarantee: exclusive`, 1 means at most once; without it, both sides of a network partition may run the job.",
       example: "1",
     }),
     `${jobDefaults.tries}`,
   ),
   timeLimit: v.optional(
     field(span, {
-      type: "span of time",
-      meaning: "A try that takes longer is stopped, and has failed.",
+      type: "duration",
+      meaning: "Maximum duration of one attempt. A longer attempt is stopped and counts as failed.",
       example: "1h",
       absent: "no limit",
     }),
@@ -104,23 +104,25 @@ const jobFields = closedObject({
     field(choice(overlaps), {
       type: "skip, wait or replace",
       meaning:
-        "For a time that is due while a run is at work. `skip`: the time gets no run. `wait`: one run at most waits. `replace`: the old run is ended.",
+        "Action to take when a run is due while the previous one is still active. `skip` skips the new run. `wait` queues it, with at most one run queued. `replace` stops the previous run.",
       example: "wait",
     }),
     jobDefaults.overlap,
   ),
   startWithin: v.optional(
     field(span, {
-      type: "span of time",
-      meaning: "How late a missed time still gets its run. Only the newest missed time is made up.",
+      type: "duration",
+      meaning:
+        "Deadline for starting a run that missed its scheduled time. Only the most recent missed run is started.",
       example: "6h",
-      absent: "until the next time",
+      absent: "until the next scheduled time",
     }),
   ),
   completions: v.optional(
     field(count(completionsMax), {
       type: "whole number",
-      meaning: "So many replicas have to end well in one run. `MUSTER_COMPLETION` numbers them from 0.",
+      meaning:
+        "Number of replicas that must complete successfully in each run. Each gets its index, from 0, in `MUSTER_COMPLETION`.",
       example: "10",
     }),
     `${jobDefaults.completions}`,
@@ -128,7 +130,7 @@ const jobFields = closedObject({
   parallel: v.optional(
     field(count(parallelMax), {
       type: "whole number",
-      meaning: "The number of completions at work at a time, at most.",
+      meaning: "Maximum number of completions that run at the same time.",
       example: "3",
     }),
     `${jobDefaults.parallel}`,
@@ -169,49 +171,49 @@ function writtenJob(job: JobSpec): Written {
 export const jobFlags: readonly Flag[] = [
   {
     usage: "--schedule <times>",
-    help: 'make it a job that runs at these times of cron, such as "30 2 * * *" or @daily',
+    help: 'run as a job on this cron schedule, such as "30 2 * * *" or @daily',
     member: "schedule",
     check: parseScheduleText,
   },
   {
     usage: "--time-zone <zone>",
-    help: "of --schedule, such as Europe/Berlin (default: UTC)",
+    help: "time zone of --schedule, such as Europe/Berlin (default: UTC)",
     member: "timeZone",
     check: parseTimeZone,
   },
   {
     usage: "--overlap <rule>",
-    help: "of --schedule: when a run is due while the last one is at work (default: skip)",
+    help: "with --schedule: what to do if a run is due while the previous one is active (default: skip)",
     member: "overlap",
     choices: overlaps,
   },
   {
     usage: "--start-within <span>",
-    help: "of --schedule: how late a missed time is made up",
+    help: "with --schedule: how late a missed run may still start",
     member: "startWithin",
     check: parseJobSpan,
   },
   {
     usage: "--tries <number>",
-    help: `make it a job, which is started so often before it has failed (default of a job: ${jobDefaults.tries})`,
+    help: `run as a job with this many attempts (default for a job: ${jobDefaults.tries})`,
     member: "tries",
     check: upTo(triesMax),
   },
   {
     usage: "--time-limit <span>",
-    help: "make it a job, and stop each try after so long",
+    help: "run as a job, and stop each attempt after this time",
     member: "timeLimit",
     check: parseJobSpan,
   },
   {
     usage: "--completions <number>",
-    help: "make it a job, of which so many replicas have to end well",
+    help: "run as a job that needs this many successful replicas",
     member: "completions",
     check: upTo(completionsMax),
   },
   {
     usage: "--parallel <number>",
-    help: "of --completions: so many at a time",
+    help: "with --completions: how many run at the same time",
     member: "parallel",
     check: upTo(parallelMax),
   },
@@ -225,7 +227,7 @@ interface WithJob {
   readonly template: ReplicaTemplate;
 }
 
-export const restartBesideJob = "cannot stand beside job: job.tries says how often the program is started";
+export const restartBesideJob = "cannot be combined with job: job.tries sets the number of attempts";
 
 /** Sets a job's restart policy from its `tries`. Manifests do not set the policy of a job. */
 export function withRestartOfJob<Spec extends WithJob>(spec: Spec): Spec {
@@ -243,15 +245,16 @@ export function jobConflicts({ job, replicas, update, place, template }: WithJob
     template.restartLimit !== undefined && { path: ["restartLimit"], message: restartBesideJob },
     replicas > 1 && {
       path: ["replicas"],
-      message: "of a job is 1, or 0 to stop it: job.completions and job.parallel say how many work",
+      message: "must be 1 for a job, or 0 to stop it: use job.completions and job.parallel to run more",
     },
     update !== undefined && {
       path: ["update"],
-      message: "cannot stand beside job: no replica is replaced, and the next run has the new version",
+      message:
+        "cannot be combined with job: a job has no rolling update, and its next run uses the new version",
     },
     place?.everywhere === true && {
       path: ["place", "everywhere"],
-      message: "cannot stand beside job: declare a job for each machine, with place.on",
+      message: "cannot be combined with job: declare one job for each node, with place.on",
     },
   ].filter((conflict) => conflict !== false);
 }

@@ -16,7 +16,8 @@ const resourcesSchema = v.pipe(
     cpu: v.optional(
       field(parsedText("an amount of CPU such as 500m", parseCpu), {
         type: "amount of CPU",
-        meaning: "The limit in cores, also reserved unless `cpuReservation` is set. 0 sets no limit.",
+        meaning:
+          "CPU limit in cores. The same amount is reserved unless `cpuReservation` is set. 0 means no limit.",
         example: "500m",
       }),
       "0",
@@ -25,16 +26,16 @@ const resourcesSchema = v.pipe(
       field(parsedText("an amount of CPU such as 100m", parseCpu), {
         type: "amount of CPU",
         meaning:
-          "Cores to reserve on the node, at most `cpu` where that is a limit (Kubernetes: requests). Containers share scarce cores in this proportion. 0 reserves nothing.",
+          "Cores to reserve on the node (Kubernetes: requests). Must not exceed the `cpu` limit, if there is one. Under contention, containers share CPU in proportion to their reservations. 0 reserves nothing.",
         example: "100m",
-        absent: "as much as `cpu`",
+        absent: "same as `cpu`",
       }),
     ),
     memory: v.optional(
       field(parsedText("an amount of memory such as 64Mi", parseMemory), {
         type: "amount of memory",
         meaning:
-          "The limit in bytes, also reserved unless `memoryReservation` is set. 0 sets no limit; else at least 1Mi.",
+          "Memory limit in bytes. The same amount is reserved unless `memoryReservation` is set. Must be at least 1Mi, or 0 for no limit.",
         example: "64Mi",
       }),
       "0",
@@ -43,15 +44,15 @@ const resourcesSchema = v.pipe(
       field(parsedText("an amount of memory such as 32Mi", parseMemory), {
         type: "amount of memory",
         meaning:
-          "Bytes to reserve on the node, at most `memory` where that is a limit (Kubernetes: requests). 0 reserves nothing; else at least 1Mi.",
+          "Memory to reserve on the node (Kubernetes: requests). Must not exceed the `memory` limit, if there is one. Must be at least 1Mi, or 0 to reserve nothing.",
         example: "32Mi",
-        absent: "as much as `memory`",
+        absent: "same as `memory`",
       }),
     ),
     pids: v.optional(
       field(parsedText("a whole number", parsePids), {
         type: "whole number",
-        meaning: "Most processes and threads at a time.",
+        meaning: "Maximum number of processes and threads in the container.",
         example: "100",
       }),
       "4096",
@@ -60,7 +61,7 @@ const resourcesSchema = v.pipe(
       field(parsedText("an amount of bytes such as 1Gi", parseMemory), {
         type: "amount of bytes",
         meaning:
-          "Most bytes in the container's own layer and its logs together (Kubernetes: ephemeral-storage). 0 sets no limit; else at least 1Mi.",
+          "Limit for the combined size of the container's writable layer and logs (Kubernetes: ephemeral-storage). Must be at least 1Mi, or 0 for no limit.",
         example: "1Gi",
       }),
       "0",
@@ -111,7 +112,7 @@ const useCpu = "--cpu, an amount such as 500m";
 export const resourceFlags: readonly Flag[] = [
   {
     usage: "--cpu <amount>",
-    help: "most CPU that it gets, and what is reserved, such as 500m",
+    help: "CPU limit and default reservation, such as 500m",
     member: "cpu",
     check: parseCpu,
     others: {
@@ -130,7 +131,7 @@ export const resourceFlags: readonly Flag[] = [
   },
   {
     usage: "--memory <amount>",
-    help: "most memory that it gets, and what is reserved, such as 64Mi",
+    help: "memory limit and default reservation, such as 64Mi",
     member: "memory",
     check: parseMemory,
     others: { "-m": "--memory, an amount such as 512Mi" },
@@ -143,14 +144,14 @@ export const resourceFlags: readonly Flag[] = [
   },
   {
     usage: "--disk <amount>",
-    help: "most bytes of its own layer and logs, such as 1Gi",
+    help: "size limit for the writable layer and logs, such as 1Gi",
     member: "disk",
     check: parseMemory,
     others: { "--storage-opt": "--disk, an amount such as 1Gi" },
   },
   {
     usage: "--pids <number>",
-    help: "most processes at a time",
+    help: "maximum number of processes",
     member: "pids",
     check: parsePids,
     default: `${pidsDefault}`,
@@ -163,7 +164,7 @@ const logsSchema = v.pipe(
     size: v.optional(
       field(parsedText("an amount of bytes such as 10Mi", parseLogBytes), {
         type: "amount of bytes",
-        meaning: `How large a file may grow before the next one is begun; at least ${exactBytes(logBytesMin)}.`,
+        meaning: `Size at which a log file is rotated. Must be at least ${exactBytes(logBytesMin)}.`,
         example: "1Mi",
       }),
       "10Mi",
@@ -171,7 +172,7 @@ const logsSchema = v.pipe(
     files: v.optional(
       field(parsedText("a whole number", parseLogFiles), {
         type: "whole number",
-        meaning: `How many files are kept, the one written to included; ${logFilesMax} at most.`,
+        meaning: `Number of log files to keep, including the current one, up to ${logFilesMax}.`,
         example: "5",
       }),
       "3",

@@ -30,14 +30,14 @@ const longMount = v.pipe(
     target: field(parsedText("an absolute path", parsePath), {
       type: "absolute path",
       meaning:
-        "The path in the container. A mount may lie inside another mount, which then gets the mount point.",
+        "Mount path in the container. Mounts can be nested; the mount point is then created in the outer mount.",
       example: "/var/lib/data",
     }),
     volume: v.optional(
       field(parsedText("the name of a volume", parseVolumeName), {
         type: "name",
         meaning:
-          "A directory that the node keeps under this name for the deployment. The volume outlives replicas and the deployment, and stays on its node until `muster volume rm`.",
+          "Name of a volume: a directory that the node keeps for the deployment. The volume outlives the replicas and the deployment, and remains on its node until you run `muster volume rm`.",
         example: "data",
       }),
     ),
@@ -45,7 +45,7 @@ const longMount = v.pipe(
       field(parsedText("a path inside the volume", parseSubpath), {
         type: "relative path",
         meaning:
-          "The directory or file of `volume` that is mounted. A missing one is made as a directory, with owner and mode of the one above it; a link on the way is refused.",
+          "Directory or file within `volume` to mount. If it does not exist, it is created as a directory with the owner and mode of its parent. The path must not contain symbolic links.",
         example: "media/clips",
         absent: "the whole volume",
       }),
@@ -53,7 +53,7 @@ const longMount = v.pipe(
     bind: v.optional(
       field(parsedText("an absolute path", parsePath), {
         type: "absolute path",
-        meaning: "A path of the machine itself. The replica runs on a machine that has it.",
+        meaning: "Host path to bind-mount. The replica is scheduled on a node where the path exists.",
         example: "/srv/www",
       }),
     ),
@@ -61,14 +61,14 @@ const longMount = v.pipe(
       field(parsedText("an amount of bytes such as 64Mi", parseSize), {
         type: "amount of bytes",
         meaning:
-          "A file system in memory of at most this size, counted towards the container's memory. 0 leaves the limit to the kernel: half of the machine's memory.",
+          "Size limit of an in-memory file system. Its contents count towards the container's memory. 0 uses the kernel's default, which is half of the host's memory.",
         example: "64Mi",
       }),
     ),
     readOnly: v.optional(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
-        meaning: "Makes the mount read-only; not for tmpfs.",
+        meaning: "Makes the mount read-only. Not allowed for tmpfs.",
         example: "true",
       }),
       "false",
@@ -77,16 +77,16 @@ const longMount = v.pipe(
       field(parsedText("private, slave or shared", parsePropagation), {
         type: "private, slave or shared",
         meaning:
-          "For later mounts anywhere below `bind`: with `slave` the container sees the machine's, with `shared` each side sees the other's. Short: `/mnt:/mnt:ro,slave`.",
+          "Mount propagation for mounts created later under `bind`. With `slave`, the container sees new host mounts. With `shared`, mounts propagate in both directions. Short form: `/mnt:/mnt:ro,slave`.",
         example: "slave",
-        absent: "private; slave where the agent's own files are inside, as in `/`",
+        absent: "private; slave if the path contains the agent's files, as `/` does",
       }),
     ),
     cache: v.optional(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
         meaning:
-          "The volume's content may be lost. Otherwise a replica that has written there restarts only on that node, and waits while the node is away.",
+          "Marks the volume's data as disposable. If false, a replica that has written to the volume restarts only on that node, and waits while the node is down.",
         example: "true",
       }),
       "false",
@@ -94,7 +94,7 @@ const longMount = v.pipe(
     perReplica: v.optional(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
-        meaning: "Each replica has a volume of its own. Otherwise replicas on one node share it.",
+        meaning: "Gives each replica its own volume. If false, replicas on the same node share the volume.",
         example: "true",
       }),
       "false",
@@ -103,7 +103,7 @@ const longMount = v.pipe(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
         meaning:
-          "The volume belongs to the namespace: all deployments that mount it as `shared` see the same files, and run on its node.",
+          "Shares the volume within the namespace. All deployments that mount it as `shared` see the same files and run on the volume's node.",
         example: "true",
       }),
       "false",
@@ -117,18 +117,16 @@ const longMount = v.pipe(
       const names = given.map(([name]) => name).join(" and ");
       addIssue({
         message:
-          names === ""
-            ? "says not what to mount: name one of volume, bind and tmpfs"
-            : `has ${names}; one is meant`,
+          names === "" ? "has no source: set one of volume, bind and tmpfs" : `has ${names}: set only one`,
       });
       return NEVER;
     }
     if (propagation !== undefined && bind === undefined)
-      addIssue({ message: "has propagation, which is said of a path of the machine only" });
+      addIssue({ message: "has propagation, which applies only to bind mounts" });
     const kinds = Object.entries({ cache, perReplica, shared }).flatMap(([kind, isSo]) => (isSo ? kind : []));
     if (volume !== undefined) {
       if (shared && kinds.length > 1)
-        addIssue({ message: `has ${kinds.join(" and ")}: what is shared is one volume, and kept` });
+        addIssue({ message: `has ${kinds.join(" and ")}: a shared volume cannot be a cache or per-replica` });
       return {
         ...{ kind: "volume", volume, target, readOnly },
         ...(cache ? { cache } : {}),
@@ -137,14 +135,14 @@ const longMount = v.pipe(
         ...(subpath === undefined ? {} : { subpath }),
       };
     }
-    if (subpath !== undefined) addIssue({ message: "has subpath, which is said of a volume only" });
-    if (kinds.length > 0) addIssue({ message: `has ${kinds[0]}, which is said of a volume only` });
+    if (subpath !== undefined) addIssue({ message: "has subpath, which applies only to volumes" });
+    if (kinds.length > 0) addIssue({ message: `has ${kinds[0]}, which applies only to volumes` });
     if (bind !== undefined)
       return {
         ...{ kind: "bind", source: bind, target, readOnly },
         ...(propagation === undefined ? {} : { propagation }),
       };
-    if (readOnly) addIssue({ message: "is memory that nobody could write to: leave readOnly out" });
+    if (readOnly) addIssue({ message: "is a tmpfs, which cannot be read-only: leave readOnly out" });
     return { kind: "tmpfs", target, sizeBytes: tmpfs ?? 0 };
   }),
 );
@@ -162,7 +160,7 @@ export const mountsForm: Form<readonly Mount[]> = {
 export const mountFlags: readonly Flag[] = [
   {
     usage: "-v, --volume <mount>",
-    help: "VOLUME:TARGET[:ro], or /SOURCE:TARGET[:ro][,slave] of the machine",
+    help: "VOLUME:TARGET[:ro], or /SOURCE:TARGET[:ro][,slave] for a host path",
     repeats: "items",
     check: parseMount,
     others: { "--mount": "-v SOURCE:TARGET[:ro], or --tmpfs TARGET" },
@@ -182,21 +180,22 @@ const fileSchema = v.pipe(
   closedObject({
     path: field(parsedText("an absolute path", parseTarget), {
       type: "absolute path",
-      meaning: "The path in the container; directories are made as needed, also in a mount.",
+      meaning:
+        "Path of the file in the container. Parent directories are created as needed, including inside mounts.",
       example: "/etc/app.conf",
     }),
     content: v.optional(
       field(textOf("text", contentLengthMax), {
-        type: "text",
-        meaning: "The file's content, as UTF-8; 128 Ki characters at most, and 95 KiB of a secret one.",
+        type: "string",
+        meaning: "Content of the file, in UTF-8. Limited to 128 Ki characters, or 95 KiB for a secret file.",
         example: "listen 8080",
-        absent: "required without `from`; a secret file keeps its content",
+        absent: "required unless `from` is set; a secret file keeps its current content",
       }),
     ),
     binary: v.optional(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
-        meaning: "`content` is in base64, and the file gets the decoded bytes.",
+        meaning: "Indicates that `content` is base64-encoded. The file contains the decoded bytes.",
         example: "true",
       }),
       "false",
@@ -205,7 +204,7 @@ const fileSchema = v.pipe(
       field(configName, {
         type: "name",
         meaning:
-          "The config or secret of the namespace that is the file's content. A new version of it replaces the replicas.",
+          "Name of a config or secret in the same namespace that provides the content. A new version of it replaces the replicas.",
         example: "db-password",
       }),
     ),
@@ -213,14 +212,14 @@ const fileSchema = v.pipe(
       field(parsedText("a signal", parseStopSignal), {
         type: "signal",
         meaning:
-          "With `from`: a new version is written into the file and the container gets this signal. No replica is replaced.",
+          "Signal to send when the config or secret in `from` changes. The file is updated in place, and the replicas are not replaced.",
         example: "SIGHUP",
       }),
     ),
     mode: v.optional(
       field(parsedText("a mode in octal", parseMode), {
         type: "octal number",
-        meaning: "The file's permission bits.",
+        meaning: "Permission bits of the file.",
         example: '"0600"',
       }),
       "0644",
@@ -228,7 +227,7 @@ const fileSchema = v.pipe(
     owner: v.optional(
       field(parsedText("a user", parseUser), {
         type: "USER[:GROUP]",
-        meaning: "The file's owner: names from the image, or numeric ids.",
+        meaning: "Owner of the file, given as names from the image or as numeric IDs.",
         example: "postgres",
         absent: "the container's user",
       }),
@@ -237,7 +236,7 @@ const fileSchema = v.pipe(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
         meaning:
-          "Hides the content, such as a password: the fleet keeps it sealed, `inspect` shows it sealed, and the machine holds it in memory only.",
+          "Marks the content as secret. The fleet stores it sealed (encrypted), `inspect` shows only the sealed form, and the node keeps the plain text only in memory.",
         example: "true",
       }),
       "false",

@@ -12,14 +12,14 @@ const oneOffSchema = closedObject({
     field(parsedText("a name", parseName), {
       type: "name",
       meaning:
-        "The run counts as this deployment of its namespace: `allow` lets the run in, and the run mounts the deployment's own volumes. A secret file without content is that of the deployment.",
+        "Deployment in the same namespace whose identity the run assumes. The run matches `allow` rules for that deployment and mounts its volumes. A secret file without content gets that deployment's content.",
       example: "wiki",
     }),
   ),
   replica: v.exactOptional(
     field(parsedText("a whole number", parseReplicas), {
       type: "whole number",
-      meaning: "The run mounts the data of this replica of `from`.",
+      meaning: "Index of the replica of `from` whose data the run mounts.",
       example: "1",
       absent: "0",
     }),
@@ -41,9 +41,9 @@ export function oneOffConflicts({
   if (oneOff === undefined) return [];
   return [
     restart !== "never" && "runs once: add restart: never",
-    containers.length + initContainers.length > 1 && "has one container, and no init containers",
+    containers.length + initContainers.length > 1 && "requires exactly one container and no init containers",
     oneOff.from === undefined &&
       oneOff.replica !== undefined &&
-      "names a replica: say of which deployment, by from",
+      "has replica without from: set from to the deployment's name",
   ].flatMap((message) => (message === false ? [] : { path: ["oneOff"], message }));
 }

@@ -16,14 +16,14 @@ const portSchema = shortOrLong(
     closedObject({
       container: field(portNumber, {
         type: "port number",
-        meaning: "The port that the program listens on.",
+        meaning: "Port that the container listens on.",
         example: "80",
       }),
       published: v.optional(
         field(parsedText("a port number or auto", parsePublishedPort), {
           type: "port number, or auto",
           meaning:
-            "The port for clients outside, open on every node. With `auto` a replica's node chooses a free port; `muster inspect` shows it.",
+            "Port to open on every node for external clients. With `auto`, the replica's node picks a free port, which `muster inspect` shows.",
           example: "8080",
           absent: "not published",
         }),
@@ -32,7 +32,7 @@ const portSchema = shortOrLong(
         field(parsedText("true or false", parseFlag), {
           type: "true or false",
           meaning:
-            "The published port is for programs of the node itself, by `127.0.0.1` and `::1`; short: `127.0.0.1:8080:80`.",
+            "Publishes the port only on the node's loopback addresses, `127.0.0.1` and `::1`. Short form: `127.0.0.1:8080:80`.",
           example: "true",
         }),
         "false",
@@ -41,16 +41,16 @@ const portSchema = shortOrLong(
         field(parsedText("an address of a machine", parseAddress), {
           type: "IPv4 or IPv6 address",
           meaning:
-            "The published port is open on this address alone, on the machines that have it; short: `192.0.2.7:5432:5432`.",
+            "Publishes the port only on this address, on the nodes that have it. Short form: `192.0.2.7:5432:5432`.",
           example: "192.0.2.7",
-          absent: "every address of every machine",
+          absent: "all addresses of all nodes",
         }),
       ),
       direct: v.optional(
         field(parsedText("true or false", parseFlag), {
           type: "true or false",
           meaning:
-            "The published port is open only on machines with a replica, and leads to that replica; a machine runs one at most (Swarm: `mode: host`).",
+            "Publishes the port only on nodes that run a replica, and routes it to the local replica (Swarm: `mode: host`). Each node then runs at most one replica.",
           example: "true",
         }),
         "false",
@@ -58,7 +58,7 @@ const portSchema = shortOrLong(
       protocol: v.optional(
         field(choice(protocols), {
           type: "tcp or udp",
-          meaning: "The port's protocol.",
+          meaning: "Protocol of the port.",
           example: "udp",
         }),
         "tcp",
@@ -84,7 +84,7 @@ export const portsForm: Form<readonly PortSpec[]> = {
 export const portFlags: readonly Flag[] = [
   {
     usage: "-p, --publish <port>",
-    help: "[[ADDRESS:]PUBLISHED:]CONTAINER[/PROTOCOL], such as 8080:80, auto:80 for a port that is free, 127.0.0.1:8080:80 for the node alone, or 192.0.2.7:8080:80",
+    help: "[[ADDRESS:]PUBLISHED:]CONTAINER[/PROTOCOL], such as 8080:80, auto:80 for any free port, 127.0.0.1:8080:80 for loopback only, or 192.0.2.7:8080:80",
     repeats: "items",
     check: parsePort,
     others: { "-P": "-p auto:PORT for each port", "--publish-all": "-p auto:PORT for each port" },

@@ -20,21 +20,21 @@ import {
 } from "./text-schemas.ts";
 
 const program = v.pipe(
-  listOf("a list of texts such as [cat, /tmp/ready]", textOf("text")),
+  listOf("a list of strings such as [cat, /tmp/ready]", textOf("text")),
   v.minLength(1, "expected a command, found an empty list"),
 );
 
 const port = field(parsedText("a port number", parsePortNumber), {
   type: "port number",
-  meaning: "The port to probe, in the replica's own network.",
+  meaning: "Port to probe, in the replica's network namespace.",
   example: "8080",
 });
 
 const spanSchema = v.pipe(
-  parsedText("a span of time such as 10s", parseSpan),
+  parsedText("a duration such as 10s", parseSpan),
   v.maxValue(spanMsMax, "longer than a day"),
 );
-const periodSchema = v.pipe(spanSchema, v.minValue(1, "must be longer than nothing"));
+const periodSchema = v.pipe(spanSchema, v.minValue(1, "must be greater than 0"));
 
 type Http = Extract<ProbeAction, { readonly kind: "http" }>;
 type Grpc = Extract<ProbeAction, { readonly kind: "grpc" }>;
@@ -54,8 +54,8 @@ const httpSchema = shortOrLong(
       port,
       path: v.optional(
         field(v.pipe(textOf("a path"), v.regex(httpPathPattern, "expected a path such as /healthz")), {
-          type: "text",
-          meaning: "The path of the request, beginning with a slash.",
+          type: "string",
+          meaning: "Request path. Must start with a slash.",
           example: "/healthz",
         }),
         "/",
@@ -63,7 +63,7 @@ const httpSchema = shortOrLong(
       scheme: v.optional(
         field(choice(["http", "https"]), {
           type: "http or https",
-          meaning: "With https any certificate is accepted.",
+          meaning: "Scheme of the request. With `https`, the certificate is not verified.",
           example: "https",
         }),
         "http",
@@ -79,7 +79,7 @@ const httpSchema = shortOrLong(
           ),
           {
             type: "map, or list of NAME=value",
-            meaning: "Headers of the request.",
+            meaning: "HTTP headers to send with the request.",
             example: "{Host: example.com}",
           },
         ),
@@ -100,8 +100,8 @@ const grpcSchema = shortOrLong(
       port,
       service: v.optional(
         field(textOf("text", 1_024), {
-          type: "text",
-          meaning: "The service to check; empty checks the whole server.",
+          type: "string",
+          meaning: "Name of the gRPC service to check. If empty, the whole server is checked.",
           example: "shop.Orders",
         }),
         "",
@@ -114,15 +114,15 @@ const grpcSchema = shortOrLong(
 const hookActions = {
   exec: v.optional(
     field(program, {
-      type: "list of texts",
-      meaning: "A command run inside the container; exit code 0 is success.",
+      type: "list of strings",
+      meaning: "Command to run inside the container. Exit code 0 means success.",
       example: "[cat, /tmp/ready]",
     }),
   ),
   http: v.optional(
     field(httpSchema, {
       type: "PORT[/PATH], or map",
-      meaning: "A GET to the replica's address; a status from 200 to 399 is success.",
+      meaning: "HTTP GET request to the replica's address. A status from 200 to 399 means success.",
       example: "8080/healthz",
     }),
   ),
@@ -133,14 +133,14 @@ const probeActions = {
   tcp: v.optional(
     field(parsedText("a port number", parsePortNumber), {
       type: "port number",
-      meaning: "A connection to the replica's address; success when it is accepted.",
+      meaning: "TCP port to connect to at the replica's address. An accepted connection means success.",
       example: "5432",
     }),
   ),
   grpc: v.optional(
     field(grpcSchema, {
       type: "port number, or map",
-      meaning: "The gRPC health checking protocol; `SERVING` is success.",
+      meaning: "Check that uses the gRPC health checking protocol. The status `SERVING` means success.",
       example: "9000",
     }),
   ),
@@ -159,8 +159,8 @@ function onlyAction(given: {
   if (given.tcp !== undefined) actions.push({ kind: "tcp", port: given.tcp });
   if (given.grpc !== undefined) actions.push(given.grpc);
   const [action, second] = actions;
-  if (action === undefined) return refused("says nothing to do");
-  return second === undefined ? ok(action) : refused(`has ${action.kind} and ${second.kind}; one is meant`);
+  if (action === undefined) return refused("has no action");
+  return second === undefined ? ok(action) : refused(`has both ${action.kind} and ${second.kind}`);
 }
 
 /** The value of `readiness` that selects the image's HEALTHCHECK. */
@@ -171,26 +171,26 @@ const probeSchema = v.pipe(
     ...probeActions,
     initialDelay: v.optional(
       field(spanSchema, {
-        type: "span of time",
-        meaning: "The time from the container's start to the first check.",
+        type: "duration",
+        meaning: "Delay between the start of the container and the first check.",
         example: "5s",
       }),
       "0s",
     ),
     period: v.optional(
       field(periodSchema, {
-        type: "span of time",
+        type: "duration",
         meaning:
-          "The time between checks; for a readiness probe with `exec`, the pause after each answer. An unready container is checked every 5s at least.",
+          "Interval between checks. For a readiness probe with `exec`, the interval starts when the previous check finishes. A container that is not ready is checked at least every 5s.",
         example: "5s",
       }),
       "10s",
     ),
     timeout: v.optional(
       field(periodSchema, {
-        type: "span of time",
+        type: "duration",
         meaning:
-          "An answer that takes longer is a failure. Only a readiness probe with `exec` may have a timeout longer than its period.",
+          "Time after which a check fails. Must not exceed `period`, except in a readiness probe with `exec`.",
         example: "500ms",
       }),
       "1s",
@@ -198,7 +198,8 @@ const probeSchema = v.pipe(
     successThreshold: v.optional(
       field(parsedText("a whole number", parseThreshold), {
         type: "whole number",
-        meaning: "Successes in a row until the probe passes again; only readiness may have more than 1.",
+        meaning:
+          "Number of consecutive successes after which a failed probe passes again. Must be 1 except for readiness probes.",
         example: "1",
       }),
       "1",
@@ -206,7 +207,7 @@ const probeSchema = v.pipe(
     failureThreshold: v.optional(
       field(parsedText("a whole number", parseThreshold), {
         type: "whole number",
-        meaning: "Failures in a row until the probe fails.",
+        meaning: "Number of consecutive failed checks after which the probe fails.",
         example: "5",
       }),
       "3",
@@ -216,7 +217,7 @@ const probeSchema = v.pipe(
     const { initialDelay, period, timeout, successThreshold, failureThreshold } = dataset.value;
     const action = onlyAction(dataset.value);
     if (!action.ok) {
-      addIssue({ message: `${action.error}: name one of exec, http, tcp and grpc` });
+      addIssue({ message: `${action.error}: set exactly one of exec, http, tcp and grpc` });
       return NEVER;
     }
     return {
@@ -236,26 +237,27 @@ export const probesSchema = v.pipe(
       field(probeSchema, {
         type: "probe",
         meaning:
-          "Runs until its first success; only then do the other probes begin. When this probe fails, the container is killed and restarted as `restart` says.",
+          "Probe that runs until it first succeeds. The other probes start only after that. If it fails, the container is killed and restarted according to `restart`.",
         example: "{http: 8080/healthz, failureThreshold: 30, period: 1s}",
-        absent: "the others begin at once",
+        absent: "other probes start immediately",
       }),
     ),
     readiness: v.optional(
       field(shortOrLong(v.literal(ofImage, expected("a probe, or image")), probeSchema), {
         type: "probe, or image",
         meaning:
-          "While this probe fails, the replica does not count as running, and updates wait. `image` uses the image's own check (Docker's HEALTHCHECK); without one, a running container is ready.",
+          "Probe that decides whether the replica is ready. While it fails, the replica does not count as running and rolling updates wait. The value `image` uses the image's HEALTHCHECK; if the image has none, a running container is ready.",
         example: "{http: 8080/ready, period: 2s}",
-        absent: "ready when it runs",
+        absent: "ready once running",
       }),
     ),
     liveness: v.optional(
       field(probeSchema, {
         type: "probe",
-        meaning: "When this probe fails, the container is killed and restarted as `restart` says.",
+        meaning:
+          "Probe that decides whether the container is healthy. If it fails, the container is killed and restarted according to `restart`.",
         example: "{tcp: 5432}",
-        absent: "well while it runs",
+        absent: "healthy while running",
       }),
     ),
   }),
@@ -274,7 +276,7 @@ export const stopHookSchema = v.pipe(
     if (http !== undefined && exec === undefined) return http;
     addIssue({
       message:
-        exec === undefined ? "says nothing to do: name exec or http" : "has exec and http; one is meant",
+        exec === undefined ? "has no action: set exec or http" : "has both exec and http: set only one",
     });
     return NEVER;
   }),

@@ -26,7 +26,7 @@ function programsOf(read: (given: unknown) => unknown) {
           addIssue({ message, ...(path === undefined ? {} : { path }) });
         const [name, value] = [programName(key), read(written)];
         if (!fullNamePattern.test(name)) fail(`${describe(key)} is not of the form NAME or NAMESPACE/NAME`);
-        else if (programs.has(name)) fail(`${name} is named a second time`);
+        else if (programs.has(name)) fail(`${name} is listed twice`);
         else if (typeof value !== "object" || value === null)
           fail(`expected a map or a list, or one of them as JSON, found ${describe(value)}`);
         else if (!isJson(value, programsDepthMax))

@@ -14,27 +14,28 @@ const resolversSchema = v.pipe(
     servers: v.optional(
       field(listOf("a list such as [192.0.2.53]", parsedText("an address", parseResolver), serversMax), {
         type: "list of IPv4 or IPv6 addresses",
-        meaning: "The DNS servers for names outside the fleet, asked in this order; three at most.",
+        meaning: "Up to three DNS servers for names outside the fleet, queried in this order.",
         example: "[192.0.2.53]",
-        absent: "the machine's",
+        absent: "inherited from the node",
       }),
       [],
     ),
     search: v.optional(
       field(listOf("a list such as [example.com]", parsedText("a domain", parseDomain)), {
         type: "list of domains",
-        meaning: "Search domains for short names, tried after the fleet's. `.` alone means none.",
+        meaning:
+          "Search domains for short names, tried after the fleet's own domains. A single `.` means none.",
         example: "[example.com]",
-        absent: "the machine's",
+        absent: "inherited from the node",
       }),
       [],
     ),
     options: v.optional(
       field(listOf("a list such as [ndots:2]", parsedText("an option", parseResolverOption)), {
         type: "list of options",
-        meaning: "The options of resolv.conf(5).",
+        meaning: "Resolver options, as in resolv.conf(5).",
         example: '["ndots:2", "timeout:1"]',
-        absent: "the machine's",
+        absent: "inherited from the node",
       }),
       [],
     ),
@@ -61,21 +62,21 @@ function canonicalResolvers({ servers = [], domains = [], options = [] }: Resolv
 export const resolverFlags: readonly Flag[] = [
   {
     usage: "--dns <address>",
-    help: "who is asked for names outside",
+    help: "DNS server for names outside the fleet",
     member: "servers",
     repeats: "items",
     translate: parseResolver,
   },
   {
     usage: "--dns-search <domain>",
-    help: "where short names are looked for, after the fleet's",
+    help: "DNS search domain, tried after the fleet's own",
     member: "search",
     repeats: "items",
     check: parseDomain,
   },
   {
     usage: "--dns-option <option>",
-    help: "of resolv.conf, such as ndots:2",
+    help: "resolv.conf option, such as ndots:2",
     member: "options",
     repeats: "items",
     check: parseResolverOption,

@@ -10,7 +10,9 @@ import { field, parsedText } from "./text-schemas.ts";
 function parseBound(text: string): Outcome<number, string> {
   const bound = parseReplicas(text);
   return bound.ok && bound.value === 0
-    ? refused("is less than 1: without a replica no load is measured, and none would start again")
+    ? refused(
+        "is less than 1: with no replicas there is no load to measure, so autoscaling could not scale up again",
+      )
     : bound;
 }
 
@@ -26,18 +28,22 @@ const bound = parsedText("a whole number", parseBound);
 
 const scaleFields = closedObject({
   min: v.optional(
-    field(bound, { type: "whole number", meaning: "The fewest replicas, at least 1.", example: "2" }),
+    field(bound, {
+      type: "whole number",
+      meaning: "Minimum number of replicas. Must be at least 1.",
+      example: "2",
+    }),
     "1",
   ),
   max: field(bound, {
     type: "whole number",
-    meaning: "The most replicas. A quota counts this number.",
+    meaning: "Maximum number of replicas. Quotas are charged for this number.",
     example: "10",
   }),
   cpu: field(parsedText("a percentage such as 60%", parsePercent), {
     type: "percentage",
     meaning:
-      "The wanted mean of the ready replicas over a minute, as a share of the CPU that a replica reserves.",
+      "Target CPU utilization, as a percentage of the CPU that a replica reserves. Averaged over the ready replicas and over one minute.",
     example: "60%",
   }),
 });
@@ -55,21 +61,21 @@ export const scaleForm: Form<Scale | undefined> = {
 export const scaleFlags: readonly Flag[] = [
   {
     usage: "--scale-min <number>",
-    help: "the fewest replicas, where their number follows the load (default: 1)",
+    help: "minimum number of replicas for autoscaling (default: 1)",
     member: "min",
     check: parseBound,
     conflicts: "replicas",
   },
   {
     usage: "--scale-max <number>",
-    help: "the most replicas, where their number follows the load",
+    help: "maximum number of replicas for autoscaling",
     member: "max",
     check: parseBound,
     conflicts: "replicas",
   },
   {
     usage: "--scale-cpu <percentage>",
-    help: "how much of its reserved CPU a replica shall use on average, such as 60%",
+    help: "target average use of a replica's reserved CPU, such as 60%",
     member: "cpu",
     check: parsePercent,
     conflicts: "replicas",

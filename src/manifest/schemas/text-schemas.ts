@@ -142,7 +142,7 @@ export function namedValues<Other>(
           addIssue({ message, input: value, ...(path === undefined ? {} : { path }) });
         };
         const add = (name: string, value: string, key: string | number): void => {
-          if (!pattern.test(name)) fail(key, value, `${describe(name)} is no name of a ${what}`);
+          if (!pattern.test(name)) fail(key, value, `${describe(name)} is not a valid ${what} name`);
           else if (values.has(name)) fail(key, value, `${name} is set a second time`);
           else if (value.length > textLengthMax) fail(key, value, `longer than ${textLengthMax} characters`);
           else {

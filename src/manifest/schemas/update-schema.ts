@@ -12,7 +12,7 @@ import type { Form } from "../tables/field.ts";
 import { choice, field, parsedText, type Written } from "./text-schemas.ts";
 
 const span = v.pipe(
-  parsedText("a span of time such as 30s", parseSpan),
+  parsedText("a duration such as 30s", parseSpan),
   v.maxValue(spanMsMax, "longer than a day"),
 );
 
@@ -27,25 +27,26 @@ const updateFields = closedObject({
   parallel: v.optional(
     field(parsedText("a whole number", parseParallel), {
       type: "whole number",
-      meaning: "The number of replicas replaced at a time, once the first new one has proved itself.",
+      meaning:
+        "Number of replicas to replace at a time. The first new replica is always rolled out alone and must succeed first.",
       example: "3",
-      absent: "a quarter of them, rounded down; one where they keep data",
+      absent: "a quarter of the replicas, rounded down; 1 if they have persistent data",
     }),
   ),
   watch: v.optional(
     field(span, {
-      type: "span of time",
+      type: "duration",
       meaning:
-        "Each new replica has to run and be ready for this long; then it counts, and the old one stops.",
+        "Time for which each new replica must be running and ready before it counts as updated and the old replica stops.",
       example: "30s",
-      absent: "the first one until its probes are well, or for 10 s without any; the others not",
+      absent: "only the first replica is watched: until its probes pass, or for 10 s if it has none",
     }),
   ),
   readyWithin: v.optional(
     field(span, {
-      type: "span of time",
+      type: "duration",
       meaning:
-        "A new replica fails when it runs for longer without being ready. The time of its startup probe is added.",
+        "Time within which a new replica must become ready, or else it fails. The time allowed by its startup probe is added.",
       example: "2m",
       absent: formatSpan(readyWithinMsDefault),
     }),
@@ -54,17 +55,17 @@ const updateFields = closedObject({
     field(choice(updateOrders), {
       type: "start-first or stop-first",
       meaning:
-        "`start-first`: the new replica serves before the old one stops, even if it has to wait for room; both use a shared volume at once. `stop-first`: the old one stops first.",
+        "Order of replacement. With `start-first`, the new replica serves before the old one stops, even if it must wait for capacity, and both use a shared volume at the same time. With `stop-first`, the old replica stops first.",
       example: "stop-first",
       absent:
-        "start-first where there is room, and no data, folder or device of the machine that both would use",
+        "start-first if there is capacity and both replicas would not use the same data, host directory or device",
     }),
   ),
   onFailure: v.optional(
     field(choice(failureActions), {
       type: "rollback or pause",
       meaning:
-        "A version fails when its replicas keep ending or are not ready in time. `rollback` returns to the last version that ran; `pause` changes nothing until a person decides.",
+        "Action to take when a version fails, that is, when its replicas keep exiting or are not ready in time. `rollback` returns to the last working version. `pause` halts the update until a user intervenes.",
       example: "pause",
     }),
     "rollback",
@@ -115,8 +116,8 @@ export function orderConflict(
   template: ReplicaTemplate,
 ): string | undefined {
   if (update?.order === "start-first" && guarantee === "exclusive")
-    return "cannot be start-first: of an exclusive deployment the old replica ends before the next one begins";
+    return "cannot be start-first: with guarantee: exclusive, the old replica must stop before the new one starts";
   return update?.order === "start-first" && !canUpdateBeside(template, update.order)
-    ? "cannot be start-first: two replicas may not run at a time that have a volume of their own, write to a folder of the machine, have a device or a port of the machine for themselves, or run once"
+    ? "cannot be start-first: the old and new replica cannot overlap if they have their own volume, write to a host directory, need exclusive use of a device or host port, or run only once"
     : undefined;
 }

@@ -46,7 +46,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: required(parsedText("a name", parseName)),
     type: "name",
     meaning:
-      "A DNS label: lower-case letters, digits and hyphens, 63 characters at most. Unique within its namespace.",
+      "Name of the deployment, unique within its namespace. Must be a DNS label: up to 63 lower-case letters, digits and hyphens.",
     example: "web",
     flags: [
       { usage: "--name <name>", help: "name of the deployment (default: the image's)", check: parseName },
@@ -57,9 +57,9 @@ export const deploymentFields: Table<DeploymentFields> = {
   namespace: {
     form: optional(parsedText("a namespace", parseName)),
     type: "name",
-    meaning: "A DNS label.",
+    meaning: "Namespace of the deployment. Must be a DNS label.",
     example: "shop",
-    absent: "that of `-n`, or `default`",
+    absent: "the value of `-n`, or `default`",
     // `-n` is a flag of every command.
     flags: [],
     compose: undefined,
@@ -67,12 +67,12 @@ export const deploymentFields: Table<DeploymentFields> = {
   replicas: {
     form: defaulted(parsedText("a whole number", parseReplicas), "1"),
     type: "whole number",
-    meaning: "The number of replicas, 0 to 10,000.",
+    meaning: "Number of replicas to run, from 0 to 10,000.",
     example: "3",
     flags: [
       {
         usage: "-r, --replicas <number>",
-        help: "how many there shall be",
+        help: "number of replicas",
         check: parseReplicas,
         default: "1",
       },
@@ -84,9 +84,9 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: scaleForm,
     type: "map",
     meaning:
-      "The number of replicas follows their use of CPU: up at once, down after five minutes. `replicas` cannot stand beside it, except as 0 for a stopped deployment. A change replaces no replica.",
+      "Autoscaling by CPU use. Scales up immediately, and down after five minutes. Cannot be combined with `replicas`, except `replicas: 0` to stop the deployment. Changing this field does not replace replicas.",
     example: "{min: 2, max: 10, cpu: 60%}",
-    absent: "as many as `replicas` says",
+    absent: "no autoscaling",
     flags: scaleFlags,
     compose: undefined,
     otherNames: ["autoscale", "autoscaling"],
@@ -95,12 +95,12 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: textSet(listOf("a list such as [my_db]", parsedText("a name", parseAlias), aliasesMax)),
     type: "list of host names",
     meaning:
-      "More names for the deployment within its namespace, in any case and also with `_`. Another deployment's own name wins over an alias, and a shared alias leads to all its deployments. A change replaces no replica.",
+      "Additional DNS names for the deployment within its namespace. Aliases are case-insensitive and may contain `_`. A deployment name takes precedence over an alias, and an alias shared by several deployments resolves to all of them. Changing this field does not replace replicas.",
     example: "[my_db, db.example.com]",
     flags: [
       {
         usage: "--alias <name>",
-        help: "another name by which its namespace finds it, such as my_db",
+        help: "additional DNS name within the namespace, such as my_db",
         repeats: "items",
         check: parseAlias,
         others: { "--network-alias": "--alias NAME" },
@@ -112,12 +112,12 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: textSet(listOf("a list such as [shop/web]", parsedText("a deployment", parseCaller), callersMax)),
     type: "list of NAMESPACE/NAME or NAMESPACE/*",
     meaning:
-      "These deployments of other namespaces may reach the replicas. The own namespace always may, unless `private` is set. A change replaces no replica.",
+      "Deployments in other namespaces that may connect to the replicas. Deployments in the same namespace may always connect, unless `private` is set. Changing this field does not replace replicas.",
     example: "[shop/web, blog/*]",
     flags: [
       {
         usage: "--allow <deployment>",
-        help: "NAMESPACE/NAME or NAMESPACE/*, of another namespace, that reaches it",
+        help: "allow connections from NAMESPACE/NAME or NAMESPACE/*",
         repeats: "items",
         check: parseCaller,
       },
@@ -128,10 +128,10 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: mark,
     type: "true or false",
     meaning:
-      "Closes the deployment to its own namespace, too, except for its own replicas and `allow`. Published ports stay open to all. A change replaces no replica.",
+      "Also blocks connections from the same namespace, except from the deployment's own replicas and from those in `allow`. Published ports remain open to everyone. Changing this field does not replace replicas.",
     example: "true",
     flags: [
-      { usage: "--private", help: "of its own namespace, too, only those reach it whom --allow names" },
+      { usage: "--private", help: "also block connections from the same namespace, except those in --allow" },
     ],
     compose: undefined,
   },
@@ -139,12 +139,12 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: hostsForm,
     type: "list of NAME, NAME/PATH or maps",
     meaning:
-      "The names by which the fleet's entrance leads visitors here, with HTTPS; short for `programs.entrance`. A change replaces no replica.",
+      "Host names that the ingress routes to this deployment, with HTTPS. Shorthand for `programs.entrance` (`entrance` is the ingress). Changing this field does not replace replicas.",
     example: "[{host: shop.example.org, port: 8080}]",
     flags: [
       {
         usage: "--site <name>",
-        help: "NAME or NAME/PATH by which the entrance leads visitors to its only port",
+        help: "NAME or NAME/PATH that the ingress routes to the deployment's only port",
         repeats: "items",
         check: checkHost,
       },
@@ -156,7 +156,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: programsForm,
     type: "map of NAME or NAMESPACE/NAME to a map or a list",
     meaning:
-      "Says what programs are to do with the deployment. Each program that is named gets the deployment's routes, and is let in as by `allow`. A bare name is one of the namespace `muster`. Viewers see the field but for password hashes, so it is no place for other secrets. A change replaces no replica.",
+      "Settings for programs (deployments with an API socket), keyed by program name. Each listed program receives the deployment's routes and may connect to it, as with `allow`. A name without a namespace refers to the `muster` namespace. Users with the viewer role can read this field, except for password hashes, so do not put other secrets in it. Changing this field does not replace replicas.",
     example: "{shop/proxy: {host: shop.example.org}}",
     flags: [],
     compose: undefined,
@@ -165,7 +165,7 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: optional(parsedText("a name", parseName)),
     type: "name",
     meaning:
-      "Groups deployments of a namespace. Applying the whole group, as a Compose project or with `--application`, names the deployments that have left the files; `--prune` deletes them. A change replaces no replica.",
+      "Application that the deployment belongs to within its namespace. When you apply a whole application, as a Compose project or with `--application`, Muster lists its deployments that are missing from the files, and `--prune` deletes them. Changing this field does not replace replicas.",
     example: "shop",
     flags: [],
     compose: undefined,
@@ -174,12 +174,12 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: { schema: v.optional(afterSchema, {}), write: (after) => after },
     type: "map of NAME or NAMESPACE/NAME to running, ready or ended",
     meaning:
-      "The first replica waits until each of these deployments has reached its state once: `running` (started), `ready` (a replica is ready) or `ended` (ended well). An update waits for their new versions in the same `apply`. A change replaces no replica.",
+      "Startup dependencies. The first replica starts only after each listed deployment has reached the given state once: `running` (started), `ready` (a replica is ready) or `ended` (completed successfully). An update also waits for new versions of these deployments in the same `apply`. Changing this field does not replace replicas.",
     example: "{db: ready, migrate: ended}",
     flags: [
       {
         usage: "--after <name=state>",
-        help: "begin only when another deployment has been running, ready or ended once, such as db=ready",
+        help: "start only after another deployment has been running, ready or ended, such as db=ready",
         repeats: "lines",
         check: parsePrerequisite,
       },
@@ -190,7 +190,7 @@ export const deploymentFields: Table<DeploymentFields> = {
   update: {
     form: updateForm,
     type: "map",
-    meaning: "How a new version is rolled out. A change replaces no replica.",
+    meaning: "Rolling update policy. Changing this field does not replace replicas.",
     example: "{parallel: 3, watch: 30s}",
     flags: [],
     compose: undefined,
@@ -199,9 +199,9 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: { schema: v.optional(placeSchema), write: writtenPlace },
     type: "map",
     meaning:
-      "Chooses the machines for the replicas. A change moves only replicas on machines that no longer fit; each serves until its successor does.",
+      "Placement rules that select the nodes for the replicas. A change moves only the replicas whose node no longer matches, and each keeps serving until its replacement does.",
     example: "{on: [disk=ssd], prefer: [zone=a]}",
-    absent: "wherever there is room",
+    absent: "any node with capacity",
     flags: placeFlags,
     compose: undefined,
     otherNames: ["affinity", "placement"],
@@ -210,9 +210,9 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: jobForm,
     type: "map",
     meaning:
-      "Makes the deployment a job: its program does a piece of work and ends, once (`{}`) or on a schedule. A change concerns the next run.",
+      "Makes the deployment a job, which runs to completion either once (`{}`) or on a schedule. Changes take effect with the next run.",
     example: '{schedule: "30 2 * * *", timeZone: Europe/Berlin}',
-    absent: "a service",
+    absent: "a long-running service",
     flags: jobFlags,
     compose: undefined,
     otherNames: ["jobTemplate", "periodic"],
@@ -221,12 +221,12 @@ export const deploymentFields: Table<DeploymentFields> = {
     form: { schema: v.optional(guaranteeSchema, "available"), write: String },
     type: "available or exclusive",
     meaning:
-      "`exclusive`: at most one instance of each replica runs at any time, whatever fails, while clocks go at most a tenth wrong. A lost machine's replica starts elsewhere some 13 s later, and a machine ends its replica when cut off from a majority of the voters. The field changes only while no replica may run.",
+      "With `exclusive`, at most one instance of each replica runs at any time, under any failure, provided that clocks drift by no more than 10%. A replica on a lost node restarts elsewhere after about 13 s, and a node stops its replica when it cannot reach a majority of the voters. This field can be changed only while no replica can be running.",
     example: "exclusive",
     flags: [
       {
         usage: "--guarantee <guarantee>",
-        help: "exclusive: never two instances of a replica at a time, whatever fails",
+        help: "exclusive: never run two instances of a replica at the same time, even during failures",
         choices: guarantees,
         default: "available",
       },

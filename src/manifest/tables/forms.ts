@@ -51,7 +51,7 @@ export function defaulted<Value extends string | number>(
 
 /** Command-line arguments. An empty list differs from an absent one. */
 export const words: Form<readonly string[] | undefined> = {
-  schema: v.optional(listOf('a list of texts such as [sleep, "60"]', textOf("text"))),
+  schema: v.optional(listOf('a list of strings such as [sleep, "60"]', textOf("text"))),
   write: (texts) => texts,
 };
 

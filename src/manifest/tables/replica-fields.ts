@@ -28,7 +28,7 @@ import { defaulted, optional, optionalTextMap, textMap, textSet } from "./forms.
 import { oneOffForm } from "../schemas/one-off-schema.ts";
 
 const stopTimeoutSchema = v.pipe(
-  parsedText("a span of time such as 10s", parseSpan),
+  parsedText("a duration such as 10s", parseSpan),
   v.maxValue(stopTimeoutMsMax, "longer than an hour"),
 );
 const machineOnly = v.literal(ofMachine, expected(ofMachine));
@@ -38,7 +38,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: textMap({ what: "label", pattern: deploymentLabelPattern }),
     type: "map, or list of NAME=value",
     meaning:
-      "Your own notes on the deployment. Labels are part of the template, so a change replaces the replicas.",
+      "Arbitrary key-value metadata for the deployment. Labels are part of the template, so changing them replaces the replicas.",
     example: "{team: shop}",
     flags: [
       {
@@ -54,7 +54,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: defaulted(choice(restartPolicies), "always"),
     type: "always, on-failure or never",
     meaning:
-      "When an ended container is restarted; `on-failure` means after an exit code other than 0. The first restart comes at once, later ones after growing pauses.",
+      "Restart policy for containers that exit. `on-failure` restarts only after a non-zero exit code. The first restart is immediate, and later ones use an increasing backoff.",
     example: "on-failure",
     // `muster run` defines `--restart` itself, because it sets both this field and the next.
     flags: [],
@@ -65,7 +65,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: optional(parsedText("a whole number", parseThreshold)),
     type: "whole number",
     meaning:
-      "The most restarts of each container, 1 to 1,000 (Kubernetes: backoffLimit). The container then stays ended until `muster restart`.",
+      "Maximum number of restarts for each container, from 1 to 1,000 (Kubernetes: backoffLimit). After that, the container stays stopped until you run `muster restart`.",
     example: "5",
     absent: "no limit",
     flags: [],
@@ -75,13 +75,14 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
   stopTimeoutMs: {
     name: "stopTimeout",
     form: defaulted(stopTimeoutSchema, formatSpan(stopTimeoutMsDefault), formatSpan),
-    type: "span of time",
-    meaning: "Time between the stop signal and the kill, an hour at most. A bare number is seconds.",
+    type: "duration",
+    meaning:
+      "Grace period between the stop signal and SIGKILL, up to one hour. A number without a unit means seconds.",
     example: "30s",
     flags: [
       {
         usage: "--stop-timeout <span>",
-        help: "time between that and the kill",
+        help: "time between the stop signal and SIGKILL",
         check: parseStopTimeout,
         default: formatSpan(stopTimeoutMsDefault),
       },
@@ -93,13 +94,13 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: optional(parsedText("a runtime", parseRuntime)),
     type: "name, or absolute path",
     meaning:
-      "The runtime of the containers: one of the node such as `runc`, the path of one, or `process` for programs of the machine itself.",
+      "Container runtime: the name of one installed on the node, such as `runc`, or its path. The value `process` runs a program directly on the host.",
     example: "crun",
-    absent: "the node's",
+    absent: "the node's default",
     flags: [
       {
         usage: "--runtime <name>",
-        help: "what runs it, such as crun (default: the node's)",
+        help: "container runtime, such as crun (default: the node's)",
         check: parseRuntime,
       },
     ],
@@ -109,10 +110,10 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
   hostname: {
     form: optional(parsedText("a host name", parseHostname)),
     type: "host name",
-    meaning: "The host name, the same in every container and replica.",
+    meaning: "Host name inside the containers. All containers and replicas get the same value.",
     example: "web.example.com",
     absent: "NAME-REPLICA",
-    flags: [{ usage: "--hostname <name>", help: "what the machine is called inside", check: parseHostname }],
+    flags: [{ usage: "--hostname <name>", help: "host name inside the container", check: parseHostname }],
     compose: undefined,
   },
   sharedMemoryBytes: {
@@ -124,7 +125,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     },
     type: "amount of bytes",
     meaning:
-      "Size of `/dev/shm`, which the containers of a replica share. A file there counts towards the memory of the container that wrote it.",
+      "Size of `/dev/shm`, which the containers of a replica share. Each file in it counts towards the memory of the container that wrote it.",
     example: "256Mi",
     absent: exactBytes(sharedMemoryBytesDefault),
     flags: [
@@ -140,12 +141,12 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
   extraHosts: {
     form: textSet(listOf("a list such as [db.example.com:192.0.2.7]", parsedText("a host", parseExtraHost))),
     type: "list of NAME:ADDRESS",
-    meaning: `Lines of /etc/hosts. The address \`${nodeAsHost}\` is that of the node, as the replica sees it.`,
+    meaning: `Entries to add to /etc/hosts. The special address \`${nodeAsHost}\` resolves to the replica's node.`,
     example: "[db.example.com:192.0.2.7, host.docker.internal:host-gateway]",
     flags: [
       {
         usage: "--add-host <host>",
-        help: `NAME:ADDRESS, a line of /etc/hosts; the address ${nodeAsHost} is the node's`,
+        help: `add NAME:ADDRESS to /etc/hosts; the address ${nodeAsHost} means the node`,
         repeats: "items",
         check: parseExtraHost,
       },
@@ -157,12 +158,12 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: optionalTextMap(sysctlNames),
     type: "map, or list of NAME=value",
     meaning:
-      "Settings of the kernel that a replica has for itself: those of its network (`net.`) and its IPC (`kernel.msg…`, `kernel.sem`, `kernel.shm…`, `fs.mqueue.`).",
+      "Namespaced kernel parameters to set for the replica. Only network (`net.`) and IPC (`kernel.msg…`, `kernel.sem`, `kernel.shm…`, `fs.mqueue.`) parameters are allowed.",
     example: "{net.core.somaxconn: 1024}",
     flags: [
       {
         usage: "--sysctl <setting>",
-        help: "NAME=VALUE of the kernel for its network or IPC, such as net.core.somaxconn=1024",
+        help: "network or IPC kernel parameter as NAME=VALUE, such as net.core.somaxconn=1024",
         repeats: "lines",
         check: parseSysctlLine,
       },
@@ -174,17 +175,17 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: optional(choice(networkModes)),
     type: "host, none or internal",
     meaning:
-      "`host`: the machine's own network, with all its interfaces, ports and loopback. `none`: loopback alone. `internal`: the replica reaches only replicas of the fleet; its published ports still work.",
+      "Network mode. `host` uses the host's network namespace, including its interfaces, ports and loopback. `none` provides only loopback. `internal` allows outbound connections only to replicas in the fleet; published ports still work.",
     example: "host",
-    absent: "its own network, with a way out",
+    absent: "a separate network namespace with outbound access",
     flags: [
       {
         usage: "--network <mode>",
-        help: "the machine's own network, none, or one without a way out (default: one of its own, with a way to everybody)",
+        help: "use the host's network, no network, or one without outbound access (default: a separate network with outbound access)",
         choices: networkModes,
         others: {
           "--net":
-            "--network, which knows host, none and internal; without it each replica has a network of its own",
+            "--network, which accepts host, none and internal; by default each replica has its own network",
           "--network bridge": "leave it out: each replica has a network of its own, and -p publishes a port",
         },
       },
@@ -196,9 +197,9 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     name: "dns",
     form: resolversForm,
     type: "map",
-    meaning: "The DNS settings of the containers. The fleet's names resolve with any settings.",
+    meaning: "DNS settings for the containers. Names within the fleet resolve regardless of these settings.",
     example: "{servers: [192.0.2.53], search: [example.com]}",
-    absent: "the machine's",
+    absent: "inherited from the node",
     flags: resolverFlags,
     compose: undefined,
   },
@@ -206,10 +207,10 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: optional(machineOnly),
     type: "host",
     meaning:
-      "The containers see all processes of the machine with their arguments. Root inside may end them, and read the variables, files and memory of any process without higher privileges, also in other containers.",
+      "Uses the host's PID namespace, so the containers see all host processes and their arguments. Root in a container can kill them, and can read the environment, files and memory of any process that is not more privileged, including those in other containers.",
     example: "host",
-    absent: "each container sees its own",
-    flags: [{ usage: "--pid <whose>", help: "it sees all processes of the machine", choices: [ofMachine] }],
+    absent: "a separate PID namespace per container",
+    flags: [{ usage: "--pid <mode>", help: "use the host's PID namespace", choices: [ofMachine] }],
     compose: undefined,
     otherNames: ["hostPID"],
   },
@@ -217,13 +218,13 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: optional(machineOnly),
     type: "host",
     meaning:
-      "The containers use the machine's shared memory, semaphores, queues and `/dev/shm`, and can read and change those of other programs.",
+      "Uses the host's IPC namespace. The containers share the host's shared memory, semaphores, message queues and `/dev/shm`, and can read and modify those of other processes.",
     example: "host",
-    absent: "the replica's own",
+    absent: "a separate IPC namespace per replica",
     flags: [
       {
-        usage: "--ipc <whose>",
-        help: "shared memory and queues are the machine's",
+        usage: "--ipc <mode>",
+        help: "use the host's IPC namespace",
         choices: [ofMachine],
         others: {
           "--ipc private": "leave it out: a replica has IPC of its own",
@@ -238,11 +239,15 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: optional(choice(apiScopes)),
     type: "self, namespace, read or fleet",
     meaning:
-      "Gives each replica a socket to the API at `$MUSTER_SOCKET`. `self`: its own deployment and store. `namespace`: also an editor of its namespace. `read`: also a viewer of the fleet. `fleet`: an operator.",
+      "Mounts an API socket in each replica at `$MUSTER_SOCKET`, with the given scope. `self` grants access to the replica's own deployment and store. `namespace` adds the editor role in its namespace. `read` adds the viewer role for the fleet. `fleet` grants the operator role.",
     example: "self",
     absent: "no socket",
     flags: [
-      { usage: "--api <scope>", help: "what it may ask of the API, at $MUSTER_SOCKET", choices: apiScopes },
+      {
+        usage: "--api <scope>",
+        help: "mount an API socket with this scope at $MUSTER_SOCKET",
+        choices: apiScopes,
+      },
     ],
     compose: { key: "x-api", as: "text" },
     otherNames: ["serviceAccountName", "automountServiceAccountToken"],
@@ -251,7 +256,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: oneOffForm,
     type: "map",
     meaning:
-      "Marks a run of `muster run --rm` or `--from`. The program begins when a caller attaches, and the deployment is deleted after an hour without a running program.",
+      "Marks the deployment as a one-off run, as created by `muster run --rm` or `--from`. The container starts when a client attaches. The deployment is deleted after one hour without a running container.",
     example: "{from: wiki}",
     // `muster run` defines `--rm` and `--from` itself, because they do more than set this field.
     flags: [],

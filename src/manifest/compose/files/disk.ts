@@ -21,7 +21,7 @@ export function isBelow(path: string, folder: string): boolean {
   }
 }
 
-export const outsideWords = "lies outside of the files that are applied";
+export const outsideWords = "is outside the directory that is being applied";
 
 /** Returns the file system view. With `within`, everything outside that directory is hidden. */
 export function surroundingsOf(env: Surroundings["env"], folder = ".", within?: string): Surroundings {
@@ -36,13 +36,16 @@ export function surroundingsOf(env: Surroundings["env"], folder = ".", within?: 
         const stat = statSync(path);
         // Reading a device or a pipe might never end.
         if (!stat.isFile())
-          return refused({ isMissing: false, message: stat.isDirectory() ? "is a folder" : "is no file" });
+          return refused({
+            isMissing: false,
+            message: stat.isDirectory() ? "is a folder" : "is not a regular file",
+          });
         if (stat.size > fileBytesMax) return refused({ isMissing: false, message: "is larger than 8 MiB" });
         return ok(readFileSync(path));
       } catch (error) {
         const code = error instanceof Error && "code" in error ? String(error.code) : "";
         if (code === "ENOENT" || code === "ENOTDIR")
-          return refused({ isMissing: true, message: "is not there" });
+          return refused({ isMissing: true, message: "does not exist" });
         return refused({ isMissing: false, message: `cannot be read${code === "" ? "" : `: ${code}`}` });
       }
     },

@@ -26,7 +26,7 @@ function adviceFor(path: string, { look }: Surroundings): string {
   const examples = words.flatMap((word) => [`${name}.${word}`, `${plain}.${word}`, `${word}.${plain}`]);
   const example = examples.find((other) => look(join(folder, other))?.isFile === true);
   return example === undefined
-    ? ": write it, with NAME=value a line; it may be empty"
+    ? ": create it, with one NAME=value per line; it may be empty"
     : `: copy ${example} to ${name}, and fill it in`;
 }
 
@@ -63,7 +63,7 @@ export function envOfFiles(
     if (unreadable !== undefined) {
       const before = text.slice(0, unreadable.offset).split("\n");
       const place = { file: name, line: before.length, column: (before.at(-1) ?? "").length + 1 };
-      report.refuse(place, "this is no text in UTF-8: save the file as UTF-8");
+      report.refuse(place, "this is not UTF-8 text: save the file as UTF-8");
       continue;
     }
     const { values, faults, unset } =

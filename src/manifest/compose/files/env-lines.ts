@@ -19,7 +19,7 @@ export interface EnvValues {
   readonly unset: readonly UnsetVariable[];
 }
 
-const wordsOfForm = "a line is NAME=value, a name alone, or a comment that begins with #";
+const wordsOfForm = "a line must be NAME=value, a name alone, or a comment that begins with #";
 
 /**
  * Parses an env file. A bare name takes its value from `lookup`. Variables in values are resolved from
@@ -73,7 +73,8 @@ function readStatement(source: string, start: number, lookup: Lookup): Statement
   if (/^\s*(#|$)/.test(line)) return { name: "", value: undefined, end: end + 1 };
   const [head = "", name = "", sign = ""] =
     /^\s*(?:export\s+)?([\p{L}\p{N}_.\-[\]]+)[^\S\n]*([=:]|$)/u.exec(line) ?? [];
-  if (head === "") return { message: `this line has no name in front of a =: ${wordsOfForm}`, end: end + 1 };
+  if (head === "")
+    return { message: `this line does not start with a variable name: ${wordsOfForm}`, end: end + 1 };
   if (sign === "")
     return { name, value: lookup(name), end: end + 1, unset: lookup(name) === undefined ? [name] : [] };
   const from = start + head.length + (/^[^\S\n]*/.exec(line.slice(head.length))?.[0].length ?? 0);
@@ -90,12 +91,12 @@ function quoted(source: string, open: number, name: string, lookup: Lookup): Sta
   while (close < source.length && source[close] !== quote) close += source[close] === "\\" ? 2 : 1;
   if (close >= source.length)
     return {
-      message: `the value of ${name} begins with ${quote === '"' ? "a double" : "a single"} quote that nothing closes`,
+      message: `the value of ${name} begins with ${quote === '"' ? "a double" : "a single"} quote that is never closed`,
       end: endOfLine(source, open) + 1,
     };
   const end = endOfLine(source, close);
   if (!/^\s*(#|$)/.test(source.slice(close + 1, end)))
-    return { message: `text stands behind the closing quote of ${name}`, end: end + 1 };
+    return { message: `unexpected text after the closing quote of ${name}`, end: end + 1 };
   const inside = source.slice(open + 1, close);
   if (quote === "'") return { name, value: inside.replaceAll("\\'", "'"), end: end + 1 };
   return filled(name, withoutEscapes(inside), end + 1, lookup);
@@ -104,7 +105,7 @@ function quoted(source: string, open: number, name: string, lookup: Lookup): Sta
 function filled(name: string, value: string, end: number, lookup: Lookup): Statement {
   const text = fillVariables(value, lookup);
   // The original error is dropped, because it may quote the value.
-  if (!text.ok) return { message: `the value of ${name} has a variable that cannot be filled in`, end };
+  if (!text.ok) return { message: `the value of ${name} has a variable that cannot be interpolated`, end };
   return { name, value: text.value.text, end, unset: text.value.unset };
 }
 

@@ -44,7 +44,9 @@ export function expectTexts(
   report: Report,
   options: { readonly orText?: boolean } = {},
 ): readonly TextTree[] {
-  return expectList(tree, what, report, options).flatMap((item) => expectText(item, "a text", report) ?? []);
+  return expectList(tree, what, report, options).flatMap(
+    (item) => expectText(item, "a string", report) ?? [],
+  );
 }
 
 /** Returns a map, and reports keys that are neither in `known` nor `x-` extensions. */
@@ -65,8 +67,8 @@ export function withKnownKeys(map: MapTree, known: readonly string[], report: Re
     // Only services can have Muster's extension keys.
     const own = known.includes("x-api") ? extensionMeantBy(name) : undefined;
     const meant = meantBy(name, known) ?? own ?? nearest(name, known);
-    const next = meant === undefined ? "a key of your own begins with x-" : `did you mean ${meant}?`;
-    report.refuse(key, `Compose has no ${describe(name)} here; ${next}`);
+    const next = meant === undefined ? "custom keys must begin with x-" : `did you mean ${meant}?`;
+    report.refuse(key, `unknown Compose key ${describe(name)}; ${next}`);
   }
   return map;
 }
@@ -78,25 +80,25 @@ export function expectNamed(
 ): readonly (readonly [name: string, value: TextTree | undefined, from: Tree])[] {
   if (tree === undefined || tree.kind === "nothing") return [];
   if (tree.kind === "text") {
-    report.refuse(tree.at, "expected a map, or a list of NAME=value, found a text");
+    report.refuse(tree.at, "expected a map, or a list of NAME=value, found a string");
     return [];
   }
   const slip = tree.kind === "list" ? tree.items.find(({ kind }) => kind === "map") : undefined;
   if (slip !== undefined) {
     report.refuse(
       slip.at,
-      "this is a list, and a map as well: write - NAME=value, or NAME: value without the -",
+      "this mixes list and map syntax: write - NAME=value, or NAME: value without the -",
     );
     return [];
   }
   const map = tree.kind === "list" ? namedValues(tree) : tree;
-  return [...map.entries].map(([name, { value }]) => [name, expectText(value, "a text", report), value]);
+  return [...map.entries].map(([name, { value }]) => [name, expectText(value, "a string", report), value]);
 }
 
 /** Reads `[a, b]` or `{a: ..., b: ...}` as a map. */
 export function expectKeys(tree: Tree | undefined, what: string, report: Report): MapTree["entries"] {
   if (tree === undefined || tree.kind === "nothing") return new Map();
   if (tree.kind !== "text") return (tree.kind === "list" ? keysOf(tree) : tree).entries;
-  report.refuse(tree.at, `expected a list or a map of ${what}, found a text`);
+  report.refuse(tree.at, `expected a list or a map of ${what}, found a string`);
   return new Map();
 }

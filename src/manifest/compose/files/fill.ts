@@ -25,7 +25,7 @@ export function filledTree(tree: Tree, report: Report): Tree {
       report.refuseFilling(text.at, filled.error);
       return text;
     }
-    for (const name of filled.value.unset) report.unset(text.at, name, "it counts as empty");
+    for (const name of filled.value.unset) report.unset(text.at, name, "using an empty value");
     grown += filled.value.text.length - text.value.length;
     if (grown > grownLengthMax)
       report.refuse(

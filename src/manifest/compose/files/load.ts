@@ -80,7 +80,7 @@ export class Loader {
     // Show the path as the user would type it.
     const name = shownPath(path, this.#surroundings.folder);
     if (text.ok) return readTrees({ ...home, name, text: text.value }, this.#budget, this.#report);
-    this.#report.refuse(at, `${name} ${text.error.message}; paths begin at ${at.source.folder}`);
+    this.#report.refuse(at, `${name} ${text.error.message}; paths are relative to ${at.source.folder}`);
     return [];
   }
 
@@ -101,7 +101,7 @@ export class Loader {
     const include = memberOf(file, "include");
     if (include === undefined || include.kind === "nothing") return file;
     if (include.kind !== "list") {
-      this.#report.refuse(include.at, `include is a list of files, found ${kindWords(include)}`);
+      this.#report.refuse(include.at, `include must be a list of files, found ${kindWords(include)}`);
       return file;
     }
     let whole = withMember(file, "include", undefined);
@@ -119,17 +119,20 @@ export class Loader {
     const paths = textsIn(item.kind === "map" ? memberOf(item, "path") : item);
     const [first] = paths;
     if (first === undefined) {
-      this.#report.refuse(item.at, "an included file is a path, or a map with path");
+      this.#report.refuse(item.at, "an include entry must be a path, or a map with path");
       return undefined;
     }
     const remote = paths.find(({ value }) => isRemote(value));
     if (remote !== undefined) {
-      this.#report.refuse(remote.at, "files are not fetched from elsewhere: download it, and name the copy");
+      this.#report.refuse(
+        remote.at,
+        "remote files are not supported: download the file, and use its local path",
+      );
       return undefined;
     }
     const main = resolve(folder, first.value);
     if (chain.including.includes(main)) {
-      this.#report.refuse(first.at, "this file includes itself, by way of others or directly");
+      this.#report.refuse(first.at, "this file includes itself, directly or indirectly");
       return undefined;
     }
     const directory = textOf(memberOf(item, "project_directory"));
@@ -184,7 +187,7 @@ class Bases {
       this.#report.refuse(
         extended.at,
         way.includes(here)
-          ? "this service extends itself, by way of others or directly"
+          ? "this service extends itself, directly or indirectly"
           : `more than ${basesMax} services extend each other`,
       );
       return own;
@@ -205,7 +208,10 @@ class Bases {
 
   #servicesOf(file: TextTree): MapTree | undefined {
     if (isRemote(file.value)) {
-      this.#report.refuse(file.at, "files are not fetched from elsewhere: download it, and name the copy");
+      this.#report.refuse(
+        file.at,
+        "remote files are not supported: download the file, and use its local path",
+      );
       return undefined;
     }
     const path = resolve(file.at.source.folder, file.value);

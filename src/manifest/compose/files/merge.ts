@@ -84,7 +84,7 @@ export function merged(earlier: Tree, later: Tree, path: readonly string[], repo
   const { line, file } = earlier.at.source.placeAt(earlier.at.offset);
   report.refuse(
     later.at,
-    `${kindWords(later)} cannot be joined with ${kindWords(earlier)}, ${file ?? "-"}:${line}; !override in front of it replaces that`,
+    `${kindWords(later)} cannot be merged with ${kindWords(earlier)} at ${file ?? "-"}:${line}; use !override to replace it`,
   );
   return earlier;
 }

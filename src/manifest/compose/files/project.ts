@@ -63,7 +63,10 @@ export function readProject(
   noteIgnoredExtensions(tree, report);
   const services = memberOf(tree, "services");
   if (services?.kind !== "map" || services.entries.size === 0) {
-    report.refuse(services?.at ?? tree.at, "there is no service in this file: services is a map of them");
+    report.refuse(
+      services?.at ?? tree.at,
+      "there is no service in this file: services must be a non-empty map",
+    );
     return undefined;
   }
   if (services.entries.size > servicesMax) {
@@ -84,10 +87,7 @@ export function readProject(
       { key, value: withShortKeys(value, report) },
     ]);
   if (on.length === 0)
-    report.refuse(
-      services.at,
-      "all services are switched off by their profiles: switch some on with --profile",
-    );
+    report.refuse(services.at, "all services are disabled by their profiles: enable some with --profile");
   return { name, tree, services: new Map(on), known: new Set(services.entries.keys()) };
 }
 
@@ -117,7 +117,7 @@ function projectName(documents: readonly Tree[], folder: string, lookup: Lookup,
     if (/^[a-z0-9][a-z0-9_-]*$/.test(given)) return given;
     report.refuse(
       { file: "COMPOSE_PROJECT_NAME" },
-      "is no name of a project: use lower-case letters, digits, hyphens and underscores, a letter or digit first",
+      "is not a valid project name: use lower-case letters, digits, hyphens and underscores, and start with a letter or digit",
     );
     return "project";
   }
@@ -134,7 +134,7 @@ function projectName(documents: readonly Tree[], folder: string, lookup: Lookup,
   if (name === "" && filled.ok)
     report.refuse(
       { file: documents[0]?.at.source.name ?? "-" },
-      `no name for the project can be made of ${describe(written ?? folder)}: write name: NAME at the top${unset === undefined ? "" : `; ${unsetWords(unset)}`}`,
+      `cannot derive a project name from ${describe(written ?? folder)}: write name: NAME at the top level${unset === undefined ? "" : `; ${unsetWords(unset)}`}`,
     );
   return name === "" ? "project" : name;
 }

@@ -83,7 +83,7 @@ class TreeReader {
     if (this.#unused.has(target) && isEmpty(target))
       this.#report.refuse(
         at,
-        `&${target.anchor} names a value for aliases, and there is none; as text it is "&${target.anchor}"`,
+        `&${target.anchor} is a YAML anchor without a value; for a string, write "&${target.anchor}"`,
       );
     const source = scalarText(target);
     if (isNull(target)) return { ...nothing, ...common };
@@ -109,7 +109,7 @@ class TreeReader {
           if (!merged.has(name)) merged.set(name, entry);
         continue;
       }
-      if (own.has(key.name)) this.#report.refuse(key.at, "this key stands here a second time");
+      if (own.has(key.name)) this.#report.refuse(key.at, "duplicate key");
       // An empty value has no position, so it uses that of its key.
       const at = pair.value === null ? key.at : value.at;
       own.set(key.name, { key: key.at, value: { ...value, at } });
@@ -121,7 +121,7 @@ class TreeReader {
     if (value.kind === "map") return [...value.entries];
     if (value.kind === "list" && value.items.every(({ kind }) => kind === "map"))
       return value.items.flatMap((item) => this.#mergedEntries(item));
-    this.#report.refuse(value.at, "<< takes a map, or a list of maps: mostly an alias such as *defaults");
+    this.#report.refuse(value.at, "<< needs a map or a list of maps, usually an alias such as *defaults");
     return [];
   }
 
@@ -157,7 +157,7 @@ class TreeReader {
 
   #isTooMuch(at: Origin, depth: number): boolean {
     this.#budget.values -= 1;
-    if (this.#budget.values === 0) this.#report.refuse(at, "too many values, aliases filled in");
+    if (this.#budget.values === 0) this.#report.refuse(at, "too many values after aliases are expanded");
     if (depth > depthMax) this.#report.refuse(at, `nested more than ${depthMax} deep`);
     return this.#budget.values <= 0 || depth > depthMax;
   }

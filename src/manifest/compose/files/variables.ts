@@ -37,7 +37,7 @@ class Filler {
   }
 
   fill(text: string, depth: number): Outcome<string, string> {
-    if (depth > depthMax) return refused(`variables stand in each other more than ${depthMax} deep`);
+    if (depth > depthMax) return refused(`variables are nested more than ${depthMax} deep`);
     let filled = "";
     let at = 0;
     while (at < text.length) {
@@ -52,7 +52,7 @@ class Filler {
       }
       if (next === "{") {
         const end = endOfBraces(text, dollar + 1);
-        if (end === undefined) return refused("${ has no } behind it; a dollar sign itself is $$");
+        if (end === undefined) return refused("${ has no closing }; write $$ for a literal dollar sign");
         const value = this.#braced(text.slice(dollar + 2, end), depth);
         if (!value.ok) return value;
         filled += value.value;
@@ -64,9 +64,7 @@ class Filler {
         at = dollar + 1 + name.length;
       }
       if (filled.length > filledLengthMax)
-        return refused(
-          `with its variables filled in, it is longer than ${filledLengthMax / 1024} Ki characters`,
-        );
+        return refused(`longer than ${filledLengthMax / 1024} Ki characters after interpolation`);
     }
     return ok(filled + text.slice(at));
   }
@@ -77,7 +75,7 @@ class Filler {
     const [operator = "", colon = "", sign = ""] = /^(:?)([-?+])/.exec(inside.slice(name.length)) ?? [];
     if (name === "" || (operator === "" && name !== inside))
       return refused(
-        `\${${shortened(inside)}} is no variable: forms are \${NAME}, \${NAME:-default}, \${NAME:?message} and \${NAME:+value}`,
+        `\${${shortened(inside)}} is not a valid variable: use \${NAME}, \${NAME:-default}, \${NAME:?message} or \${NAME:+value}`,
       );
     const word = inside.slice(name.length + operator.length);
     const value = this.#lookup(name);

@@ -11,8 +11,8 @@ import { memberOf, textOf, type TextTree, type Tree } from "../files/tree.ts";
 const addressKeys = ["ipv4_address", "ipv6_address"];
 const addressPattern =
   /(?:(?<![\d.])\d{1,3}(?:\.\d{1,3}){3}(?![\d.])|[0-9a-f]*:[0-9a-f:]*:[0-9a-f]*)(?:\/\d{1,3})?/gi;
-const addressWords = "leads nowhere here, for Muster gives replicas their addresses: use names";
-const rangeWords = "has no replicas here: muster net shows the ranges that each machine gives them";
+const addressWords = "is unreachable, because Muster assigns replica addresses: use the service name";
+const rangeWords = "will contain no replicas: muster net shows the ranges that each node uses";
 
 export function checkAddresses({ tree, services }: Pick<Project, "tree" | "services">, report: Report): void {
   const fixed = new BlockList();
@@ -38,7 +38,7 @@ export function checkAddresses({ tree, services }: Pick<Project, "tree" | "servi
     }
   report.note(
     first.at,
-    "Muster gives replicas their addresses: those of the file are left out, and names lead to them",
+    "static addresses are ignored: Muster assigns replica addresses, so use service names",
   );
 }
 

@@ -8,9 +8,9 @@ import type { Report } from "../files/report.ts";
 import { memberOf, textOf, type MapTree, type Tree } from "../files/tree.ts";
 
 const advice: Readonly<Record<string, string>> = {
-  service: "containers that share a network stand in one deployment: write a Muster manifest with containers",
-  container:
-    "a container of another application shares its network with nobody: write them into one deployment",
+  service:
+    "containers that share a network must be in one deployment: write a Muster manifest with containers",
+  container: "a container cannot join the network of another application: put both in one deployment",
 };
 
 export function isInMachineNetwork(service: MapTree): boolean {
@@ -27,13 +27,13 @@ export function setNetwork(service: MapTree, project: Project, draft: Draft, rep
     return;
   }
   if (networks !== undefined && networks.kind !== "nothing")
-    report.refuse(mode.at, "stands beside networks, and only one of the two can be: leave one out");
+    report.refuse(mode.at, "cannot be combined with networks: remove one of the two");
   if (mode.value === "host" || mode.value === "none") draft.set("network", mode.value, mode);
   else
     report.refuse(
       mode.at,
       advice[mode.value.split(":")[0] ?? ""] ??
-        "known are bridge, host and none: a network stands in networks",
+        "expected bridge, host or none; to join a named network, use networks",
     );
 }
 
@@ -62,7 +62,7 @@ function portsIn(service: MapTree, report: Report): readonly Made[] {
     if (published !== container && published !== "auto")
       report.note(
         from.at,
-        `with network_mode: host the program has the machine's own port: it is reached at ${container}, not at ${published}`,
+        `with network_mode: host, ports are not mapped: the service is reachable at ${container}, not at ${published}`,
       );
     return { value: { container, protocol }, from };
   });

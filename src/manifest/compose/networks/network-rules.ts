@@ -21,7 +21,7 @@ export function checkNetworks({ tree, services }: Project, report: Report): void
     if (members.size === 0) inUse.add("default");
     for (const [network, entry] of members) {
       if (network !== "default" && memberOf(declared, network) === undefined)
-        report.refuse(entry.key, `there is no network ${network}: write it under networks at the top`);
+        report.refuse(entry.key, `there is no network ${network}: define it in the top-level networks`);
       checkMembership(entry.value, report);
       inUse.add(network);
     }
@@ -39,25 +39,22 @@ function checkNetwork(network: Tree, report: Report): void {
   };
   const driver = expectText(memberOf(map, "driver"), "a driver", report)?.value ?? "bridge";
   if (driver !== "bridge" && driver !== "overlay")
-    refuse(
-      "driver",
-      "replicas have one network of their own: leave driver out, or see muster up --cni-network",
-    );
-  refuse("driver_opts", "networks have no options here: leave driver_opts out");
+    refuse("driver", "this network driver is not supported: remove driver, or see muster up --cni-network");
+  refuse("driver_opts", "network options are not supported: remove driver_opts");
   tellLabels(map, report);
   for (const key of ["enable_ipv4", "enable_ipv6"]) {
     const flag = memberOf(map, key);
     if (flag !== undefined && expectFlag(flag, report) === false)
-      report.note(flag.at, "replicas have an IPv4 and an IPv6 address here, on every network");
+      report.note(flag.at, "ignored: replicas always have both an IPv4 and an IPv6 address");
   }
   const ipam = memberOf(memberOf(map, "ipam"), "driver");
   if (ipam?.kind === "text" && ipam.value !== "default")
-    report.note(ipam.at, "Muster gives replicas their addresses: no driver is asked");
+    report.note(ipam.at, "the IPAM driver is ignored: Muster assigns replica addresses");
 }
 
 function checkMembership(member: Tree, report: Report): void {
   const map = expectMap(member, membershipKeys, report);
   for (const [key, { key: at }] of map?.entries ?? [])
     if (membershipKeys.includes(key) && !/^(aliases|priority|gw_priority|ipv[46]_address)$/.test(key))
-      report.refuse(at, `Muster gives replicas their addresses: leave ${key} out, and use names`);
+      report.refuse(at, `Muster assigns replica addresses: remove ${key}, and use service names`);
 }

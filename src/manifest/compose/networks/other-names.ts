@@ -36,8 +36,8 @@ export function aliasesOf(
     const { service, name, from, kind } = other;
     const owner = owners.get(name) ?? otherMeaning(other, others);
     if (owner !== undefined) {
-      const why = names.get(owner) === name ? "another service" : `a name of ${owner}, for all services`;
-      const message = `${name} is ${why}: ask for ${names.get(service) ?? service} by its own name`;
+      const why = names.get(owner) === name ? "another service" : `already an alias of ${owner}`;
+      const message = `${name} is ${why}: reach ${names.get(service) ?? service} by its own name`;
       if (kind === "aside") report.note(from.at, message);
       else report.refuse(from.at, message);
       continue;

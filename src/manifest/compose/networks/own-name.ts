@@ -30,13 +30,13 @@ export function setOwnName(name: string, service: MapTree, draft: Draft, report:
 
 /** Appends `domainname` to the host name, to match `hostname -f` in Docker. */
 function withDomain(name: string, service: MapTree, report: Report): TextTree | undefined {
-  const written = expectText(memberOf(service, "hostname"), "a text", report);
+  const written = expectText(memberOf(service, "hostname"), "a string", report);
   const template = templateWords(written?.value ?? "");
   if (written !== undefined && template !== undefined) report.refuse(written.at, template);
   const hostname = template === undefined ? written : undefined;
-  const domain = expectText(memberOf(service, "domainname"), "a text", report);
+  const domain = expectText(memberOf(service, "domainname"), "a string", report);
   if (domain === undefined || domain.value === "") return hostname;
-  report.note(domain.at, "domainname is a part of the hostname here: inside, hostname tells both");
+  report.note(domain.at, "domainname is appended to the host name, so hostname prints both");
   return { ...domain, value: `${hostname?.value ?? name}.${domain.value}` };
 }
 
@@ -46,7 +46,7 @@ function plainName(hostname: TextTree, report: Report): string {
   if (plain === hostname.value || !parseHostname(plain).ok) return hostname.value;
   report.note(
     hostname.at,
-    `names of machines have neither capitals nor underscores here: inside, ${describe(writtenText(hostname))} is written with small letters and hyphens`,
+    `host names cannot have capitals or underscores: ${describe(writtenText(hostname))} is converted to lower case and hyphens`,
   );
   return plain;
 }
@@ -63,6 +63,6 @@ function refuseAskingItself(name: string, test: Tree | undefined, report: Report
     if (text?.kind === "text" && asked.test(text.value))
       report.refuse(
         text.at,
-        `${name} leads nowhere until the service is well, and this is how it is asked: write localhost`,
+        `the health check cannot connect to ${name}, which is reachable only once the service is healthy: use localhost`,
       );
 }

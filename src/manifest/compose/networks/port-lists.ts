@@ -50,13 +50,13 @@ function shortPort(item: Tree, report: Report): PortWords | undefined {
 
 function longPort(item: Tree, report: Report): PortWords | undefined {
   const map = expectMap(item, portKeys, report);
-  const word = (key: string): TextTree | undefined => expectText(memberOf(map, key), "a text", report);
+  const word = (key: string): TextTree | undefined => expectText(memberOf(map, key), "a string", report);
   const target = word("target");
   if (target === undefined) report.refuse(item.at, "target is missing: the port that the program listens on");
   if (target === undefined) return undefined;
   const mode = word("mode");
   if (mode !== undefined && !/^(|host|ingress)$/.test(mode.value))
-    report.note(mode.at, "known are host and ingress: this port is on every machine, as with ingress");
+    report.note(mode.at, "expected host or ingress; the port is published on every node, as with ingress");
   return {
     host: word("host_ip")?.value ?? "",
     published: word("published")?.value ?? "",
@@ -83,7 +83,7 @@ function writtenPorts(
     targets.length > listLengthMax
       ? `a deployment has ${listLengthMax} ports at most`
       : published !== undefined && published.length !== targets.length
-        ? "both ranges must have the same length: name one published port for each"
+        ? "both ranges must have the same length"
         : undefined;
   if (problem !== undefined) {
     report.refuse(item.at, problem);

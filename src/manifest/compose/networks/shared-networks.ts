@@ -102,19 +102,19 @@ function outsidersOf(
       if (name !== `${project.name}_${key}` && outside !== namespace)
         report.note(
           (memberOf(value, "name") ?? value).at,
-          `a network's name lets no other project in here: one that joins ${name} reaches these services when it is applied with -n ${namespace}`,
+          `naming a network does not share it: a project that joins ${name} can reach these services only if it is applied with -n ${namespace}`,
         );
     } else if (outside !== namespace) {
       outsiders.set(name, outside);
       report.note(
         external.at,
-        `other projects on the network ${name} come in from the namespace ${outside} (apply -n ${outside}) by SERVICE.${namespace}; their services are SERVICE.${outside} here, and answer once they allow ${namespace}/*, or both are applied with the same -n`,
+        `the external network ${name} maps to the namespace ${outside}: projects applied with -n ${outside} reach these services as SERVICE.${namespace}; their services are SERVICE.${outside}, and are reachable once they allow ${namespace}/*, or if both are applied with the same -n`,
       );
     } else if (apart.length > 0)
       // Without isolated services, one shared namespace behaves like Docker's network.
       report.note(
         external.at,
-        `other projects on the network ${name} do not reach ${apart.map(({ service }) => service).join(", ")}: who is kept apart from some of the namespace lets in services of this file only`,
+        `other projects on the network ${name} cannot reach ${apart.map(({ service }) => service).join(", ")}: a service that is isolated from part of its namespace accepts only services from this file`,
       );
   }
   return outsiders;

@@ -20,10 +20,10 @@ export function imageOf(
     if (build !== undefined)
       report.note(
         build.key,
-        `${name} is not built here: its image has to be in a registry (docker compose build --push ${name})`,
+        `Muster does not build ${name}: its image must be in a registry (docker compose build --push ${name})`,
       );
     if (image.value.trim() !== "") return image;
-    report.refuse(image.at, "names no image");
+    report.refuse(image.at, "image is empty");
     return undefined;
   }
   if (build === undefined) {
@@ -41,7 +41,7 @@ export function imageOf(
   const dockerfile = file === undefined ? "" : ` -f ${quotedWord(`${context.replace(/\/$/, "")}/${file}`)}`;
   report.refuse(
     build.key,
-    `Muster runs images and builds none. In ${describe(shownPath(folder, ""))}: docker build -t ${reference}${dockerfile}${word("target", "--target")} ${quotedWord(context)} && docker push ${reference}; then write image: ${reference}`,
+    `Muster does not build images. In ${describe(shownPath(folder, ""))}: docker build -t ${reference}${dockerfile}${word("target", "--target")} ${quotedWord(context)} && docker push ${reference}; then write image: ${reference}`,
   );
   return undefined;
 }

@@ -41,13 +41,13 @@ function conditionsOf(tree: Tree | undefined, project: Project, report: Report):
     else if (condition !== undefined && condition.value !== "service_started")
       report.refuse(
         condition.at,
-        "known are service_started, service_healthy and service_completed_successfully",
+        "expected service_started, service_healthy or service_completed_successfully",
       );
     const restart = memberOf(map, "restart");
     if (restart !== undefined && expectFlag(restart, report) === true)
       report.note(
         restart.at,
-        `when ${service} is restarted or changed later, what depends on it runs on: its name leads to the new one`,
+        `restart is ignored: dependent services keep running when ${service} is restarted or updated, and its name resolves to the new replica`,
       );
     return { service, milestone, from: map ?? { ...value, at: key } };
   });
@@ -63,13 +63,10 @@ function checkHealth(name: string, service: MapTree, condition: Tree, report: Re
   if (readiness?.value === "image")
     report.note(
       condition.at,
-      `${name} has no healthcheck in this file: its image's own counts, and without one it is healthy as soon as it runs`,
+      `${name} has no healthcheck in this file: the image's check is used, and without one the service is healthy as soon as it runs`,
     );
   else if (readiness === undefined && unheard.faults.length === 0)
-    report.refuse(
-      condition.at,
-      `the healthcheck of ${name} is switched off: write one, or service_started here`,
-    );
+    report.refuse(condition.at, `the healthcheck of ${name} is disabled: add one, or use service_started`);
 }
 
 function linksOf(tree: Tree | undefined, report: Report): readonly Need[] {
@@ -94,7 +91,7 @@ function isThere(
     report.refuse(
       at,
       known.has(service)
-        ? `${service} is switched off by its profiles: switch it on with --profile`
+        ? `${service} is disabled by its profiles: enable it with --profile`
         : `there is no service ${service}`,
     );
   }

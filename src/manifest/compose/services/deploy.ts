@@ -17,7 +17,7 @@ const deployKeys = [
 
 /** The kernel's maximum number of processes. */
 const pidsUnlimited = "4194304";
-export const pidsWords = `without pids_limit a container has ${pidsDefault} processes and threads at most, where Docker sets no limit: pids_limit: -1 lifts it`;
+export const pidsWords = `without pids_limit a container is limited to ${pidsDefault} processes and threads, unlike in Docker: set pids_limit: -1 for no limit`;
 /** In Docker a limit reserves nothing, and limits may add up to more than the machine has. */
 const reservesNothing = "0";
 
@@ -28,7 +28,7 @@ export function setDeploy(service: MapTree, draft: Draft, report: Report): void 
   if (endpoint !== undefined && endpoint.value !== "vip")
     report.refuse(
       endpoint.at,
-      "a service's name always stands for one address: leave endpoint_mode out, or ask for replicas.NAME",
+      "a service's name always resolves to one virtual IP: remove endpoint_mode, and look up replicas.NAME for the replicas' addresses",
     );
   setPlacement(deploy, draft, report);
   setReplicas(service, deploy, draft, report);
@@ -49,7 +49,7 @@ function setReplicas(service: MapTree, deploy: MapTree | undefined, draft: Draft
   const replicas = expectText(memberOf(deploy, "replicas"), "a whole number", report) ?? scale;
   if (replicas === undefined) return;
   if (scale !== undefined && scale.value !== replicas.value)
-    report.refuse(scale.at, "scale and deploy.replicas say different numbers: leave one of them out");
+    report.refuse(scale.at, "scale and deploy.replicas differ: remove one of them");
   draft.set("replicas", replicas.value, replicas);
 }
 
@@ -98,7 +98,7 @@ export function restartOf(service: MapTree, report: Report): Restart {
   for (const key of ["delay", "window"]) {
     const entry = policy?.entries.get(key);
     if (entry !== undefined)
-      report.note(entry.key, `a program is started again with growing pauses: ${key} says nothing here`);
+      report.note(entry.key, `${key} is ignored: containers restart with an increasing backoff`);
   }
   const text = own ?? expectText(memberOf(policy, "condition"), "a condition", report);
   const [word = "", count] = text?.value.toLowerCase().split(/:(?=\d+$)/) ?? [];
@@ -107,8 +107,8 @@ export function restartOf(service: MapTree, report: Report): Restart {
     report.refuse(
       text?.at ?? service.at,
       own === undefined
-        ? "known are none, on-failure and any"
-        : "known are no, always, unless-stopped and on-failure, which may have a limit such as on-failure:5",
+        ? "expected none, on-failure or any"
+        : "expected no, always, unless-stopped or on-failure, which may have a limit such as on-failure:5",
     );
   const result = { policy: value ?? "on-failure", from: text ?? policy ?? service };
   const attempts = expectText(memberOf(policy, "max_attempts"), "a number", report);
@@ -163,8 +163,7 @@ function setResources(service: MapTree, tree: Tree | undefined, draft: Draft, re
   if (pids === undefined) tellProcesses(memberOf(memberOf(service, "ulimits"), "nproc"), report);
   for (const name of ["devices", "generic_resources"]) {
     const entry = reservations?.entries.get(name);
-    if (entry !== undefined)
-      report.refuse(entry.key, "devices of the machine cannot be reserved: leave them out");
+    if (entry !== undefined) report.refuse(entry.key, "device reservations are not supported: remove them");
   }
 }
 
@@ -180,7 +179,7 @@ function tellSwap(service: MapTree, memory: TextTree | undefined, report: Report
   if (!total.ok || total.value !== limit.value)
     report.note(
       (both ?? memory).at,
-      "a container with a limit of memory gets no swap here, where Docker adds some: the limit has to hold all of it",
+      "a container with a memory limit gets no swap, unlike in Docker: the limit must cover all of its memory",
     );
 }
 

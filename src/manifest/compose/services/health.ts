@@ -25,7 +25,7 @@ export function readinessOf(service: MapTree, report: Report): Made | undefined 
     if (first === undefined) return ofImage;
     report.note(
       first[1].key,
-      "an image's own health check is asked as often as the image says: write test, too",
+      "these options are ignored without test: the image's health check uses the image's settings",
     );
     return ofImage;
   }
@@ -49,14 +49,14 @@ export function readinessOf(service: MapTree, report: Report): Made | undefined 
 /** Returns the check's command, or undefined if it is disabled or invalid. */
 function commandOf(test: Tree, report: Report): readonly string[] | undefined {
   if (test.kind === "text") return ["/bin/sh", "-c", test.value];
-  const [kind, ...words] = expectTexts(test, "texts", report).map(({ value }) => value);
+  const [kind, ...words] = expectTexts(test, "strings", report).map(({ value }) => value);
   if (kind === "NONE") return undefined;
   if (kind === "CMD" && words.length > 0) return words;
   // Extra items become arguments of the shell command, as in Docker.
   if (kind === "CMD-SHELL" && words.length > 0) return ["/bin/sh", "-c", ...words];
   report.refuse(
     test.at,
-    "expected a text, or a list that begins with CMD, CMD-SHELL or NONE and names the command",
+    "expected a string, or a list that begins with CMD, CMD-SHELL or NONE, followed by the command",
   );
   return undefined;
 }
@@ -71,7 +71,7 @@ function retriesOf(map: MapTree, report: Report): string {
 
 /** Returns a duration in milliseconds, or undefined for the default if it is 0 or absent. */
 function spanOf(map: MapTree, key: string, report: Report): number | undefined {
-  const text = expectText(memberOf(map, key), "a span of time such as 30s", report);
+  const text = expectText(memberOf(map, key), "a duration such as 30s", report);
   if (text === undefined) return undefined;
   const span = spanMsOf(text.value);
   if (!span.ok) report.refuse(text.at, `${describe(text.value)} ${span.error}`);

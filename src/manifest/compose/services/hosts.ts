@@ -27,7 +27,7 @@ export function hostsOfServices(project: Project, report: Report): ReadonlyMap<s
     if (lacking !== undefined)
       report.refuse(
         lacking.at,
-        `${name} has the ports ${ports.join(", ")}: say which one is meant, as in {host: NAME, port: ${ports[0] ?? ""}}`,
+        `${name} has the ports ${ports.join(", ")}: choose one, as in {host: NAME, port: ${ports[0] ?? ""}}`,
       );
     else if (items.length > 0)
       hosts.set(

@@ -35,7 +35,7 @@ function ulimitsOf(tree: Tree | undefined, report: Report): ReadonlyMap<string, 
       both === undefined
         ? [expectText(limit, "a number", report)?.value]
         : [textOf(memberOf(both, "soft")), textOf(memberOf(both, "hard"))];
-    if (words.includes(undefined)) report.refuse(limit.at, "says no limit: write a number, or soft and hard");
+    if (words.includes(undefined)) report.refuse(limit.at, "has no value: write a number, or soft and hard");
     else ulimits.set(name, { value: words.join(":"), from: limit });
   }
   return ulimits;
@@ -47,7 +47,8 @@ function devicesOf(tree: Tree | undefined, report: Report): readonly Made[] {
   for (const item of expectList(tree, "devices", report)) {
     const map =
       item.kind === "map" ? expectMap(item, ["source", "target", "permissions"], report) : undefined;
-    const word = (key: string): string | undefined => expectText(memberOf(map, key), "a text", report)?.value;
+    const word = (key: string): string | undefined =>
+      expectText(memberOf(map, key), "a string", report)?.value;
     const value =
       item.kind === "text"
         ? item.value

@@ -13,8 +13,8 @@ const keptHere: ReadonlySet<string> = new Set(["json-file", "local"]);
 
 /** Drivers that also keep logs on the node, and are accepted with a note. */
 const keptElsewhere: Readonly<Record<string, string>> = {
-  journald: "output is kept by Muster and not in the journal: muster logs reads it",
-  none: "the last output is kept all the same: muster logs reads it",
+  journald: "logs are kept by Muster, not in the journal: read them with muster logs",
+  none: "recent logs are kept anyway: read them with muster logs",
 };
 
 /** Options that affect only the format of Docker's log files, and are ignored. */
@@ -31,7 +31,7 @@ export function setLogs(tree: Tree | undefined, draft: Draft, report: Report): v
     if (note === undefined)
       report.refuse(
         driver.at,
-        `nothing is sent to ${describe(writtenText(driver))} here: leave logging out, and output is kept on the machine for muster logs`,
+        `the log driver ${describe(writtenText(driver))} is not supported: remove logging, and read the logs with muster logs`,
       );
     else report.note(driver.at, note);
     return;
@@ -44,7 +44,7 @@ export function setLogs(tree: Tree | undefined, draft: Draft, report: Report): v
     else if (size?.ok === false) report.refuse(text.at, `${describe(text.value)} ${size.error}`);
     else if (name === "max-file") made.set("files", { value: text.value, from: text });
     else if (!idleOptions.has(name))
-      report.refuse(text.at, `logs have no ${describe(name)} here: known are max-size and max-file`);
+      report.refuse(text.at, `the log option ${describe(name)} is not supported: use max-size or max-file`);
   }
   draft.setMap("logs", made);
 }

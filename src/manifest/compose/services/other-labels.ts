@@ -6,5 +6,5 @@ import { memberOf, type Tree } from "../files/tree.ts";
 export function tellLabels(part: Tree | undefined, report: Report): void {
   const labels = memberOf(part, "labels");
   if (labels !== undefined && labels.kind !== "nothing")
-    report.note(labels.at, "only services have labels here: these are passed over");
+    report.note(labels.at, "these labels are ignored: only services can have labels");
 }

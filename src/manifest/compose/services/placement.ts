@@ -16,10 +16,7 @@ export function setPlacement(deploy: MapTree | undefined, draft: Draft, report: 
   const mode = expectText(memberOf(deploy, "mode"), "a mode", report);
   if (mode?.value === "global") place.set("everywhere", { value: "true", from: mode });
   else if (mode !== undefined && mode.value !== "replicated")
-    report.refuse(
-      mode.at,
-      "known are replicated, with the number in replicas, and global, one on each machine",
-    );
+    report.refuse(mode.at, "expected replicated or global");
   const placement = expectMap(
     memberOf(deploy, "placement"),
     ["constraints", "preferences", "max_replicas_per_node"],
@@ -38,7 +35,10 @@ export function setPlacement(deploy: MapTree | undefined, draft: Draft, report: 
 
 function constraintOf(text: TextTree, report: Report): readonly string[] {
   if (isTrivial(text.value)) {
-    report.note(text.at, "says nothing here: every machine is a manager and a worker, and runs Linux");
+    report.note(
+      text.at,
+      "this constraint is ignored: every node is both a manager and a worker, and runs Linux",
+    );
     return [];
   }
   const constraint = constraintOfDocker(text.value);
@@ -55,7 +55,7 @@ function tellPreferences(placement: MapTree | undefined, report: Report): void {
     if (spread !== undefined && !isZone(spread.value))
       report.note(
         spread.at,
-        "replicas are spread over zones, which muster up --zone names, and over machines",
+        "this preference is ignored: replicas are spread over zones (muster up --zone) and nodes",
       );
   }
 }

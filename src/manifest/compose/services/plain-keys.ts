@@ -14,7 +14,7 @@ export function setPlainKeys(service: MapTree, draft: Draft, report: Report): vo
         if (expectFlag(tree, report) === true) draft.set(name, "true", tree);
         break;
       case "text": {
-        const text = expectText(tree, "a text", report);
+        const text = expectText(tree, "a string", report);
         if (text !== undefined) draft.set(name, text.value, text);
         break;
       }

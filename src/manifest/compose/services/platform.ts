@@ -22,11 +22,11 @@ export function checkPlatform(tree: Tree | undefined, { surroundings, report }: 
   if ((sameAs[processor] ?? processor) === architecture)
     report.note(
       platform.at,
-      "each machine runs the image for its own processor: platform chooses no machines",
+      "platform does not affect placement: each node runs the image for its own architecture",
     );
   else
     report.refuse(
       platform.at,
-      `${describe(writtenText(platform))} is not what this machine is (linux/${architecture}), and each runs the image for its own processor: leave platform out where there is one`,
+      `${describe(writtenText(platform))} does not match this machine (linux/${architecture}), and each node runs the image for its own architecture: remove platform if the image has such a variant`,
     );
 }

@@ -12,7 +12,7 @@ export function setPrivileges(service: MapTree, draft: Draft, report: Report): v
   if (isPrivileged && named !== undefined)
     report.note(
       named.from.at,
-      "a privileged container has every capability: cap_add and cap_drop say nothing",
+      "cap_add and cap_drop are ignored: a privileged container has every capability",
     );
   else draft.setMap("capabilities", capabilities);
   setSecurity(service, draft, report);
@@ -43,7 +43,7 @@ function setSecurity(service: MapTree, draft: Draft, report: Report): void {
     else if (!isSoAnyway.test(option.value))
       report.refuse(
         option.at,
-        `${describe(writtenText(option))} is not supported: known are no-new-privileges and seccomp=unconfined; system calls are filtered as by Docker's own profile`,
+        `${describe(writtenText(option))} is not supported: use no-new-privileges or seccomp=unconfined; by default, system calls are filtered as in Docker's profile`,
       );
   }
   if (mayGain) draft.set("allowNewPrivileges", "true", service);

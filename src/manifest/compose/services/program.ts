@@ -17,12 +17,12 @@ export function setProgram(service: MapTree, draft: Draft, report: Report): void
 /** Returns the arguments. A string is split into arguments without running a shell. */
 function wordsIn(tree: Tree | undefined, key: string, report: Report): readonly string[] | undefined {
   if (tree === undefined || tree.kind === "nothing") return undefined;
-  if (tree.kind === "list") return expectTexts(tree, "texts", report).map(({ value }) => value);
+  if (tree.kind === "list") return expectTexts(tree, "strings", report).map(({ value }) => value);
   const words = tree.kind === "text" ? wordsOf(tree.value) : undefined;
   if (words?.ok === true) return words.value;
   report.refuse(
     tree.at,
-    words === undefined ? "expected a text or a list of texts, found a map" : `${key} ${words.error}`,
+    words === undefined ? "expected a string or a list of strings, found a map" : `${key} ${words.error}`,
   );
   return undefined;
 }
@@ -32,12 +32,13 @@ const hookKeys = ["command", "user", "privileged", "working_dir", "environment"]
 function setStopHook(tree: Tree | undefined, draft: Draft, report: Report): void {
   const [first, second] = expectList(tree, "hooks", report);
   if (second !== undefined)
-    report.refuse(second.at, "one command is run before a stop: let a script do what both do");
+    report.refuse(second.at, "only one pre_stop hook is supported: combine the commands in a script");
   const hook = expectMap(first, hookKeys, report);
   if (hook === undefined) return;
   for (const key of hookKeys.slice(1)) {
     const entry = hook.entries.get(key);
-    if (entry !== undefined) report.refuse(entry.key, `it is run as the service itself is: leave ${key} out`);
+    if (entry !== undefined)
+      report.refuse(entry.key, `the hook runs with the service's own settings: remove ${key}`);
   }
   const command = memberOf(hook, "command");
   const words = wordsIn(command, "command", report);

@@ -82,7 +82,7 @@ function saysNothing(value: Tree, key: string): boolean {
 }
 
 function setStopTimeout(service: MapTree, draft: Draft, report: Report): void {
-  const grace = expectText(memberOf(service, "stop_grace_period"), "a span of time", report);
+  const grace = expectText(memberOf(service, "stop_grace_period"), "a duration", report);
   const span = grace === undefined ? undefined : writtenSpan(grace.value);
   if (grace !== undefined && span?.ok === true) draft.set("stopTimeout", span.value, grace);
   else if (grace !== undefined && span?.ok === false)
@@ -99,7 +99,8 @@ function setPull(service: MapTree, draft: Draft, report: Report): void {
     draft.set("pull", "always", pull);
     report.note(
       pull.at,
-      "the registry is asked for a newer image at each apply and restart, however long ago the last was",
+      "treated as always: the registry is checked for a newer image on every apply and restart",
     );
-  } else report.refuse(pull.at, "known are missing, always, never, daily, weekly and every_12h");
+  } else
+    report.refuse(pull.at, "expected missing, always, never, daily, weekly or an interval such as every_12h");
 }

@@ -10,9 +10,9 @@ const template =
   /\{\{[^{}]*?(\.(?:Node\.(?:ID|Hostname|Platform)|Service\.(?:ID|Name|Labels)|Task\.(?:ID|Name|Slot)))\b/;
 
 const instead: Readonly<Record<string, string>> = {
-  Node: "the machine's name is in a mount of /etc/hostname, and is the host name with network_mode: host",
-  Service: "write the value down",
-  Task: "replicas of a service without a hostname are called NAME-0, NAME-1 and so on, and a volume that is only a target is each one's own",
+  Node: "to get the node's name, mount /etc/hostname or use network_mode: host",
+  Service: "write the value literally",
+  Task: "without hostname, replicas are named NAME-0, NAME-1 and so on, and each gets its own anonymous volumes",
 };
 
 /**
@@ -22,7 +22,7 @@ const instead: Readonly<Record<string, string>> = {
 export function templateWords(text: string): string | undefined {
   const [, field] = template.exec(text) ?? [];
   if (field === undefined) return undefined;
-  return `{{${field}}} is Swarm's, and is not filled in here: ${instead[field.split(".")[1] ?? ""] ?? ""}`;
+  return `the Swarm template {{${field}}} is not expanded: ${instead[field.split(".")[1] ?? ""] ?? ""}`;
 }
 
 /** Adds a note for a template in a value that is still usable literally, as it is with `docker compose`. */

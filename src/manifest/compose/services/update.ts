@@ -15,7 +15,8 @@ const keys = ["parallelism", "delay", "failure_action", "monitor", "max_failure_
 export function setUpdate(deploy: MapTree | undefined, draft: Draft, report: Report): void {
   const back = deploy?.entries.get("rollback_config");
   expectMap(memberOf(deploy, "rollback_config"), keys, report);
-  if (back !== undefined) report.note(back.key, "the way back takes as many at a time as update_config says");
+  if (back !== undefined)
+    report.note(back.key, "rollback_config is ignored: a rollback uses the parallelism of update_config");
   const config = expectMap(memberOf(deploy, "update_config"), keys, report);
   const made = new Map<string, Made>();
   const parallelism = expectText(memberOf(config, "parallelism"), "a whole number", report);
@@ -27,8 +28,8 @@ export function setUpdate(deploy: MapTree | undefined, draft: Draft, report: Rep
     });
   // Both `delay` and `monitor` map to `watch`, so the longer one is used.
   const spans = [
-    spanOf(expectText(memberOf(config, "delay"), "a span of time", report), report),
-    spanOf(expectText(memberOf(config, "monitor"), "a span of time", report), report),
+    spanOf(expectText(memberOf(config, "delay"), "a duration", report), report),
+    spanOf(expectText(memberOf(config, "monitor"), "a duration", report), report),
   ].flatMap((span) => span ?? []);
   const [longest] = spans.toSorted((a, b) => b.spanMs - a.spanMs);
   if (longest !== undefined && longest.spanMs > 0)
@@ -36,7 +37,11 @@ export function setUpdate(deploy: MapTree | undefined, draft: Draft, report: Rep
   setOrder(expectText(memberOf(config, "order"), "an order", report), made, report);
   setFailureAction(expectText(memberOf(config, "failure_action"), "an action", report), made, report);
   const ratio = config?.entries.get("max_failure_ratio");
-  if (ratio !== undefined) report.note(ratio.key, "a version has failed when one of its replicas has");
+  if (ratio !== undefined)
+    report.note(
+      ratio.key,
+      "max_failure_ratio is ignored: a version fails as soon as one of its replicas fails",
+    );
   draft.setMap("update", made);
 }
 
@@ -55,15 +60,15 @@ function setOrder(order: TextTree | undefined, made: Map<string, Made>, report: 
   if (order === undefined) return;
   if (order.value === "stop-first") made.set("order", { value: order.value, from: order });
   // `withStartFirst` handles start-first, because it needs the whole spec.
-  else if (order.value !== "start-first") report.refuse(order.at, "known are start-first and stop-first");
+  else if (order.value !== "start-first") report.refuse(order.at, "expected start-first or stop-first");
 }
 
 function setFailureAction(action: TextTree | undefined, made: Map<string, Made>, report: Report): void {
   if (action === undefined || action.value === "rollback") return;
   if (action.value === "pause") made.set("onFailure", { value: action.value, from: action });
   else if (action.value === "continue")
-    report.note(action.at, "a version that fails is taken back, and does not go on to further replicas");
-  else report.refuse(action.at, "known are rollback, pause and continue");
+    report.note(action.at, "continue is treated as rollback: a failed version is not rolled out further");
+  else report.refuse(action.at, "expected rollback, pause or continue");
 }
 
 /**
@@ -82,8 +87,8 @@ export function withStartFirst(spec: DeploymentSpec, service: MapTree, report: R
     orderConflict(asked, spec.template) ??
     (written === undefined || spec.replicas > 1
       ? undefined
-      : `cannot be start-first: it is alone in writing to ${written.volume}, as a database must be; where two may, write replicas: 2, or a manifest with this order`);
+      : `cannot be start-first: it is the only writer of ${written.volume}, like a database; if two writers are safe, set replicas: 2, or use a manifest with this order`);
   if (why === undefined) return asked;
-  report.note(order.at, `the old replica of ${spec.name} stops first, for its order ${why}`);
+  report.note(order.at, `the old replica of ${spec.name} stops first, because its order ${why}`);
   return spec;
 }

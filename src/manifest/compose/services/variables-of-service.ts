@@ -18,7 +18,7 @@ export function variablesOf(service: MapTree, context: ServiceContext): Readonly
     // A variable without a value is passed through from the client's environment, if it is set there.
     const value = text?.value ?? (from.kind === "nothing" ? from.at.source.lookup(name) : undefined);
     if (from.kind === "nothing" && /\s/.test(name.trim()))
-      report.refuse(from.at, "a line here is NAME=value, or a name alone: this one has a blank and no =");
+      report.refuse(from.at, "expected NAME=value or a name alone, but this entry has a space and no =");
     if (value === undefined && from.kind === "nothing") report.unset(from.at, name);
     if (value === undefined) handedOn.add(name);
     else own.set(name, { value, from });
@@ -46,7 +46,7 @@ function envFileOf(item: Tree, { report }: ServiceContext): EnvFile | undefined 
   const path = expectText(item.kind === "map" ? memberOf(map, "path") : item, "a path", report);
   if (path === undefined) return undefined;
   const format = expectText(memberOf(map, "format"), "raw", report);
-  if (format !== undefined && format.value !== "raw") report.refuse(format.at, "known is raw only");
+  if (format !== undefined && format.value !== "raw") report.refuse(format.at, "expected raw");
   return {
     path: resolve(path.at.source.folder, path.value),
     isRequired: expectFlag(memberOf(map, "required"), report) !== false,

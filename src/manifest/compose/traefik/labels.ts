@@ -114,7 +114,7 @@ export function unknownIn({ labels }: Part, options: Options, vital?: RegExp): O
     const line = lineOf(label);
     const [unset] = from.kind === "text" ? (from.filled?.unset ?? []) : [];
     if (options.converted?.test(line) !== true && !options.ignored?.some(([pattern]) => pattern.test(line)))
-      return { from, why: `the ingress has nothing for ${key}` };
+      return { from, why: `the ingress does not support ${key}` };
     if (unset !== undefined && vital?.test(line) === true)
       return {
         from,

@@ -55,11 +55,11 @@ export function middlewaresOf(
   const found: Part[] = [];
   for (let count = 0, name = waiting.shift(); name !== undefined; count += 1, name = waiting.shift()) {
     const [first, ...others] = defined(ownName(name));
-    if (count > chainedMax) return refused({ from, why: "its middlewares have no end" });
+    if (count > chainedMax) return refused({ from, why: "its middleware chain is circular or too long" });
     if (first === undefined)
       return refused({ from, why: `the middleware ${name} is not in the labels of this project` });
     if (others.some((other) => textOf(other) !== textOf(first)))
-      return refused({ from, why: `the middleware ${name} is defined in two ways` });
+      return refused({ from, why: `the middleware ${name} has conflicting definitions` });
     const kind = kindOf(first);
     if ([...first.labels.keys()].some((key) => key.split(".")[0] !== kind))
       return refused({ from, why: `the middleware ${name} has options of two kinds` });
@@ -94,7 +94,7 @@ export function convertMiddlewares(
     if (!one.ok) return refused({ from, why: `the middleware ${name} ${one.error}` });
     const { fields: { requestHeaders, ...fields } = {}, remark } = one.value;
     if (Object.keys(fields).some((field) => field in all)) {
-      const second = `the middleware ${name} is the second of its kind`;
+      const second = `the middleware ${name} is the second of its type`;
       if ("users" in fields || "addresses" in fields) return refused({ from, why: second });
       differences.push({ from, message: `${second}, and is ignored` });
       continue;

@@ -52,8 +52,8 @@ const harmlessStray =
   /^traefik\.(?:port$|protocol$|weight$|domain$|backend(?:$|\.)|frontend\.(?:rule$|priority$|passhostheader$))/i;
 
 const silenceWords = {
-  http: "Traefik waits for a response without limit. Here a request gets 504 after 60 s of silence, and an idle WebSocket ends after 1 h: x-hosts with a timeout raises both",
-  tcp: "Traefik keeps an idle TCP connection without limit. Here it ends after 1 h: x-hosts with a timeout raises that",
+  http: "Traefik has no response timeout, but the ingress returns 504 after 60 s without data, and closes an idle WebSocket after 1 h: set a timeout in x-hosts to raise both",
+  tcp: "Traefik has no idle timeout for TCP, but the ingress closes an idle connection after 1 h: set a timeout in x-hosts to raise it",
 };
 
 /**
@@ -75,7 +75,7 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
     differences: [],
     items: refused(obstacle),
   });
-  if (layer === "udp") return unreached(at("", "UDP has no names: publish the port"));
+  if (layer === "udp") return unreached(at("", "UDP cannot be routed by host name: publish the port"));
 
   const named = itemsOf(value("entrypoints")?.toLowerCase());
   const all = context.traefik.entryPoints(named);
@@ -86,7 +86,7 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
     return unreached(
       at(
         "entrypoints",
-        `its entrypoint ${all.map(({ name }) => name).join(", ")} is not known to be open to everybody${layer === "tcp" ? "" : " on port 80 or 443"}`,
+        `its entrypoint ${all.map(({ name }) => name).join(", ")} is not known to be public${layer === "tcp" ? "" : " on port 80 or 443"}`,
       ),
     );
 
@@ -116,7 +116,7 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
   const doubt =
     unknownIn(part, routerOptions[layer], vitalOptions) ??
     (serviceGuard && { from: serviceGuard.from, why: "its service has middlewares of its own" }) ??
-    (stray && { from: stray.from, why: `the label ${stray.key} is not understood, or stands twice` }) ??
+    (stray && { from: stray.from, why: `the label ${stray.key} is unknown or duplicated` }) ??
     (guardedEntry &&
       at("entrypoints", `the entrypoint ${guardedEntry.name} has middlewares or TLS options of its own`));
   const differences: Difference[] = [];
@@ -127,7 +127,7 @@ export function routerOf(part: Part, context: RouterContext): Router | undefined
     if (!middlewares.ok) return middlewares;
     if (layer === "tcp" && !isTrue(value("tls.passthrough")))
       return refused(
-        at("rule", "the entrance passes TCP on only with tls.passthrough; else publish the port"),
+        at("rule", "the ingress forwards TCP only with tls.passthrough; otherwise publish the port"),
       );
     const target = targetOf(part, services, context);
     const isPlain = !hasTls && !sendsOn && plain.length > 0;
@@ -186,8 +186,9 @@ function targetOf(
   const named = labels.get("service");
   const [service, second] = own;
   if (named !== undefined && service === undefined)
-    return refused({ from: named.from, why: `the service ${named.value} is not in the labels beside it` });
-  if (second !== undefined) return refused({ from, why: "it names none of the several services beside it" });
+    return refused({ from: named.from, why: `the service ${named.value} is not defined in the same labels` });
+  if (second !== undefined)
+    return refused({ from, why: "the labels define several services, and it selects none" });
   const options = serviceOptions[layer === "tcp" ? "tcp" : "http"];
   const unknown = service && unknownIn(service, options, /^loadbalancer\.server\./);
   if (unknown !== undefined) return refused(unknown);

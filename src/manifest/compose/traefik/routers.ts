@@ -58,7 +58,7 @@ export function hostsOfLabels(
     if (stray !== undefined && labels.routers.length === 0)
       report.note(
         stray.from.at,
-        `only routers of Traefik 2 and 3 become hosts: x-hosts gives ${service} a name`,
+        `only Traefik 2 and 3 routers are converted to hosts: use x-hosts to give ${service} a host name`,
       );
     return labels.routers.flatMap(
       (part) => routerOf(part, { service, labels, ports, middlewares, traefik }) ?? [],
@@ -103,7 +103,7 @@ function tell({ service, part, items, differences }: Router, report: Report): vo
   else
     report.note(
       items.error.from.at,
-      `the router ${part.name} of ${service} is left out: ${items.error.why}. x-hosts says hosts in place of labels`,
+      `the router ${part.name} of ${service} is left out: ${items.error.why}. Use x-hosts instead of labels`,
     );
 }
 
@@ -142,7 +142,7 @@ function rivalWords(router: Router, all: readonly Router[]): string | undefined 
           placeOf(one) === placeOf(item) && (keyOf(one) !== keyOf(item) || other.service !== router.service),
       );
     if (itemsOf(router).some(differs) && !prevails(router, other))
-      return `the router ${other.part.name} says something else of the same host and path`;
+      return `the router ${other.part.name} has different settings for the same host and path`;
     const isBelow = (own: Match, wide: Match): boolean =>
       wide.host !== undefined &&
       common(own, wide) !== undefined &&
@@ -150,7 +150,7 @@ function rivalWords(router: Router, all: readonly Router[]): string | undefined 
       (covers(wide, own) || !own.host?.startsWith("*"));
     const mayMatter = other.isGuarded && (router.isPlainOnly || !other.isPlainOnly);
     if (mayMatter && other.priority >= router.priority && meet(router, other, isBelow))
-      return `Traefik prefers the router ${other.part.name}, which guards the same requests`;
+      return `Traefik prefers the router ${other.part.name}, which protects the same requests`;
   }
   return undefined;
 }
@@ -186,7 +186,7 @@ function withoutExposing(routers: readonly Router[]): readonly Router[] {
     });
     return leftOut(
       router,
-      exposed && `it would serve what the router ${exposed.part.name} guards, which is left out`,
+      exposed && `it would expose requests protected by the router ${exposed.part.name}, which is left out`,
     );
   });
   return next.every((router, index) => router === routers[index]) ? routers : withoutExposing(next);

@@ -33,11 +33,11 @@ export function readRule(text: string, layer: "http" | "tcp"): Rule {
     const kind = name.toLowerCase();
     if (kind === (layer === "tcp" ? "hostsni" : "host")) {
       const host = parseHost(value);
-      return host.ok ? [{ host: host.value, prefix: "/" }] : widened(`${name} without one whole host name`);
+      return host.ok ? [{ host: host.value, prefix: "/" }] : widened(`${name} without a complete host name`);
     }
     if (layer === "tcp" || !/^path(?:prefix)?$/.test(kind) || !/^\/[^{*]*$/.test(value)) return widened(name);
     return kind === "path"
-      ? widened("Path, which takes one path alone", [{ prefix: value }])
+      ? widened("Path, which matches only one exact path", [{ prefix: value }])
       : [{ prefix: value }];
   };
   const term = (): readonly Match[] => {
@@ -73,7 +73,7 @@ export function readRule(text: string, layer: "http" | "tcp"): Rule {
   };
   const matches = either();
   if (isBroken || tokens.length > 0 || matches.length > matchesMax)
-    return { matches: anything, unknown: "a form that cannot be read" };
+    return { matches: anything, unknown: "invalid syntax" };
   if (matches.length === 0) unknown ??= "conditions that no request meets";
   if (matches.some(({ host }) => host === undefined)) unknown ??= "no host";
   return { matches, ...(unknown === undefined ? {} : { unknown }) };

@@ -27,7 +27,7 @@ export const broughtKeys = ["content", "is_directory", "isDirectory", "mode"] as
 export function broughtFileOf(volume: MapTree | undefined, report: Report): BroughtFile | undefined {
   const folder = memberOf(volume, "is_directory") ?? memberOf(volume, "isDirectory");
   const isFolder = expectFlag(folder, report);
-  const content = expectText(memberOf(volume, "content"), "a text", report);
+  const content = expectText(memberOf(volume, "content"), "a string", report);
   const bits = expectText(memberOf(volume, "mode"), "permission bits such as 0644", report);
   const mode = bits === undefined ? ok(0o644) : parseMode(bits.value);
   if (bits !== undefined && !mode.ok) report.refuse(bits.at, `${describe(writtenText(bits))} ${mode.error}`);

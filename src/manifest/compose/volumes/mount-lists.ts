@@ -59,7 +59,7 @@ export function mountsOf(
     if (words === undefined) return;
     const target = posix.resolve("/", words.target);
     if (words.source === "/sys" && target === "/sys") {
-      report.note(from.at, `/sys is the container's own here, with the machine's ${controlGroups} in it`);
+      report.note(from.at, `the container keeps its own /sys; only the host's ${controlGroups} is mounted`);
       all.set(controlGroups, { words: { ...words, source: controlGroups, target: controlGroups }, from });
     } else all.set(target, { words, from });
   };
@@ -89,7 +89,10 @@ export function mountsOf(
     const { target } = words;
     const other = own === "" ? target : (volumes.get(own) ?? target);
     if (other !== target)
-      report.refuse(from.at, `${target} and ${other} have one name here, ${own}: name one of the volumes`);
+      report.refuse(
+        from.at,
+        `${target} and ${other} both map to the volume name ${own}: give one of the volumes a name`,
+      );
     volumes.set(own, target);
     if (value !== undefined) mounts.push({ value, from });
   }
@@ -112,7 +115,7 @@ function textsOf(
 const knownOptions =
   /^(|ro|rw|z|Z|U|nocopy|copy|r?(shared|slave|private)|r?bind|cached|delegated|consistent|default)$/;
 
-const noCopy = "an empty volume gets what the image has there: leave nocopy out";
+const noCopy = "nocopy is not supported: an empty volume is always initialized from the image";
 
 /** Parses `[SOURCE:]TARGET[:OPTIONS]`. */
 function shortMount(item: Tree, report: Report): MountWords | undefined {
@@ -125,7 +128,7 @@ function shortMount(item: Tree, report: Report): MountWords | undefined {
   if (more.length > 0 || isOfWindows || first === "" || second === "") {
     report.refuse(
       text.at,
-      `${describe(writtenText(text))} is not of the form [SOURCE:]TARGET[:ro], with paths of Linux`,
+      `${describe(writtenText(text))} is not of the form [SOURCE:]TARGET[:ro], with Linux paths`,
     );
     return undefined;
   }
@@ -133,7 +136,7 @@ function shortMount(item: Tree, report: Report): MountWords | undefined {
   // from the image.
   const unknown = options.split(",").find((option) => !knownOptions.test(option));
   if (unknown !== undefined)
-    report.note(text.at, `${describe(unknown)} says nothing behind a volume: ro is for reading only`);
+    report.note(text.at, `the unknown volume option ${describe(unknown)} is ignored; use ro for read-only`);
   const propagation = propagationOf(options.split(",").find((option) => /^r?(shared|slave)$/.test(option)));
   if (options.split(",").includes("nocopy")) report.refuse(text.at, noCopy);
   const isReadOnly = options.split(",").includes("ro");
@@ -152,7 +155,7 @@ function longMount(item: Tree, report: Report): MountWords | undefined {
   if (!["bind", "volume", "tmpfs"].includes(type.value)) {
     report.refuse(
       type.at,
-      `${describe(writtenText(type))} cannot be mounted here; known are bind, volume and tmpfs`,
+      `the mount type ${describe(writtenText(type))} is not supported: use bind, volume or tmpfs`,
     );
     return undefined;
   }
@@ -161,14 +164,14 @@ function longMount(item: Tree, report: Report): MountWords | undefined {
     ["propagation", "create_host_path", "recursive", "selinux"],
     report,
   );
-  const propagation = expectText(memberOf(bind, "propagation"), "a word", report);
+  const propagation = expectText(memberOf(bind, "propagation"), "a string", report);
   const volume = expectMap(memberOf(map, "volume"), ["nocopy", "subpath", "labels"], report);
   tellLabels(volume, report);
-  const recursive = expectText(memberOf(bind, "recursive"), "a word", report);
+  const recursive = expectText(memberOf(bind, "recursive"), "a string", report);
   if (recursive !== undefined && /^(disabled|writable)$/.test(recursive.value))
     report.note(
       recursive.at,
-      "what is mounted below a path comes along here, and is read-only where the path is",
+      "recursive is ignored: submounts are always included, and are read-only if the mount is",
     );
   const subpath = expectText(memberOf(volume, "subpath"), "a path", report)?.value ?? "";
   const nocopy = memberOf(volume, "nocopy");
@@ -177,9 +180,9 @@ function longMount(item: Tree, report: Report): MountWords | undefined {
   const mode = memberOf(tmpfs, "mode");
   if (mode !== undefined) report.note(mode.at, openMemory);
   const size = sizeOf(expectText(memberOf(tmpfs, "size"), "a size", report), report);
-  const source = expectText(memberOf(map, "source"), "a text", report);
+  const source = expectText(memberOf(map, "source"), "a string", report);
   if (type.value === "bind" && (source?.value ?? "") === "") {
-    report.refuse(source?.at ?? item.at, "source is missing: a path of the machine");
+    report.refuse(source?.at ?? item.at, "source is missing: a bind mount needs a host path");
     return undefined;
   }
   return {
@@ -199,7 +202,7 @@ function propagationOf(word: string | undefined): string | undefined {
   return word === undefined || /^r?private$/.test(word) ? undefined : word;
 }
 
-const openMemory = "memory is writable for all inside, whatever mode and owner are named";
+const openMemory = "mode and owner are ignored: a tmpfs is writable by all users in the container";
 
 /** Parses `TARGET[:size=64m,mode=1777]`. */
 function memoryMount(text: TextTree, report: Report): MountWords {
@@ -212,7 +215,7 @@ function memoryMount(text: TextTree, report: Report): MountWords {
     else if (/^(uid|gid|mode)=0?(?!0?1?777$)/.test(option)) report.note(text.at, openMemory);
     // These options match Muster's tmpfs defaults: world-writable, nodev and noexec.
     else if (!/^(|rw|nosuid|nodev|noexec|mode=0?1?777)$/.test(option))
-      report.refuse(text.at, `memory has no option ${describe(name)} here; known is size`);
+      report.refuse(text.at, `the tmpfs option ${describe(name)} is not supported; only size is`);
   }
   return size === undefined ? words : { ...words, size };
 }
@@ -235,7 +238,7 @@ function writtenMount(
   const readOnly = `${isReadOnly}`;
   tellTemplate(type === "bind" ? source : "", from.at, report);
   if (type === "tmpfs" && isReadOnly)
-    report.note(from.at, "memory is writable here, whatever read_only says");
+    report.note(from.at, "read_only is ignored: a tmpfs is always writable");
   if (type === "tmpfs") return { target, tmpfs: size ?? "0" };
   if (type === "bind")
     return {
@@ -251,14 +254,14 @@ function writtenMount(
   if (folder !== undefined) {
     report.note(
       folder.at,
-      "this folder is mounted as it is: an empty one does not get what the image has there",
+      "this volume is a bind mount, so an empty directory is not initialized from the image",
     );
     // Reject `subpath`: anyone who can write to the directory could plant a symlink, and host paths are not
     // checked for symlinks.
     if (subpath !== undefined)
       report.refuse(
         from.at,
-        `${source} is a folder of the machine: mount its ${describe(subpath)} by the whole path, with type: bind`,
+        `${source} is a host directory: mount its ${describe(subpath)} by the full path, with type: bind`,
       );
     return writtenMount({ ...words, type: "bind", source: folder.value, mustExist: true }, from, context);
   }
@@ -279,13 +282,13 @@ function boundPath(
   if (/^[a-z]:|\\/i.test(source))
     report.refuse(
       from.at,
-      `${describe(source)} is a path of Windows: name one of the machine that runs the service`,
+      `${describe(source)} is a Windows path: use a path on the node that runs the service`,
     );
   // Docker would treat `~name` as a directory inside the current user's home.
   if (/^~[^/]/.test(source))
     report.refuse(
       from.at,
-      `${describe(source)} is another user's folder to a shell only: write its whole path`,
+      `${describe(source)} refers to another user's home, which only a shell expands: write the full path`,
     );
   if (surroundings.isOutside === true) {
     checkFromOutside({ source, brought }, from, report);
@@ -296,7 +299,10 @@ function boundPath(
   else if (!isThere && mustExist !== true) {
     missing.set(path, brought === undefined ? { path } : { path, file: brought });
     if (brought === undefined && /[^/]\.(?!d$)[a-z]\w{1,9}$/i.test(path))
-      report.note(from.at, `${describe(source)} is not there, and is made as a folder: is it to be a file?`);
+      report.note(
+        from.at,
+        `${describe(source)} does not exist and will be created as a directory; create it first if it should be a file`,
+      );
   }
   // System paths exist on every node, so only project and home paths get a note.
   if (isBeside(source) || source.startsWith("~")) {
@@ -304,7 +310,7 @@ function boundPath(
       isBeside(source) && carriedTexts({ source: path, target: "/" }, carriedBytesMax, surroundings);
     report.note(
       from.at,
-      `what lies beside the Compose file is mounted from the machine: the service runs where it is${canTravel ? "; with :ro its texts go along, and it runs anywhere" : ""}`,
+      `this local path is bind-mounted, so the service runs only on a node that has it${canTravel ? "; with :ro its text files are embedded in the spec, and it can run anywhere" : ""}`,
     );
   }
   return path;
@@ -316,9 +322,9 @@ function checkFromOutside(
   report: Report,
 ): void {
   const ways =
-    "mount texts with :ro from beside the Compose file, and they go along; use a volume, or the whole path of a folder of the machine";
+    "mount text files from the project directory with :ro to embed them, use a volume, or use an absolute path on the node";
   if (brought !== undefined)
-    report.refuse(from.at, `${describe(source)} cannot be made on a machine from this computer: ${ways}`);
+    report.refuse(from.at, `${describe(source)} cannot be created on a node from this computer: ${ways}`);
   else if (!source.startsWith("/"))
     report.refuse(
       from.at,
@@ -327,18 +333,17 @@ function checkFromOutside(
   else
     report.note(
       from.at,
-      `${describe(source)} is not made from this computer: the service runs on a machine that has it`,
+      `${describe(source)} is not created from this computer: the service runs on a node that has it`,
     );
 }
 
 /** Allows the Docker socket if it exists, so that tools that manage Docker's containers keep working. */
 function checkSocket(isThere: boolean, from: Tree, report: Report): void {
-  if (isThere)
-    report.note(from.at, "by Docker's socket a program sees Docker's containers and none of Muster's");
+  if (isThere) report.note(from.at, "the Docker socket shows only Docker's containers, not Muster's");
   else
     report.refuse(
       from.at,
-      "this machine has no Docker to ask by that socket, and Muster has none: leave it out if the program can do without",
+      "this machine has no Docker socket, and Muster does not provide one: remove the mount if the service works without it",
     );
 }
 

@@ -40,11 +40,11 @@ function fileOf(
   if (source === undefined) return undefined;
   const declared = memberOf(memberOf(project.tree, kind), source.value);
   if (declared === undefined) {
-    report.refuse(source.at, `there is no ${describe(source.value)} under ${kind} at the top`);
+    report.refuse(source.at, `${describe(source.value)} is not defined in the top-level ${kind}`);
     return undefined;
   }
   const content = originOf(declared, { kind, key: source }, context);
-  const word = (key: string): string | undefined => expectText(memberOf(map, key), "a text", report)?.value;
+  const word = (key: string): string | undefined => expectText(memberOf(map, key), "a string", report)?.value;
   const target = word("target") ?? source.value;
   const path = target.startsWith("/") ? target : `${folders[kind]}${target}`;
   const [uid, gid] = [word("uid"), word("gid")];
@@ -59,7 +59,7 @@ function fileOf(
  * but a user who writes 420 means octal.
  */
 function modeOf(file: MapTree | undefined, { report }: ServiceContext): string {
-  const mode = expectText(memberOf(file, "mode"), "a text", report);
+  const mode = expectText(memberOf(file, "mode"), "a string", report);
   if (mode === undefined) return "0444";
   const { value, at } = mode;
   if (/^[1-7][0-7]{2}$/.test(value) && Number(value) <= 0o777) {
@@ -91,7 +91,7 @@ function originOf(
   }
   for (const other of ["file", "environment", "content"]) {
     const given = memberOf(map, other);
-    if (given !== undefined) report.refuse(given.at, `${other} cannot stand beside external`);
+    if (given !== undefined) report.refuse(given.at, `${other} cannot be combined with external`);
   }
   const name = expectText(memberOf(map, "name") ?? memberOf(external, "name"), "a name", report) ?? key;
   const parsed = parseConfigName(name.value);
@@ -118,7 +118,7 @@ function contentOf(declared: Tree, map: MapTree | undefined, context: ServiceCon
   }
   const file = expectText(memberOf(map, "file"), "a path", report);
   if (file !== undefined) return contentIn(file, context);
-  report.refuse(declared.at, "says not what is in it: name file or environment");
+  report.refuse(declared.at, "has no content: set file or environment");
   return undefined;
 }
 

@@ -27,7 +27,10 @@ export function checkVolumes(project: Project, namespace: string, report: Report
     const other = byName.get(name);
     if (other === undefined) checkVolume(memberOf(declared, volume), report);
     else if (other !== volume)
-      report.refuse(from.at, `${volume} and ${other} have one name here, ${name}: rename one of them`);
+      report.refuse(
+        from.at,
+        `${volume} and ${other} both map to the volume name ${name}: rename one of them`,
+      );
     byName.set(name, other ?? volume);
   }
   tellNames([...used], { project, namespace }, report);
@@ -55,8 +58,8 @@ function tellNames(
       name.at,
       templateWords(dockers(key)) ??
         (same.length > 1
-          ? `${same.join(" and ")} are one volume with Docker, and each its own here: mount one of them in all places`
-          : `name is passed over: the volume is ${volumeNameOf(key)} of the namespace ${namespace}, and projects share it by the same key and the same -n`),
+          ? `${same.join(" and ")} are one volume in Docker but separate volumes in Muster: use one of them in all mounts`
+          : `name is ignored: the volume is ${volumeNameOf(key)} in the namespace ${namespace}; to share it between projects, use the same key and the same -n`),
     );
   }
 }
@@ -76,13 +79,13 @@ function checkUndeclared(volume: string, unused: readonly string[], from: Tree, 
   else if (!/^[\w.-]+$/.test(volume))
     report.refuse(
       from.at,
-      `${shown} is no name of a volume; the path of a folder begins with /, or with ./ beside this file`,
+      `${shown} is not a valid volume name; a directory path must start with /, or with ./ to be relative to this file`,
     );
   else if (meant !== undefined) report.refuse(from.at, `there is no volume ${shown}; did you mean ${meant}?`);
   else
     report.note(
       from.at,
-      `${shown} is a volume, though volumes at the top has none of that name; a folder is ./${volume}`,
+      `${shown} is treated as a volume although the top-level volumes does not define it; for a directory, write ./${volume}`,
     );
 }
 
@@ -93,7 +96,7 @@ function checkVolume(volume: Tree | undefined, report: Report): void {
   if (external !== undefined && (external.kind === "map" || expectFlag(external, report) === true))
     report.refuse(
       external.at,
-      "volumes that exist already are Docker's: leave external out, and copy the data with muster cp; projects share one when both are applied with the same -n",
+      "external Docker volumes are not supported: remove external, and copy the data with muster cp; projects share a volume when both are applied with the same -n",
     );
   const driver = expectText(memberOf(map, "driver"), "a driver", report);
   const options = memberOf(map, "driver_opts");
@@ -101,15 +104,18 @@ function checkVolume(volume: Tree | undefined, report: Report): void {
   if (driver !== undefined && driver.value !== "local")
     report.refuse(
       driver.at,
-      "volumes are folders of the machine: mount what the driver gives there, and name its path",
+      "volume drivers are not supported: mount the storage on the node, and use its path",
     );
-  else if (folder?.value === "") report.refuse(folder.at, "device names no folder");
+  else if (folder?.value === "") report.refuse(folder.at, "device must be the path of a directory");
   else if (
     folder === undefined &&
     options !== undefined &&
     (options.kind !== "map" || options.entries.size > 0)
   )
-    report.refuse(options.at, "volumes have no options here: mount it on the machine, and name its path");
+    report.refuse(
+      options.at,
+      "volume options are not supported: mount the storage on the node, and use its path",
+    );
 }
 
 /** Returns the named volumes that a service mounts, each with its source position. */

@@ -10,7 +10,7 @@ export const attachmentFields = {
     form: mountsForm,
     type: "list of SOURCE:TARGET[:ro], or of maps",
     meaning:
-      "Volumes, bind mounts and tmpfs. A source is the name of a volume, an absolute path of the machine, or `tmpfs` for memory (`tmpfs:TARGET[:SIZE]`).",
+      "Volumes, bind mounts and tmpfs mounts. SOURCE is a volume name, an absolute path on the host, or `tmpfs` (written `tmpfs:TARGET[:SIZE]`).",
     example: "[data:/var/lib/data, /srv/www:/www:ro, tmpfs:/run:16Mi]",
     flags: mountFlags,
     compose: undefined,
@@ -20,7 +20,7 @@ export const attachmentFields = {
     form: filesForm,
     type: "list of maps",
     meaning:
-      "Files with a literal content or that of a config or secret, written before the container starts; read-only inside.",
+      "Files to create in the container before it starts, from literal content, a config or a secret. They are read-only in the container.",
     example: "[{path: /etc/app.conf, content: listen 8080}]",
     // `muster run` defines `--file` and `--secret` itself, because they read local files.
     flags: [],
@@ -29,7 +29,7 @@ export const attachmentFields = {
   logs: {
     form: logsForm,
     type: "map",
-    meaning: "How much of the container's output is kept.",
+    meaning: "Rotation limits for the container's logs.",
     example: "{size: 1Mi, files: 5}",
     flags: [],
     compose: undefined,
@@ -40,7 +40,7 @@ export const attachmentFields = {
     notOfInit: true,
     type: "list of [PUBLISHED:]CONTAINER[/PROTOCOL], or of maps",
     meaning:
-      "The program's ports. A published port is open on every node, leads to any ready replica, and belongs to this deployment alone. With `auto`, each replica's node chooses a free port for that replica.",
+      "Ports that the container listens on. A published port is open on every node, routes to any ready replica, and can belong to only one deployment. With `auto`, the node of each replica picks a free port for it.",
     example: "[8080:80, 53/udp]",
     flags: portFlags,
     compose: undefined,

@@ -12,7 +12,7 @@ export const confinementFields = {
     form: resourcesForm,
     type: "map",
     meaning:
-      "Limits and reservations. CPU and memory are reserved on the node, so that no node promises more than it has. A reservation may be less than the limit.",
+      "Resource limits and reservations. CPU and memory are reserved on the node, and a node never reserves more than it has. A reservation may be lower than the limit.",
     example: "{cpu: 500m, memory: 256Mi, memoryReservation: 64Mi}",
     flags: resourceFlags,
     compose: undefined,
@@ -21,12 +21,12 @@ export const confinementFields = {
     form: optionalTextMap(ulimitNames),
     type: "map, or list of NAME=SOFT[:HARD]",
     meaning:
-      "Limits of its processes as `ulimit` has them: core, cpu, data, fsize, locks, memlock, msgqueue, nice, nofile, nproc, rss, rtprio, rttime, sigpending, stack. `unlimited` is none.",
+      "Resource limits for the container's processes, as in `ulimit`: core, cpu, data, fsize, locks, memlock, msgqueue, nice, nofile, nproc, rss, rtprio, rttime, sigpending, stack. Use `unlimited` for no limit.",
     example: "{nofile: 1024:2048, memlock: unlimited}",
     flags: [
       {
         usage: "--ulimit <limit>",
-        help: "NAME=SOFT[:HARD] of its processes, such as nofile=1024:2048",
+        help: "process limit as NAME=SOFT[:HARD], such as nofile=1024:2048",
         repeats: "lines",
         check: parseUlimitLine,
       },
@@ -37,23 +37,21 @@ export const confinementFields = {
     form: mark,
     type: "true or false",
     meaning:
-      "Root inside is root of the machine: all capabilities and devices, no masked paths, no filter of system calls. An intruder in the container has the machine.",
+      "Runs the container with all capabilities and devices, no masked paths and no seccomp filter. Root in the container is root on the host, so a compromised container compromises the node.",
     example: "true",
-    flags: [
-      { usage: "--privileged", help: "root inside is root of the machine: all capabilities and devices" },
-    ],
+    flags: [{ usage: "--privileged", help: "give the container all capabilities and devices of the host" }],
     compose: { key: "privileged", as: "flag" },
   },
   devices: {
     form: textSet(listOf("a list such as [/dev/ttyUSB0]", parsedText("a device", parseDevice))),
     type: "list of SOURCE[:TARGET][:ACCESS]",
     meaning:
-      "Devices of the machine, or directories of them; a machine without them runs no replica. ACCESS is any of `r`, `w` and `m` (make device nodes), by default all.",
+      "Host devices, or directories of devices, to expose in the container. Replicas run only on nodes that have them. ACCESS is any combination of `r`, `w` and `m` (mknod), and defaults to all three.",
     example: "[/dev/ttyUSB0, /dev/sdb:/dev/disk:r]",
     flags: [
       {
         usage: "--device <device>",
-        help: "SOURCE[:TARGET][:rwm], a device of the machine such as /dev/ttyUSB0",
+        help: "host device as SOURCE[:TARGET][:rwm], such as /dev/ttyUSB0",
         repeats: "items",
         check: parseDevice,
       },
@@ -64,17 +62,17 @@ export const confinementFields = {
     form: mark,
     type: "true or false",
     meaning:
-      "No system call is refused (Docker: seccomp=unconfined), as debuggers and profilers need it. Capabilities still count.",
+      "Disables the seccomp filter (Docker: seccomp=unconfined), as debuggers and profilers require. Capabilities are still enforced.",
     example: "true",
     flags: [
-      { usage: "--all-system-calls", help: "no system call is refused, as with Docker's seccomp=unconfined" },
+      { usage: "--all-system-calls", help: "disable the seccomp filter, like Docker's seccomp=unconfined" },
     ],
     compose: undefined,
   },
   capabilities: {
     form: capabilitiesForm,
     type: "map",
-    meaning: "Privileges of root, one by one, as a difference to those that Docker gives.",
+    meaning: "Linux capabilities to add to or drop from Docker's default set.",
     example: "{drop: [ALL], add: [NET_BIND_SERVICE]}",
     flags: capabilityFlags,
     compose: undefined,
@@ -83,21 +81,22 @@ export const confinementFields = {
   readOnlyRoot: {
     form: truth,
     type: "true or false",
-    meaning: "The container cannot write to its image; mounts and the image's volumes stay writable.",
+    meaning:
+      "Makes the container's root file system read-only. Mounts and the image's volumes remain writable.",
     example: "true",
-    flags: [{ usage: "--read-only", help: "it cannot write to its image" }],
+    flags: [{ usage: "--read-only", help: "make the root file system read-only" }],
     compose: { key: "read_only", as: "flag" },
     otherNames: ["readOnlyRootFilesystem"],
   },
   allowNewPrivileges: {
     form: truth,
     type: "true or false",
-    meaning: "Processes may gain privileges by set-user-id programs such as sudo.",
+    meaning: "Allows processes to gain privileges through setuid programs such as sudo.",
     example: "true",
     flags: [
       {
         usage: "--allow-new-privileges",
-        help: "set-user-id programs work",
+        help: "allow setuid programs to gain privileges",
         others: { "--security-opt": "--allow-new-privileges, and --all-system-calls for seccomp=unconfined" },
       },
     ],
@@ -106,12 +105,13 @@ export const confinementFields = {
   userNamespace: {
     form: truth,
     type: "true or false",
-    meaning: "Root inside is an unprivileged user of the machine.",
+    meaning:
+      "Runs the container in a user namespace, which maps its root user to an unprivileged user on the host.",
     example: "true",
     flags: [
       {
         usage: "--user-namespace",
-        help: "root inside is an unprivileged user of the machine",
+        help: "map root in the container to an unprivileged host user",
         others: { "--userns": "--user-namespace" },
       },
     ],
@@ -121,9 +121,9 @@ export const confinementFields = {
     form: mark,
     type: "true or false",
     meaning:
-      "A small init runs as the first process, reaps orphaned children and passes signals on. The node needs catatonit or tini.",
+      "Runs a small init process as PID 1 to reap orphaned processes and forward signals. Requires catatonit or tini on the node.",
     example: "true",
-    flags: [{ usage: "--init", help: "a small init is its first process" }],
+    flags: [{ usage: "--init", help: "run a small init process as PID 1" }],
     compose: { key: "init", as: "flag" },
   },
 } satisfies Partial<Table<ContainerTemplate>>;

@@ -14,7 +14,7 @@ export const programFields = {
     form: { ...required(parsedText("an image reference", parseImage)), write: imageAsWritten },
     type: "image reference",
     meaning:
-      "`[host[:port]/]path[:tag][@digest]`. Kept as written: another spelling is another spec. `muster` is the machine's own executable, from no registry. `none` with the runtime `process`.",
+      "Container image, as `[host[:port]/]path[:tag][@digest]`. The reference is not normalized, so a different spelling counts as a change. The special value `muster` runs the node's own Muster executable without a registry. Use `none` with `runtime: process`.",
     example: "registry.example.com/team/web:1.2",
     // `muster run` takes the image as a positional argument.
     flags: [],
@@ -24,12 +24,12 @@ export const programFields = {
     form: defaulted(choice(pullPolicies), "missing"),
     type: "missing, always or never",
     meaning:
-      "When the registry resolves the tag: when the node has no such image, at each apply and restart, or never. All replicas of a version run one image.",
+      "When to resolve the tag at the registry: `missing` if the node does not have the image, `always` on every apply and restart, or `never`. All replicas of a version run the same image.",
     example: "always",
     flags: [
       {
         usage: "--pull <policy>",
-        help: "when the registry is asked for the image",
+        help: "when to pull the image from the registry",
         choices: pullPolicies,
         default: "missing",
       },
@@ -39,10 +39,10 @@ export const programFields = {
   },
   entrypoint: {
     form: words,
-    type: "list of texts",
-    meaning: "Replaces the image's entrypoint, and drops the image's command.",
+    type: "list of strings",
+    meaning: "Overrides the image's entrypoint. The image's command is then ignored.",
     example: "[/bin/web]",
-    absent: "the image's",
+    absent: "from the image",
     flags: [
       {
         usage: "--entrypoint <program>",
@@ -54,10 +54,10 @@ export const programFields = {
   },
   command: {
     form: words,
-    type: "list of texts",
-    meaning: "Replaces the image's command: the arguments of the entrypoint.",
+    type: "list of strings",
+    meaning: "Arguments passed to the entrypoint. Overrides the image's command.",
     example: '[--port, "80"]',
-    absent: "the image's",
+    absent: "from the image",
     // `muster run` takes the command as positional arguments.
     flags: [],
     compose: undefined,
@@ -67,7 +67,7 @@ export const programFields = {
     form: variablesForm,
     type: "map, or list of NAME=value",
     meaning:
-      "Variables added to the image's environment. An empty value is the empty text. `{from: NAME}` is a config or secret of the namespace.",
+      "Environment variables to add to those of the image. An empty value sets an empty string. `{from: NAME}` takes the value from a config or secret in the same namespace.",
     example: "{GREETING: hello}",
     // `muster run` defines `-e` and `--env-file` itself, because they read local variables and files.
     flags: [],
@@ -78,21 +78,21 @@ export const programFields = {
     name: "workingDir",
     form: optional(parsedText("an absolute path", parsePath)),
     type: "absolute path",
-    meaning: "The program's working directory.",
+    meaning: "Working directory of the container's process.",
     example: "/srv",
-    absent: "the image's",
-    flags: [{ usage: "-w, --workdir <path>", help: "where the program starts", check: parsePath }],
+    absent: "from the image",
+    flags: [{ usage: "-w, --workdir <path>", help: "working directory in the container", check: parsePath }],
     compose: { key: "working_dir", as: "text" },
     otherNames: ["workdir"],
   },
   user: {
     form: optional(parsedText("a user", parseUser)),
     type: "USER[:GROUP]",
-    meaning: "Names from the image, or numeric ids.",
+    meaning: "User and optional group to run as, given as names from the image or as numeric IDs.",
     example: "1000:1000",
-    absent: "the image's",
+    absent: "from the image",
     flags: [
-      { usage: "-u, --user <user>", help: "USER[:GROUP], names of the image or numbers", check: parseUser },
+      { usage: "-u, --user <user>", help: "USER[:GROUP] to run as, by name or numeric ID", check: parseUser },
     ],
     compose: { key: "user", as: "text" },
     otherNames: ["runAsUser"],
@@ -101,12 +101,12 @@ export const programFields = {
     form: textSet(listOf("a list such as [video]", parsedText("a group", parseGroup))),
     type: "list of groups",
     meaning:
-      "More groups of the user, beside those from the image (Kubernetes: supplementalGroups): names from the image, or numeric ids.",
+      "Additional groups for the user (Kubernetes: supplementalGroups), given as names from the image or as numeric IDs. The user keeps its groups from the image.",
     example: "[video, 44]",
     flags: [
       {
         usage: "--group-add <group>",
-        help: "one more group of its user",
+        help: "additional group for the container's user",
         repeats: "items",
         check: parseGroup,
       },
