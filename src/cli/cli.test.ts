@@ -323,9 +323,7 @@ describe("plan", () => {
   test("replaces no replica when only the count changes, and names each of several containers", async () => {
     await muster(["apply", "-f", "-"], { input: manifest("") });
     const scaled = await muster(["plan", "-f", "-"], { input: "name: web\nimage: nginx:1.26\n" });
-    expect(scaled.out).toStartWith(
-      "default/web: change, nothing that runs is replaced\n  replicas: 2 -> 1\n",
-    );
+    expect(scaled.out).toStartWith("default/web: change, no replicas replaced\n  replicas: 2 -> 1\n");
     const two =
       "name: web\nreplicas: 2\ncontainers: [{name: main, image: nginx:1.26}, {name: log, image: tail}]\n";
     const { out } = await muster(["plan", "-f", "-"], { input: two });
@@ -388,9 +386,9 @@ describe("explain", () => {
     const page = await muster(["explain", "spec.containers.resources"]);
     expect(page.code).toBe(0);
     expect(page.out).toStartWith("spec.containers.resources\n\ntype:     map\n");
-    expect(page.out).toContain("  cpu  (amount of CPU; default: 0)\n      The limit in cores");
+    expect(page.out).toContain("  cpu  (amount of CPU; default: 0)\n      CPU limit in cores");
     const leaf = JSON.parse((await muster(["explain", "stopTimeout", "--json"])).out);
-    expect(leaf).toMatchObject({ path: "stopTimeout", type: "span of time", default: "10s", fields: [] });
+    expect(leaf).toMatchObject({ path: "stopTimeout", type: "duration", default: "10s", fields: [] });
     expect((await muster(["explain"])).out).toContain("  initContainers  (list of containers)\n");
     expect((await muster(["explain", "-r"])).out).toContain("\n    resources  (map)\n      cpu  (");
     const wrong = await muster(["explain", "spec.containers.resurces"]);

@@ -110,7 +110,7 @@ test("an alias bomb is rejected without being expanded", () => {
   );
   const text = ["name: web", "image: nginx", "l0: &l0 [x, x, x]", ...levels].join("\n");
   // Expanding all 10^12 values would never finish.
-  expect(outcomeOf(text)).toContain("the file holds too many values, aliases filled in");
+  expect(outcomeOf(text)).toContain("the file has too many values after aliases are expanded");
 });
 
 test("a recursive alias is rejected", () => {
@@ -133,7 +133,9 @@ test("invalid text bytes are reported at their position", () => {
   expect(refusalOf()).toBe("none");
   expect(refusalOf(0xe9, 0x0a)).toBe("in.yaml:2:11: this character is not in UTF-8\n");
   expect(refusalOf(0x0a, 0x0a, 0xc3)).toBe("in.yaml:4:1: this character is not in UTF-8\n");
-  expect(refusalOf(0x00)).toBe("in.yaml:2:11: this is no text: a manifest is YAML or JSON in UTF-8\n");
+  expect(refusalOf(0x00)).toBe(
+    "in.yaml:2:11: this is not a text file: a manifest must be YAML or JSON in UTF-8\n",
+  );
   // A literal replacement character is valid input.
   expect(refusalOf(0x0a, 0x23, 0xef, 0xbf, 0xbd)).toBe("none");
 });

@@ -91,7 +91,7 @@ describe("resource amounts and durations", () => {
     );
     expect(parseMemory("64m")).toEqual({
       ok: false,
-      error: "is less than a byte's worth: m means thousandths, write 64Mi",
+      error: "is less than a byte: m means thousandths, write 64Mi",
     });
     expect(parseMemory("64")).toEqual({ ok: false, error: "is less than 1Mi" });
   });

@@ -385,7 +385,9 @@ test("an override file is read through a link that leaves its folder, and a brok
   await look({ path: "app" });
   expect((await view("web")).spec.template.containers[0]?.env).toEqual({ MODE: "prod" });
   await pushTree({ "app/compose.yaml": compose("web"), "app/compose.override.yaml": "-> ../prod.yaml" });
-  expect((await look({ path: "app" })).faults).toEqual([expect.stringContaining("is a link to no file")]);
+  expect((await look({ path: "app" })).faults).toEqual([
+    expect.stringContaining("is a link that does not point to a file"),
+  ]);
 });
 
 test("a value that the repository lacks refuses the commit, and other notes are in the status", async () => {

@@ -78,7 +78,7 @@ test("pruning with manifests requires --application to confirm that they are the
     });
   expect(await names("default")).toEqual(["a", "alone", "b"]);
   expect((await node.muster("apply -f - --prune --application blog", part("a"))).errors).toContain(
-    "default/a says that it is a part of crm, and not of blog",
+    "default/a belongs to the application crm, not to blog",
   );
   expect((await node.muster("apply -f - --prune --application crm", part("a"))).out).toContain(
     "default/b: being deleted\n",
@@ -103,7 +103,7 @@ test("with --prune, a renamed service keeps its published port", async () => {
   expect([refused.code, refused.errors]).toEqual([
     1,
     expect.stringContaining(
-      "muster: shop/after was not created: port 8080/tcp is that of shop/before, which is not in the file any more\n" +
+      "muster: shop/after was not created: port 8080/tcp is used by shop/before, which is not in the file any more\n" +
         "next: add --prune to replace shop/before\n",
     ),
   ]);
@@ -127,9 +127,7 @@ test("with --prune, a renamed service keeps its published port", async () => {
   );
   const kept = await node.muster("apply -f - --prune", other);
   expect([kept.code, kept.out]).toEqual([1, ""]);
-  expect(kept.errors).toContain(
-    "shop/after was not created: port 8080/tcp is that of shop/before, which stays",
-  );
+  expect(kept.errors).toContain("shop/after was not created: port 8080/tcp is still used by shop/before");
   refusing.mockImplementation(async (spec, options) =>
     spec.name === "after"
       ? { ok: false, error: { code: "conflict", message: "not now" } }

@@ -50,9 +50,7 @@ test("a failed job cancels dependent updates, completed updates are reported, an
   );
   expect([await hashOf("web"), await hashOf("worker")]).toEqual(before.slice(0, 2));
   const failed = await hashOf("migrate");
-  expect(await stepsOf("plan -f -", release(2, 9))).toContain(
-    "1. default/migrate: has failed, and runs again",
-  );
+  expect(await stepsOf("plan -f -", release(2, 9))).toContain("1. default/migrate: failed, will run again");
   expect((await node.muster("apply -f - --wait", release(2, 9))).code).toBe(1);
   expect(await hashOf("migrate")).not.toBe(failed);
   expect(await node.muster("apply -f - --wait", release(3))).toMatchObject({ code: 0 });
@@ -83,7 +81,7 @@ test("ending a job's run cancels dependent updates, and the job reruns at the ne
   expect(await node.muster("runs end migrate")).toMatchObject({ code: 0 });
   const said = /version 2 was taken back before it began: default\/migrate has failed: run 2 ended: by \w/;
   await waitFor("ps says why", async () => said.test((await node.muster("ps")).out) || undefined);
-  expect(await stepsOf("plan -f -", endless)).toContain("1. default/migrate: has failed, and runs again");
+  expect(await stepsOf("plan -f -", endless)).toContain("1. default/migrate: failed, will run again");
 });
 
 test.each([

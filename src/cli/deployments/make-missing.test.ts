@@ -51,7 +51,7 @@ test("no directory is created without an agent, and a directory that cannot be c
   const file = join(node.directory, "file");
   writeFileSync(file, "");
   expect((await node.muster("apply -f -", project(join(file, "a")))).errors).toContain(
-    `${file}/a is mounted, and cannot be made`,
+    `cannot create the mount source ${file}/a`,
   );
   await node.api.close(0);
   const folder = join(node.directory, "new");

@@ -91,5 +91,5 @@ test("apply creates a bind-mounted directory, and plan does not", async () => {
   expect(existsSync(join(folder, "data"))).toBe(false);
   const { errors } = await muster("apply", "-f", path);
   expect(existsSync(join(folder, "data"))).toBe(true);
-  expect(errors).toContain(`note: ${path}:3:49: what lies beside the Compose file is mounted`);
+  expect(errors).toContain(`note: ${path}:3:49: this local path is bind-mounted`);
 });

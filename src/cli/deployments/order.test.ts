@@ -39,9 +39,7 @@ test("apply follows the dependencies in a file, and changing them replaces no re
     "default/web: running, 1 replica\ndefault/migrate: completed, 1 replica\ndefault/db: running, 1 replica\n",
   );
   const plan = await node.muster("plan -f -", web);
-  expect(plan.out).toContain(
-    "default/web: change, nothing that runs is replaced\n  after.db: ready -> (none)\n",
-  );
+  expect(plan.out).toContain("default/web: change, no replicas replaced\n  after.db: ready -> (none)\n");
   const before = await node.agent.deployments.inspect({ namespace: "default", name: "web" });
   expect((await node.muster("apply -f - --wait", `${web}after: {other: ready}\n`)).out).toContain("running");
   const after = await node.agent.deployments.inspect({ namespace: "default", name: "web" });

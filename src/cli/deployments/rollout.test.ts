@@ -116,7 +116,7 @@ test.each([
   const before = ids();
   await muster("apply -f -", release("A").replace("image: web", "image: wbe"));
   const planned = (await muster("plan -f -", release("A"))).out;
-  expect(planned).toContain("nothing that runs is replaced");
+  expect(planned).toContain("no replicas replaced");
   const returned = await muster(`${back} --wait`, release("A"));
   expect([returned.code, ids()]).toEqual([0, before]);
   expect(planned + returned.errors).not.toContain("stops the only replica");

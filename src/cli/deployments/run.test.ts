@@ -151,15 +151,18 @@ test("conflicting flags and unreadable files are rejected before the agent is co
   await Bun.write(join(directory, "binary"), new Uint8Array([0xfe, 0xed]));
   for (const [flags, error] of [
     ["-v a:/x -v b:/x", "mounts[1]: has the target of mounts[0]"],
-    ["-p 80 -p 80", "ports[1]: stands here a second time"],
+    ["-p 80 -p 80", "ports[1]: is a duplicate of"],
     [`--file ${directory}/none:/etc/x`, "cannot read"],
     [`--env-file ${directory}/app.conf`, "app.conf:1 is neither NAME=value nor a variable name"],
     [`--file ${directory}:/etc/x`, "is a directory"],
     [`--env-file ${directory}/binary`, "is not UTF-8 text"],
-    ["-v ./here:/x", "no absolute path"],
-    ["--env-file /dev/null --runtime process", "image: the runtime process takes none: write none"],
+    ["-v ./here:/x", "relative source path"],
+    [
+      "--env-file /dev/null --runtime process",
+      "image: the process runtime does not use an image: write none",
+    ],
     ["--after app=ready", "--after app: a deployment cannot wait for itself"],
-    ["--constraint runs=app", "--constraint asks for machines on which it runs already"],
+    ["--constraint runs=app", "--constraint requires a node that already runs this deployment"],
     [`-e A=${"x".repeat(40_000)}`, "--env: the value of A is longer than 32768 characters"],
     ["--stop-timeout 2h", "longer than an hour"],
     ["--shm-size 64m", "m means thousandths, write 64Mi"],
@@ -167,14 +170,14 @@ test("conflicting flags and unreadable files are rejected before the agent is co
     ["--ulimit nofile", "is not of the form NAME=SOFT[:HARD]"],
     ["--ulimit nofiles=1", "did you mean nofile?"],
     ["--ulimit nofile=2:1", "has a soft limit above the hard one"],
-    ["--sysctl vm.swappiness=1", "the whole machine's, not a replica's"],
+    ["--sysctl vm.swappiness=1", "the whole host, not to one replica"],
     ["--device ttyUSB0", "is not of the form SOURCE[:TARGET][:ACCESS]"],
     ["--device /dev/a:/b", "has a target that is not below /dev"],
-    ["--device /dev/a --user-namespace", "devices: cannot be had beside userNamespace"],
-    ["--privileged --cap-drop ALL", "capabilities: cannot stand beside privileged"],
+    ["--device /dev/a --user-namespace", "devices: cannot be combined with userNamespace"],
+    ["--privileged --cap-drop ALL", "capabilities: cannot be combined with privileged"],
     ["--add-host db", "is not of the form NAME:ADDRESS"],
-    ["--add-host db:here", "neither one such as 192.0.2.7 or 2001:db8::7 nor host-gateway"],
-    ["--add-host db:::1 -v a:/etc/hosts", "takes the place of /etc/hosts"],
+    ["--add-host db:here", "such as 192.0.2.7 or 2001:db8::7, or host-gateway"],
+    ["--add-host db:::1 -v a:/etc/hosts", "replaces /etc/hosts"],
   ]) {
     const { code, errors } = await muster(["run", ...(flags ?? "").split(" "), "app"]);
     expect([flags, code]).toEqual([flags, 2]);
@@ -208,7 +211,10 @@ test("placement flags accept Docker's syntax and the short form", async () => {
   );
   expect((await node.muster("run nginx --everywhere --replicas 2")).errors).toContain("--replicas");
   const refused = await node.muster("run nginx --constraint node.role==manager");
-  expect(refused).toMatchObject({ code: 2, errors: expect.stringContaining("is none of node.labels.NAME") });
+  expect(refused).toMatchObject({
+    code: 2,
+    errors: expect.stringContaining("must compare node.labels.NAME"),
+  });
 });
 
 test("--guarantee exclusive is declared, and inspect shows it", async () => {

@@ -31,8 +31,8 @@ test("labels and taints can be changed on any machine, and muster nodes shows th
 });
 
 test.each([
-  ["node label n1 zone=b", 2, "what zone is, each node says itself"],
-  ["node label n1 disk", 2, "KEY=VALUE, which sets a label"],
+  ["node label n1 zone=b", 2, "zone is a built-in label"],
+  ["node label n1 disk", 2, "KEY=VALUE to set a label"],
   ["node taint n1 a,b", 2, "a word such as gpu"],
   ["node label n9 disk=ssd", 1, "there is no node n9"],
   [

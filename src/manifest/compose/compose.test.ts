@@ -122,7 +122,7 @@ test("a Compose file is detected in any encoding and despite syntax errors", () 
 test("a no-break space is reported with its position", () => {
   const said = outcomeOf(">>> compose.yaml\nservices:\n  web:\n    image:\u00a0nginx\n    user: a\n");
   expect(said).toBe(
-    "compose.yaml:3:5: a space in this line is none for YAML, but a no-break or wide one: type it anew\n",
+    "compose.yaml:3:5: this line contains a no-break or wide space, which YAML does not treat as a space: retype it\n",
   );
 });
 
@@ -140,10 +140,10 @@ test("exponential expansion of aliases or variables is rejected quickly", () => 
     (_, level) => `x-${level + 1}: &a${level + 1} [${`*a${level},`.repeat(9)}]`,
   );
   const bomb = `>>> compose.yaml\nx-0: &a0 [x]\n${lists.join("\n")}\nservices: {a: {image: x}}\n`;
-  expect(outcomeOf(bomb)).toContain("too many values, aliases filled in");
+  expect(outcomeOf(bomb)).toContain("too many values after aliases are expanded");
   const doubled = Array.from({ length: 40 }, (_, level) => `A${level + 1}=$A${level}$A${level}`).join("\n");
   const growing = `>>> compose.yaml\nservices: {a: {image: x, command: $A40}}\n>>> .env\nA0=0123456789\n${doubled}\n`;
-  expect(outcomeOf(growing)).toContain("the value of A15 has a variable that cannot be filled in");
+  expect(outcomeOf(growing)).toContain("the value of A15 has a variable that cannot be interpolated");
 });
 
 test("a project with more than 1000 services is rejected", () => {

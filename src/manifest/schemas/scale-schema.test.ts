@@ -24,8 +24,8 @@ test.each([
 });
 
 test.each([
-  [{ replicas: "1" }, "cannot stand beside scale"],
-  [{ scale: { ...scale, min: "0" } }, "no load is measured"],
+  [{ replicas: "1" }, "cannot be combined with scale"],
+  [{ scale: { ...scale, min: "0" } }, "no load to measure"],
   [{ scale: { ...scale, min: "11" } }, "above its max"],
   [{ scale: { ...scale, cpu: "0.6" } }, "such as 60%"],
   [{ resources: { cpuReservation: "0" } }, "none is reserved"],

@@ -71,8 +71,8 @@ test.each(["ps", "inspect self", "logs self", "events self", "cohort show self",
 );
 
 test.each([
-  ["mounts: [data:/run/muster]\napi: self", "the socket of api is mounted there"],
-  ["files: [{path: /run/muster/muster.sock, content: x}]\napi: self", "the socket of api is mounted there"],
+  ["mounts: [data:/run/muster]\napi: self", "is reserved for the API socket"],
+  ["files: [{path: /run/muster/muster.sock, content: x}]\napi: self", "is reserved for the API socket"],
   ["api: true", "self, namespace, read"],
 ])("a manifest with %j is refused", async (fields, words) => {
   expect((await node.muster("apply -f -", `name: wrong\nimage: web\n${fields}`)).errors).toContain(words);

@@ -41,7 +41,7 @@ test.each<[string, readonly string[], string]>([
   [
     "an unknown middleware",
     [admin, "r.admin.middlewares=sso", "m.sso.forwardauth.address=http://sso"],
-    "nothing for forwardauth",
+    "does not support forwardauth",
   ],
   [
     "apr1",
@@ -50,20 +50,28 @@ test.each<[string, readonly string[], string]>([
   ],
   ["users in a file", [admin, "r.admin.middlewares=auth", "m.auth.basicauth.usersfile=/users"], "usersfile"],
   ["a variable that is not set", [admin, "r.admin.middlewares=${AUTH}"], "AUTH is not set"],
-  ["a misspelt option", [admin, "r.admin.middleware=auth", auth], "nothing for middleware"],
-  ["a misspelt label", [admin, "traefik.http.router.admin.middlewares=auth", auth], "is not understood"],
+  ["a misspelt option", [admin, "r.admin.middleware=auth", auth], "does not support middleware"],
+  [
+    "a misspelt label",
+    [admin, "traefik.http.router.admin.middlewares=auth", auth],
+    "is unknown or duplicated",
+  ],
   ["certificates of clients", [admin, "r.admin.tls.options=mtls@file"], "tls.options"],
   [
     "a rule of another kind",
     ["r.admin.rule=HostRegexp(`.+`) && Method(`POST`)", "r.admin.middlewares=auth", auth],
     "HostRegexp",
   ],
-  ["a broken rule", ["r.admin.rule=Host(`b.org`", "r.admin.middlewares=auth", auth], "cannot be read"],
-  ["a chain without end", [admin, "r.admin.middlewares=c", "m.c.chain.middlewares=c"], "no end"],
+  ["a broken rule", ["r.admin.rule=Host(`b.org`", "r.admin.middlewares=auth", auth], "invalid syntax"],
+  [
+    "a chain without end",
+    [admin, "r.admin.middlewares=c", "m.c.chain.middlewares=c"],
+    "circular or too long",
+  ],
   [
     "a second router for the same",
     ["r.admin.rule=Host(`a.org`)", "r.admin.middlewares=auth", auth],
-    "something else",
+    "different settings",
   ],
 ])("%s is not exposed through a broader router", (_name, lines, why) => {
   const { places, notes } = read([open, ...lines]);
@@ -232,5 +240,5 @@ test("label names may be anything that Docker accepts, except control characters
   expect(Object.keys(read(names.map((name) => `${name}=1`)).specs[0]?.template.labels ?? {})).toEqual(
     names.toSorted(),
   );
-  expect(() => read(["a\u001b[2J=1"])).toThrow("is no name of a label");
+  expect(() => read(["a\u001b[2J=1"])).toThrow("is not a valid label name");
 });
