@@ -252,7 +252,7 @@ export const commands: readonly CommandEntry[] = [
   {
     name: "manifest",
     group: groups.files,
-    description: "convert Compose files and other input files to manifests",
+    description: "convert Compose files to manifests",
     register: registerManifest,
   },
   {

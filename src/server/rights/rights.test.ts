@@ -91,7 +91,7 @@ test("a viewer reads, is told what is withheld, and cannot have it applied", asy
     const { code, out, errors } = await viewer.muster(`-n shop ${words}`);
     expect([code, out.includes("hunter2")], `${words}: ${errors}`).toEqual([0, false]);
   }
-  expect((await viewer.muster("inspect shop/keyed")).out).toContain("a viewer sees muster-withheld");
+  expect((await viewer.muster("inspect shop/keyed")).out).toContain("viewers see muster-withheld");
   const read = await viewer.muster("inspect shop/keyed --manifest");
   expect(read.errors).toContain("cannot be applied");
   const applied = await root.muster("apply -f -", read.out);
@@ -112,7 +112,7 @@ test("an editor gives a site a password, and a viewer does not read its hash", a
   const manifest = JSON.stringify({ ...bare, hosts: [{ host: "a.org", port: 80, users: [line] }] });
   const planned = await root.muster("plan -f -", manifest);
   expect(planned.out).toContain("hosts: (none) -> a.org");
-  expect(planned.out + planned.errors).toContain("muster add entrance");
+  expect(planned.out + planned.errors).toContain("muster add ingress");
   expect(planned.out).not.toContain(hash);
   expect((await editor.muster("apply -f -", manifest)).code).toBe(0);
   const after = JSON.parse((await editor.muster("inspect shop/site --json")).out);
