@@ -503,7 +503,7 @@ describe("read-only commands", () => {
     await muster(["run", "nginx"]);
     expect((await muster(["inspect", "nginx"])).out).toMatch(/steward: +n1\n/);
     expect((await muster(["cohort", "show", "nginx"])).out).toMatch(/known from: steward n1 at index/);
-    expect((await muster(["events", "nginx"])).out).toContain("on n1: leads since term 1");
+    expect((await muster(["events", "nginx"])).out).toContain("on n1: elected in term 1");
   });
 
   test("ps reports a deployment that has no leader", async () => {
@@ -552,7 +552,7 @@ describe("read-only commands", () => {
     expect((await muster(["events", "-A"])).out).toMatch(/default\/nginx[^]*shop\/httpd/);
     expect((await muster(["events", "--since", "3"])).code).toBe(2);
     // --since accepts the EPOCH.INDEX form that the list prints.
-    expect((await muster(["events", "nginx", "--since", "1.1"])).out).toContain("founded with");
+    expect((await muster(["events", "nginx", "--since", "1.1"])).out).toContain("created with");
     expect((await muster(["events", "nginx", "--since", "1.999"])).out).toBe("");
     const interrupt = new AbortController();
     const following = muster(["events", "-f"], {

@@ -2,9 +2,11 @@
 import { outlineOf } from "../model/outline.ts";
 import { pullsOf } from "../model/trouble.ts";
 import type { DeploymentView, ReplicaView } from "../model/views.ts";
+import { formatReason } from "./event-cause.ts";
 
 /** Its own words, or else the images that it still waits for. */
 export function waitsFor(view: DeploymentView, replica: ReplicaView): string | undefined {
   const images = pullsOf(outlineOf(view.spec.template), replica);
-  return replica.message ?? (images.length === 0 ? undefined : `pulls ${images.join(", ")}`);
+  if (replica.message !== undefined) return formatReason(replica.message);
+  return images.length === 0 ? undefined : `pulls ${images.join(", ")}`;
 }

@@ -3,6 +3,7 @@ import { counted } from "./counting.ts";
 import type { JobView, Run } from "../model/jobs/job.ts";
 import { isOverdue, type RunAtWork } from "../model/jobs/job-trouble.ts";
 import { formatAge } from "./duration.ts";
+import { formatReason } from "./event-cause.ts";
 
 /** `22 Dec 02:30 CET`; a zone without a short name has its offset. */
 export function dueWords(atMs: number, timeZone: string): string {
@@ -17,7 +18,8 @@ export function dueWords(atMs: number, timeZone: string): string {
 
 /** `ok`, `failed: exited with 7`, `at work: 3 of 10 done`. */
 export function resultWords(run: Pick<Run, "result" | "reason" | "completed" | "completions">): string {
-  const { result, reason, completed, completions } = run;
+  const { result, completed, completions } = run;
+  const reason = run.reason && formatReason(run.reason);
   const isPart = completions > 1 && completed < completions && (completed > 0 || result === "working");
   const details = [
     ...(reason === undefined ? [] : [result === "working" ? `the last try failed: ${reason}` : reason]),

@@ -21,6 +21,7 @@ import { circleWords } from "../model/order.ts";
 import { formatAge } from "./duration.ts";
 import { listed } from "./broken-ways.ts";
 import { jobStatusWords, workWords } from "./run-words.ts";
+import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
@@ -129,21 +130,21 @@ export function symptomWords(symptom: Symptom): string {
       return `problem: ${symptom.message}`;
     case "run-failed":
     case "run-missed":
-      return `run ${symptom.number} ${symptom.result}${symptom.reason === undefined ? "" : `: ${symptom.reason}`}`;
+      return `run ${symptom.number} ${symptom.result}${symptom.reason === undefined ? "" : `: ${formatReason(symptom.reason)}`}`;
     case "run-open":
       return formatOpenRun(symptom);
     case "try-failed":
-      return `a try of run ${symptom.number} failed: ${symptom.reason}`;
+      return `a try of run ${symptom.number} failed: ${formatReason(symptom.reason)}`;
     case "run-overdue":
       return workWords(symptom, symptom.nowMs);
     case "circle":
       return `never begins: ${circleWords(symptom.circle)}`;
     case "awaits":
-      return symptom.reasons.join("; ");
+      return formatSchedulingReasons(symptom.reasons);
     case "held":
-      return `the update to ${symptom.images} ${symptom.reasons.join("; ")}`;
+      return `the update to ${symptom.images} ${formatSchedulingReasons(symptom.reasons)}`;
     case "no-place":
-      return `not placed: ${symptom.reasons.join("; ")}`;
+      return `not placed: ${formatSchedulingReasons(symptom.reasons)}`;
     case "no-image":
       return waitingUpdateWords([`${symptom.nodeName}: ${symptom.detail}`]);
     case "data-away":
@@ -162,8 +163,8 @@ export function symptomWords(symptom: Symptom): string {
       return `updating: ${symptom.updated} of ${symptom.desired} replicas run what is declared`;
     case "version-failed":
       if (symptom.wasHeld === true)
-        return `version ${symptom.version} was taken back before it began: ${symptom.cause}`;
-      return `version ${symptom.version} has failed and ${symptom.isTakenBack ? "was taken back" : "is paused"}: ${symptom.cause}`;
+        return `version ${symptom.version} was taken back before it began: ${formatReason(symptom.cause)}`;
+      return `version ${symptom.version} has failed and ${symptom.isTakenBack ? "was taken back" : "is paused"}: ${formatReason(symptom.cause)}`;
     case "lost":
     case "backoff":
     case "failed":
@@ -206,7 +207,7 @@ function replicaWords(
   { message, container, replica, nodeName }: Omit<Extract<Symptom, { readonly restarts: number }>, "kind">,
 ): string {
   const which = `${container === undefined ? "" : `${container} of `}replica ${replica} on ${nodeName}`;
-  return `${word}${message === undefined ? "" : `: ${message}`} (${which})`;
+  return `${word}${message === undefined ? "" : `: ${formatReason(message)}`} (${which})`;
 }
 
 export function helpWords(key: Key, help: Help): string {

@@ -128,11 +128,14 @@ export function copyWords(copy: Pick<ConfigCopy, "name" | "version" | "secret">)
 }
 
 /** One line for each config whose newest version the deployment has gone back from. */
-export function stayWords({ configs = [] }: ReplicaTemplate): readonly string[] {
+export function stayWords(
+  { configs = [] }: ReplicaTemplate,
+  formatCause: (cause: string) => string,
+): readonly string[] {
   return configs.flatMap(({ declined, ...copy }) =>
     declined === undefined
       ? []
-      : `stays on ${copyWords(copy)}: version ${declined.version} ${declined.cause}`,
+      : `stays on ${copyWords(copy)}: version ${declined.version} ${formatCause(declined.cause)}`,
   );
 }
 

@@ -40,7 +40,7 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
     expect(said.out).toMatch(
       new RegExp(`^the agent of n\\d killed, down for \\d+ ms: nothing stopped, ${its} kept running\\n$`),
     );
-    expect(await fleet.text("n1", "events", "web")).not.toContain("broken");
+    expect(await fleet.text("n1", "events", "web")).not.toMatch(/ {2}lost {2}/);
   });
 
   test("most voters, and all machines but one: whole after the set wait, and the others come back", async () => {
@@ -58,7 +58,7 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
     }
     await fleet.untilExactly("n1", "web", 3);
     const events = await fleet.text("n1", "events", "web");
-    expect(events.match(/founded anew/g)?.length).toBe(2);
+    expect(events.match(/recovered after quorum loss/g)?.length).toBe(2);
   });
 });
 

@@ -222,7 +222,7 @@ describe.skipIf(missing.length > 0)("deaths", () => {
         .filter(({ container }) => running.includes(container))
         .map(({ replica }) => replica);
       if (stayed.length > 0)
-        expect(await fleet.text(witness, "events", "web")).toContain("has run in its place for longer");
+        expect(await fleet.text(witness, "events", "web")).toContain("an older replica has the same slot");
       // Nobody believes what the victim thought of those that never lost each other.
       expect(namesOf(runningBut(victim))).toEqual(
         namesOf(others.filter(({ replica }) => !stayed.includes(replica))),

@@ -9,6 +9,7 @@ import { templateHashOf } from "../../wire/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { asDeclared, changeOf, existing, isOtherVersion, isReverted } from "./plan.ts";
 import { hasFailed } from "./sequence.ts";
+import { formatReason } from "../../format/event-cause.ts";
 
 export interface Standing {
   /** The hash of the declared template. */
@@ -88,10 +89,10 @@ function failureOf(view: DeploymentView, version: string, isOther: boolean): str
   // counts as a failure.
   const isOwn =
     failure !== undefined && failure.wasHeld !== true && hashAlone(failure.templateHash) === version;
-  if (isOwn && (isOther || status === "paused")) return failure.cause;
+  if (isOwn && (isOther || status === "paused")) return formatReason(failure.cause);
   // A scheduled job is retried at its next scheduled time.
   if (isOther || view.spec.job?.schedule !== undefined || !hasFailed(view)) return undefined;
   return view.job === undefined
     ? "a replica has exited and will not be restarted"
-    : `its run has failed: ${view.job.last?.reason ?? "it was stopped"}`;
+    : `its run has failed: ${formatReason(view.job.last?.reason ?? "it was stopped")}`;
 }

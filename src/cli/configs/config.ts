@@ -33,6 +33,7 @@ import { formatTable } from "../terminal/table.ts";
 import { givenContent } from "./given-content.ts";
 import { interruptedUsers } from "./interrupted-users.ts";
 import { groups } from "../words/groups.ts";
+import { formatReason } from "../../format/event-cause.ts";
 
 const nameHelp = "NAME or NAMESPACE/NAME";
 const waitHelp = "wait until the deployments that use it run the new version, or have rolled back";
@@ -240,7 +241,7 @@ async function waitForUser(
   if (copy.declined?.version === version)
     throw new CommandFailure({
       code: "failed",
-      message: `${name} ${stayWords({ ...view.spec.template, configs: [copy] }).join()}`,
+      message: `${name} ${stayWords({ ...view.spec.template, configs: [copy] }, formatReason).join()}`,
       next: declinedNext,
     });
   const isUnderWay = view.rollout?.status !== "done" && view.rollout?.failure === undefined;
@@ -291,7 +292,7 @@ function formatList(views: readonly ConfigView[]): string {
     users
       .map(({ name, version, declined }) => {
         if (declined !== undefined)
-          return `${name} (stays on version ${version}: version ${declined.version} ${declined.cause})`;
+          return `${name} (stays on version ${version}: version ${declined.version} ${formatReason(declined.cause)})`;
         return version === newest ? name : `${name} (has version ${version})`;
       })
       .concat(unknown.map((name) => `${name} (unknown: no leader responds)`));

@@ -6,7 +6,7 @@ test("--timeline and --story print incidents as text or JSON, and reject --follo
   try {
     await node.muster("run web --name web --wait");
     const one = await node.muster("events web --timeline");
-    expect(one.out).toMatch(/^\S+Z {2}declared: founded with 1 of web.*\n( +\+\d+\.\d\d {2}.*\n)+$/);
+    expect(one.out).toMatch(/^\S+Z {2}declared: created with 1 replica of web.*\n( +\+\d+\.\d\d {2}.*\n)+$/);
     expect(await node.muster("events web --story")).toEqual(one);
     expect(one.out).toContain("  replica 0 runs on n1\n");
     expect((await node.muster("events --timeline")).out).toMatch(/^\S+Z {2}default\/web +declared: /);

@@ -22,6 +22,7 @@ import { formatEpisode, storyOf } from "./events-story.ts";
 import { nodeNames, type NodeNames } from "./node-names.ts";
 import { connect, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
+import { formatCause, formatKind } from "../../format/event-cause.ts";
 
 export function registerEvents(program: Program, context: CliContext): void {
   program
@@ -204,9 +205,9 @@ function formatEvent(event: HistoryEvent, names: NodeNames, isNamed: boolean): s
     new Date(event.atMs).toISOString(),
     ...(isNamed ? [event.deployment.padEnd(16)] : []),
     `${event.epoch}.${event.index}`.padEnd(6),
-    event.kind.padEnd(13),
+    formatKind(event.kind).padEnd(13),
     actor.padEnd(8),
-    [about.join(" "), event.cause].filter((part) => part !== "").join(": "),
+    [about.join(" "), formatCause(event)].filter((part) => part !== "").join(": "),
   ];
   return lineOf(columns);
 }

@@ -65,7 +65,7 @@ test("a partial apply locks nothing, and ps shows what the next update waits for
     "default/web: accepted, 1 replica once migrate has ended well\ndefault/migrate: unchanged, 1 replica\n",
   );
   expect((await node.muster("ps")).out).toContain(
-    "ok; the update to web waits for default/migrate to end well",
+    "ok; the update to web waits for default/migrate to complete",
   );
   expect((await node.muster("apply web --only -f - --wait", endless)).out).toBe(
     "default/web: running, 1 replica\n",

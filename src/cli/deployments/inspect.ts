@@ -25,6 +25,7 @@ import { imageWords, mainContainer, portsOf, requestOf } from "../../model/templ
 import { reservedCpuOf, scaleWords } from "../../model/scale.ts";
 import { kindOf, stayWords } from "../../model/config.ts";
 import { withPlaceholders } from "../../model/listed-deployment.ts";
+import { formatReason } from "../../format/event-cause.ts";
 
 const withheldWords = `viewers see ${withheld} instead of commands, variables and file contents`;
 
@@ -103,7 +104,7 @@ function formatDeployment(view: JudgedDeployment, names: NodeNames): string {
     facts.push(["job", jobWords(job).replace(/^job /, "")], ...runFacts(view.job ?? {}, job.timeZone));
   for (const copy of template.configs ?? [])
     facts.push([kindOf(copy), `${copy.name}, version ${copy.version}`]);
-  for (const words of stayWords(template)) facts.push(["note", words]);
+  for (const words of stayWords(template, formatReason)) facts.push(["note", words]);
   if (view.freshness.note !== undefined) facts.push(["note", view.freshness.note]);
   if (hasWithheld(view.spec)) facts.push(["note", withheldWords]);
   facts.push(...troubleFacts(view, view.troubles));
@@ -192,7 +193,7 @@ function formatContainers({ replicas }: DeploymentView): string {
           container.ready ? "yes" : "no",
           `${container.restarts}`,
           endWords(container),
-          container.message ?? "",
+          formatReason(container.message ?? ""),
         ]),
   );
   if (rows.length === 0) return "";

@@ -27,7 +27,7 @@ test("a deployment reports the dependency that it waits for, and starts when tha
   await node.muster("run web --name db --wait");
   expect((await node.muster("scale web 2 --wait")).out).toBe("default/web: running, 2 replicas\n");
   const events = (await node.muster("events web")).out;
-  expect(events).toContain("founded with 1 of web, after default/db=ready");
+  expect(events).toContain("created with 1 replica of web, after default/db=ready");
   expect(events).toContain("default/db is ready");
 });
 
@@ -55,7 +55,7 @@ test("--wait fails early when a dependency has failed permanently", async () => 
   expect(code).toBe(1);
   expect(errors).toContain("default/migrate/0 has ended with exit code 4");
   expect(errors).toContain(
-    "default/web does not begin: it waits for default/migrate to end well: it has failed, and is not started again",
+    "default/web does not begin: it waits for default/migrate to complete: it has failed, and is not started again",
   );
   expect((await node.muster("apply -f - --wait", job.replace("4", "0"))).code).toBe(0);
   expect((await node.muster("scale web 2 --wait")).out).toBe("default/web: running, 2 replicas\n");

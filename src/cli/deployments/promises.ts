@@ -5,6 +5,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { connect, show, type Program } from "../root.ts";
 import { formatTable } from "../terminal/table.ts";
 import { formatAge } from "../../format/duration.ts";
+import { formatReason } from "../../format/event-cause.ts";
 
 export function registerPromises(program: Program, context: CliContext): void {
   program
@@ -33,7 +34,7 @@ function formatPromises({ promises }: Awaited<ReturnType<MusterClient["promises"
       `${promise.restarts}`,
       formatCpu(promise.resources.cpuMillis),
       formatBytes(promise.resources.memoryBytes),
-      promise.message ?? "",
+      formatReason(promise.message ?? ""),
     ]),
   );
 }

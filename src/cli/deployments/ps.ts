@@ -8,6 +8,7 @@ import { statusWords } from "../../format/trouble-words.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { formatTable } from "../terminal/table.ts";
+import { formatReason } from "../../format/event-cause.ts";
 import { stayWords } from "../../model/config.ts";
 import { withPlaceholders } from "../../model/listed-deployment.ts";
 
@@ -88,7 +89,9 @@ function formatDeployments(views: readonly JudgedDeployment[]): string {
  */
 function statusCell(view: JudgedDeployment): string {
   const isTold = view.troubles.some(({ kind }) => kind === "version-failed");
-  const stays = stayWords(view.spec.template).map((words) => (isTold ? words.replace(/:.*/s, "") : words));
+  const stays = stayWords(view.spec.template, formatReason).map((words) =>
+    isTold ? words.replace(/:.*/s, "") : words,
+  );
   return [statusWords(view, view.troubles), ...stays].join("; ");
 }
 

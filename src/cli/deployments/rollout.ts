@@ -23,6 +23,7 @@ import { deploymentTarget } from "../terminal/target.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { failedVersionWords } from "./last-words.ts";
 import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
+import { formatReason } from "../../format/event-cause.ts";
 
 const nameWords = ["<name>", "NAME or NAMESPACE/NAME"] as const;
 
@@ -230,7 +231,7 @@ function formatHistory(
       `${one.version}`,
       `${formatAge(nowMs - one.declaredMs)} ago`,
       `${one.images}${digestWords(one.pins ?? [], all)}`,
-      one.cause === undefined ? one.outcome : `${one.outcome}: ${one.cause}`,
+      one.cause === undefined ? one.outcome : `${one.outcome}: ${formatReason(one.cause)}`,
     ]),
   );
 }

@@ -4,6 +4,7 @@ import { deploymentName } from "../../model/spec.ts";
 import { canOverlap, keepsData } from "../../model/template.ts";
 import type { DeploymentView, PromiseView } from "../../model/views.ts";
 import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts";
+import { formatSchedulingReasons } from "../../format/event-cause.ts";
 
 export interface Held {
   /** `shop/web/2`. */
@@ -42,7 +43,8 @@ export function heldOn(
       const hasMoved = view.homes?.some((home) => home.replica === replica && home.node !== node) === true;
       const why = hasMoved && phase === "completed" ? "has ended there" : reasonToStay(view);
       const held = { replica: `${deploymentName(view)}/${replica}` };
-      const [reason = why] = why === undefined ? view.unplaced : [];
+      const [reason = why] =
+        why === undefined ? view.unplaced.map((line) => formatSchedulingReasons([line])) : [];
       (why === undefined ? going : staying).push(reason === undefined ? held : { ...held, reason });
     }
   }

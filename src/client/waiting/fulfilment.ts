@@ -9,6 +9,7 @@ import { CommandFailure } from "../failures.ts";
 import { isJobFulfilled } from "./job-fulfilment.ts";
 import { Settling } from "./settling.ts";
 import { briefWords, dismissalWords, statusWords, troubleWords } from "../../format/trouble-words.ts";
+import { formatSchedulingReasons } from "../../format/event-cause.ts";
 
 /** What is judged from other machines and deployments may lag behind a change that was made there a moment ago. */
 const hearsayMs = 1_000;
@@ -51,7 +52,7 @@ export class Fulfilment {
     if (!hasSeen(view, this.#write)) return { isDone: false, state };
     // What is wrong with the version before does not stand in its way either.
     if (view.heldUpdate?.templateHash === this.#write.templateHash)
-      return { isDone: false, state: `its update ${view.heldUpdate.reasons.join("; ")}` };
+      return { isDone: false, state: `its update ${formatSchedulingReasons(view.heldUpdate.reasons)}` };
     const failure = troubles.find(({ kind }) => kind === "version-failed") ?? pastFailure(view, this.#write);
     if (failure !== undefined) throw dismissal(view, failure);
     refuseOthers(view, this.#write);

@@ -4,6 +4,7 @@
  */
 import type { HistoryEvent } from "../../model/event.ts";
 import { askedRestartCause, haltCause } from "../../model/promise.ts";
+import { formatCause, formatReason } from "../event-cause.ts";
 
 export function isDeath({ kind, heardMs, cause }: HistoryEvent): boolean {
   return (
@@ -33,13 +34,14 @@ export function hasEndedBadly({ kind, cause }: HistoryEvent): boolean {
 }
 
 /** Empty where the cause says no more than the kind; without the number of a restart, so that restarts read alike. */
-export function newsIn({ cause }: HistoryEvent): string {
-  return /^(reported|admitted by the node|restart \d+)$/.test(cause)
+export function newsIn(event: HistoryEvent): string {
+  return /^(reported|admitted by the node|restart \d+)$/.test(event.cause)
     ? ""
-    : cause.replace(/^restart \d+: /, "");
+    : formatCause(event).replace(/^restart \d+: /, "");
 }
 
 /** `replica 0 exited with 1`, where the cause goes on as a sentence. */
 export function endWords(who: string, cause: string): string {
-  return `${who}${/^(exited|ended|was) /.test(cause) ? "" : " failed:"} ${cause}`;
+  const shown = formatReason(cause);
+  return `${who}${/^(exited|ended|was) /.test(shown) ? "" : " failed:"} ${shown}`;
 }

@@ -26,7 +26,7 @@ test.each([
     [
       "n3 died: 1 replica moved to n1 (1.1 s)",
       "n3 is back and has let go of replica 2",
-      "1 replica moved from n1 to n3: n3 has less to do (0.1 s)",
+      "1 replica moved from n1 to n3: n3 has fewer replicas (0.1 s)",
     ],
   ],
   ["steward-dies", ["n1 died: 1 replica moved to n4 (1.1 s)"]],
@@ -46,17 +46,17 @@ test.each([
       "! n2 died: 1 replica without a place",
     ],
   ],
-  ["update", ["updated: version 2 (web) runs (10 s)"]],
+  ["update", ["updated: version 2 (web) is running (10 s)"]],
   [
     "failed-update",
     [
-      "! version 2 (job) has failed, version 1 (web) comes back: default/web/3 has ended 4 times, the last time: exited with 3",
+      "! version 2 (job) failed, rolling back to version 1 (web): default/web/3 exited 4 times, most recently: exited with 3",
     ],
   ],
   ["scale", ["scaled: 2 -> 4 replicas (0.1 s)", "scaled: 4 -> 1 replicas"]],
 ])("%s", (name, lines) => {
   const [founding, ...rest] = told(transcript(name));
-  expect(founding?.headline).toStartWith("declared: founded with");
+  expect(founding?.headline).toStartWith("declared: created with");
   expect(rest.map(lineOf)).toEqual(lines);
 });
 
@@ -66,7 +66,7 @@ test("a failover is timed from the machine's last word, in steps and in a lane",
     "+0.00 n1 was last heard",
     "+1.05 n4 was elected and leads",
     "+1.05 replica 0: n1's promise is broken, n1 is dead",
-    "+1.05 replica 0 goes to n4: best of 3 offers, 3 nodes asked",
+    "+1.05 replica 0 goes to n4: best of 3 offers from 3 queried nodes",
     "+1.05 replica 0: n4 promises it",
     "+1.10 replica 0 runs on n4",
     "+1.23 n3 votes now",

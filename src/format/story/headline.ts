@@ -6,6 +6,7 @@ import { endBefore, endWords, hasEndedBadly, isDeath, isRestart } from "./causes
 import type { Episode, Lane, NodeNames } from "./episode.ts";
 import type { Scene } from "./scenes.ts";
 import { stepWords } from "./steps.ts";
+import { formatCause } from "../event-cause.ts";
 
 export interface Headline extends Pick<Episode, "kind" | "isBad"> {
   readonly words: string;
@@ -152,7 +153,7 @@ function ofMoves({ events, names, stuck }: Material): Headline | undefined {
   return {
     kind: "move",
     isBad: stuck !== undefined,
-    words: `${counted(moves.length, "replica")} ${isOver ? "moved" : "moving"} ${way}: ${first.cause}`,
+    words: `${counted(moves.length, "replica")} ${isOver ? "moved" : "moving"} ${way}: ${formatCause(first)}`,
   };
 }
 
@@ -173,7 +174,8 @@ function ofReturn({ events, names, lost }: Material): Headline | undefined {
 function ofLead({ events, names }: Material): Headline | undefined {
   const steward = lastOf(events, "steward");
   if (steward?.node === undefined) return undefined;
-  const why = lastOf(events, "handing-over")?.cause;
+  const handover = lastOf(events, "handing-over");
+  const why = handover && formatCause(handover);
   return {
     kind: "lead",
     isBad: false,

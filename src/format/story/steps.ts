@@ -5,6 +5,7 @@ import { endBefore, endWords, isDeath, newsIn } from "./causes.ts";
 import type { NodeNames, Step } from "./episode.ts";
 import { heardAfterMs, type Moment } from "./scenes.ts";
 import { moveCause } from "../../model/promise.ts";
+import { formatCause, formatKind } from "../event-cause.ts";
 
 /** A step that repeats stands where it came last, so that the last word on a replica is the one that holds. */
 export function stepsOf(moments: readonly Moment[], names: NodeNames): readonly Step[] {
@@ -43,7 +44,7 @@ export function stepWords(event: HistoryEvent, names: NodeNames): string {
     case "voter-removed":
       return `${node} votes no more`;
     case "broken":
-      return `${replica}: ${node}'s promise is broken, ${isDeath(event) ? `${node} is dead` : event.cause}`;
+      return `${replica}: ${node}'s promise is broken, ${isDeath(event) ? `${node} is dead` : formatCause(event)}`;
     case "awarded":
       return `${replica} goes to ${node}${why}`;
     case "promised":
@@ -82,16 +83,16 @@ export function stepWords(event: HistoryEvent, names: NodeNames): string {
     case "moving":
     case "moved":
     case "stayed":
-      return `${event.cause}${event.by === undefined ? "" : `, asked for by ${event.by}`}`;
+      return `${formatCause(event)}${event.by === undefined ? "" : `, asked for by ${event.by}`}`;
     case "founded":
     case "placeable":
     case "failed":
     case "held":
-      return event.cause;
+      return formatCause(event);
     default: {
       // Changes by people, and the kinds of newer releases.
       const about = [
-        event.kind,
+        formatKind(event.kind),
         event.replica === undefined ? "" : replica,
         event.node === undefined ? "" : `on ${node}`,
         event.by === undefined ? "" : `by ${event.by}`,

@@ -20,6 +20,7 @@ import type { WatchedDeployment } from "../../../model/watch.ts";
 import { publishedWords } from "../../../format/published-words.ts";
 import { jobRow, type JobRow } from "./job-row.ts";
 import type { Picture } from "./picture.ts";
+import { formatReason } from "../../../format/event-cause.ts";
 
 /** Undefined: not known. */
 export interface Use {
@@ -256,7 +257,7 @@ function replicaRow(
     assessment: isLost ? "broken" : ready || isEnding ? "kept" : "late",
     age: formatAge(nowMs - view.sinceMs),
     restarts,
-    message: harmless(view.message ?? ""),
+    message: harmless(formatReason(view.message ?? "")),
     containers: view.containers.map(({ name }) => harmless(name)),
     ...useOf(
       rates.filter((one) => one.replica === replica && one.node === nodeName),
