@@ -156,7 +156,7 @@ function readWithDemands(
         variables[variable] ??= /\bvolumes\b/.test(path)
           ? `/srv/${variable}`
           : `${20_001 + Object.keys(variables).length}`;
-      if (message.includes("is not there")) for (const file of missing) files.add(file);
+      if (message.includes("does not exist")) for (const file of missing) files.add(file);
     }
     if (Object.keys(variables).length + files.size === given)
       return { read, isDemanding: given > 0 || asksDocker };

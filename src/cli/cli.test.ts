@@ -395,7 +395,7 @@ describe("explain", () => {
     expect([wrong.code, wrong.out]).toEqual([2, ""]);
     expect(wrong.errors).toBe(
       'muster: spec.containers has no field "resurces"; did you mean spec.containers.resources?\n' +
-        "next: muster explain spec.containers lists what there is\n",
+        "next: muster explain spec.containers lists the fields\n",
     );
   });
 });

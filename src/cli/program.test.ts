@@ -63,7 +63,7 @@ describe("hints for users of other tools", () => {
   test("another tool's option gets a hint with the equivalent, or the reason why there is none", async () => {
     const saysOf = async (...words: readonly string[]): Promise<string> => (await muster(words)).errors;
     expect(await saysOf("run", "--ip", "192.0.2.7", "x")).toBe(
-      "muster: unknown option '--ip'\nnext: Muster has none: replica addresses are assigned automatically; -p publishes a port\n",
+      "muster: unknown option '--ip'\nnext: not supported: replica addresses are assigned automatically; -p publishes a port\n",
     );
     expect(await saysOf("run", "-m", "512m", "x")).toEndWith("next: --memory, an amount such as 512Mi\n");
     expect(await saysOf("run", "--mount=type=bind,src=/a,dst=/b", "x")).toContain("next: -v SOURCE:TARGET");

@@ -67,7 +67,7 @@ export const notedKeys: Readonly<Record<string, string>> = {
 };
 
 const health = "probes in a manifest: muster explain probes";
-const none = "Muster has none";
+const none = "not supported";
 
 /** Unsupported flags of `docker run`, each with a hint. */
 export const refusedFlags: Readonly<Record<string, string>> = {

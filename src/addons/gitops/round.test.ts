@@ -239,7 +239,7 @@ test.each([
   symlinkSync(text === "" ? join(out, "a.yaml") : out, join(head.folder, text === "" ? name : "link"));
   expect(await look()).toMatchObject({
     outcome: "refused",
-    faults: expect.arrayContaining([expect.stringMatching(/lies outside|on this computer/)]),
+    faults: expect.arrayContaining([expect.stringMatching(/is outside the directory|on this computer/)]),
   });
   expect(await names()).toEqual([]);
 });
@@ -285,7 +285,7 @@ test("a deployment in anything that is skipped refuses the commit, and a real re
     [{ "prod/.base/db.yaml": service("db") }, "prod/.base/db.yaml declares it"],
     [{ "prod/db.txt": service("db") }, "prod/db.txt declares it"],
     [{ "prod/db.yaml.j2": "name: db\nimage: {{ image }}:{% tag %}" }, "prod/db.yaml.j2 declares it"],
-    [{ "prod/db.yaml.gpg": "\0" }, "no text"],
+    [{ "prod/db.yaml.gpg": "\0" }, "not text"],
     [{ "prod/db.yaml": "" }, "no deployment in this file"],
     [{ "prod/db.yaml": pointer }, "Git LFS"],
     [{ "prod/.db.yaml": pointer }, "Git LFS"],
@@ -493,7 +493,7 @@ test("a router of Traefik without a port does not refuse the commit", async () =
   await push({ "compose.yaml": JSON.stringify({ services: { web: { image: "web", labels } } }) });
   const expected = {
     outcome: "applied",
-    notes: expect.arrayContaining([expect.stringContaining("a.test leads nowhere")]),
+    notes: expect.arrayContaining([expect.stringContaining("a.test is not routed")]),
   };
   expect(await look()).toMatchObject(expected);
   await byHand("delete web --wait");

@@ -150,7 +150,7 @@ test("conflicting flags and unreadable files are rejected before the agent is co
   const declaring = spyOn(node.agent.deployments, "declare");
   await Bun.write(join(directory, "binary"), new Uint8Array([0xfe, 0xed]));
   for (const [flags, error] of [
-    ["-v a:/x -v b:/x", "mounts[1]: has the target of mounts[0]"],
+    ["-v a:/x -v b:/x", "mounts[1]: has the same target as mounts[0]"],
     ["-p 80 -p 80", "ports[1]: is a duplicate of"],
     [`--file ${directory}/none:/etc/x`, "cannot read"],
     [`--env-file ${directory}/app.conf`, "app.conf:1 is neither NAME=value nor a variable name"],

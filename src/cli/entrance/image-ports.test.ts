@@ -48,7 +48,7 @@ test("a Traefik router gets the image's lowest port, and is closed if the image 
   expect(await sitesOf("e")).toMatchObject([{ port: 80 }]);
   expect(await apply("f", { image: "web", labels: router })).toMatchObject({
     code: 0,
-    errors: expect.stringContaining("a.test leads nowhere"),
+    errors: expect.stringContaining("a.test is not routed"),
   });
   expect(await sitesOf("f")).toMatchObject([{ kind: "closed" }]);
 });

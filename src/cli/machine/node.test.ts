@@ -33,7 +33,7 @@ test("labels and taints can be changed on any machine, and muster nodes shows th
 test.each([
   ["node label n1 zone=b", 2, "zone is a built-in label"],
   ["node label n1 disk", 2, "KEY=VALUE to set a label"],
-  ["node taint n1 a,b", 2, "a word such as gpu"],
+  ["node taint n1 a,b", 2, "NAME to set a taint"],
   ["node label n9 disk=ssd", 1, "there is no node n9"],
   [
     `node label n1 ${"abcdefgh"

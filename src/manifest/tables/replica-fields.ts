@@ -239,7 +239,7 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     form: optional(choice(apiScopes)),
     type: "self, namespace, read or fleet",
     meaning:
-      "Mounts an API socket in each replica at `$MUSTER_SOCKET`, with the given scope. `self` grants access to the replica's own deployment and store. `namespace` adds the editor role in its namespace. `read` adds the viewer role for the fleet. `fleet` grants the operator role.",
+      "Mounts an API socket in each replica at `$MUSTER_SOCKET`, with the given scope. `self` grants access to the replica's own deployment and store. `namespace` is `self` plus the editor role in its namespace. `read` is `self` plus the viewer role for the fleet. `fleet` grants the operator role.",
     example: "self",
     absent: "no socket",
     flags: [
