@@ -1,4 +1,4 @@
-/** The alerts under Prometheus' own `promtool test rules`: each story says all alerts that fire, minute by minute. */
+/** Tests the alert rules with `promtool test rules`. Each scenario lists every alert that fires, and when. */
 import { expect, test } from "bun:test";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,11 +15,14 @@ const hasPromtool = Bun.which("promtool") !== null;
 if (!hasPromtool) console.log("skipped, not on this machine: promtool");
 
 interface Story {
-  /** In promtool's notation, a value each 15 s: `1x3` is four times 1, and `stale` ends a series. */
+  /**
+   * Input series in promtool's notation, with one sample every 15 s. `1x3` is four samples of 1, and `stale`
+   * ends a series.
+   */
   readonly series: Readonly<Record<string, string>>;
-  /** Alerts without their prefix, and the first and last whole minute in which each fires. */
+  /** The first and last full minute in which each alert fires, by alert name without the `Muster` prefix. */
   readonly fires: Readonly<Record<string, readonly [from: number, to: number]>>;
-  /** How long it is watched, where that is longer than usual. */
+  /** Length of the scenario in minutes, if it is longer than the default. */
   readonly lasts?: number;
 }
 
@@ -38,7 +41,7 @@ const hasLeader = (instance: string): string =>
 const n2IsDead = 'muster_member_dead{instance="n1",member="n2"}';
 const n2IsDeadToN3 = 'muster_member_dead{instance="n3",member="n2"}';
 const day = 86_400;
-/** The series of a certificate, from its start and its expiry in seconds. */
+/** Returns the series of a certificate, given its start and expiry times in seconds. */
 const certificate = (host: string, start: string, expiry: string) => {
   const labels = `{namespace="muster",deployment="entrance",instance="n1",host="${host}"}`;
   return {
@@ -47,7 +50,7 @@ const certificate = (host: string, start: string, expiry: string) => {
   };
 };
 
-/** Each story changes some of these. */
+/** The series of a healthy fleet. Each scenario overrides some of them. */
 const calm = {
   [up("n1")]: always(1),
   [up("n2")]: always(1),
@@ -259,11 +262,11 @@ function expectAlerts(expected: Readonly<Record<string, Story>>): void {
   }
 }
 
-test.skipIf(!hasPromtool)("alerts fire when they should, without a break, and at no other time", () => {
+test.skipIf(!hasPromtool)("each alert fires for exactly the expected period", () => {
   expectAlerts(stories);
 });
 
-/** The required parameters of each add-on. The containers of a simulated fleet only wait. */
+/** The required parameters of each add-on. Simulated containers do not run the add-on's code. */
 const addOns: Readonly<Record<string, string>> = {
   entrance: " image=haproxy",
   gitops: " repository=https://git.example.org/fleet.git git-image=git",
@@ -273,7 +276,7 @@ const addOns: Readonly<Record<string, string>> = {
   ui: " host=fleet.example.org",
 };
 
-/** A simulated image has only programs with an absolute path, and an add-on may name its program without one. */
+/** A simulated image can only run absolute paths, so this makes an add-on's command absolute. */
 const doubles: Doubles = {
   runtime: (runtime) => ({
     ...runtime,
@@ -338,14 +341,14 @@ test.skipIf(!hasPromtool)(
   },
 );
 
-test("every alert has a story, and a summary that names a command", () => {
+test("every alert has a test scenario, and a summary that suggests a command", () => {
   const told = new Set(Object.values(stories).flatMap(({ fires }) => Object.keys(fires)));
   const alerts = rules.split("- alert: Muster").slice(1);
   expect(new Set(alerts.map((text) => text.split("\n")[0]))).toEqual(told);
   for (const text of alerts) expect(text).toMatch(/summary: ".*: muster \w/);
 });
 
-test("prometheus.yaml has these very alerts", () => {
+test("prometheus.yaml embeds an exact copy of alerts.yml", () => {
   expect(Bun.YAML.parse(readFileSync(join(import.meta.dir, "../prometheus.yaml"), "utf8"))).toMatchObject({
     files: [{}, { path: "/etc/prometheus/alerts.yml", content: rules }],
   });

@@ -1,29 +1,38 @@
 /**
- * What a program says of itself so that `muster add` declares it and its replica runs it. A program is a folder beside this
- * file and a row in table.ts.
+ * The interface that an add-on implements, so that `muster add` can install it and its replica can run it.
+ * Each add-on has a folder next to this file and an entry in table.ts.
  */
 import type { MusterClient } from "../client/muster-client.ts";
 
 export interface Parameter {
-  /** Lower case, with hyphens. */
+  /** The name, in lower case with hyphens. */
   readonly name: string;
-  /** One line of `muster add NAME --help`. */
+  /** The description in `muster add NAME --help`. */
   readonly help: string;
   readonly required?: true;
   readonly default?: string;
-  /** It reaches the replica as a sealed file, and no message repeats it. The others are the replica's arguments. */
+  /**
+   * A secret value reaches the replica as a sealed file, and never appears in a message. Other values are
+   * passed as command-line arguments.
+   */
   readonly secret?: true;
-  /** What is wrong with a value, without the value: `expected a port from 1 to 65535`. Undefined: nothing. */
+  /**
+   * Returns a validation error such as `expected a port from 1 to 65535`, or undefined. The error must not
+   * contain the value.
+   */
   readonly fault?: (value: string) => string | undefined;
 }
 
-/** By name, checked, with defaults. A parameter without a value is not there; no value is empty. */
+/**
+ * Validated parameter values by name, with defaults applied. Unset parameters are absent, and no value is
+ * empty.
+ */
 export type Values = Readonly<Record<string, string>>;
 
-/** Fields as a manifest writes them (docs/reference/manifest.md). */
+/** Fields in manifest notation (docs/reference/manifest.md). */
 export type ManifestFields = Readonly<Record<string, unknown>>;
 
-/** One deployment of a program. Its own store has the same namespace and name. */
+/** One deployment of an add-on. Its store has the same namespace and name. */
 export interface Instance {
   readonly namespace: string;
   readonly name: string;
@@ -31,55 +40,65 @@ export interface Instance {
 
 export interface Declaring {
   readonly self: Instance;
-  /** Without the secret ones, whose values nobody can read back. */
+  /** The values of the non-secret parameters. Secret values cannot be read back. */
   readonly values: Values;
   /** The names of the secret parameters that have a value. */
   readonly secrets: readonly string[];
 }
 
 export interface Running {
-  /** Leads to the replica's socket, with the rights of the manifest's `api`. */
+  /** A client for the replica's API socket, with the permissions of the manifest's `api` field. */
   readonly client: MusterClient;
   readonly self: Instance;
-  /** The secret ones too. */
+  /** All parameter values, including the secret ones. */
   readonly values: Values;
-  /** Aborts when the replica is to stop. */
+  /** Aborts when the replica must stop. */
   readonly signal: AbortSignal;
-  /** One line of `muster logs`. */
+  /** Writes one line to the replica's log. */
   readonly say: (line: string) => void;
 }
 
 export interface Shipped {
   readonly name: string;
-  /** One line of `muster add`. */
+  /** The description in the list that `muster add` prints. */
   readonly summary: string;
-  /** Where it is added without `--namespace`. */
+  /** The default namespace, used without `--namespace`. */
   readonly namespace: string;
   readonly parameters: readonly Parameter[];
-  /** What is wrong between parameters that are each right. Undefined: nothing. */
+  /**
+   * Validates the parameters in combination, after each has passed its own check. Returns an error, or
+   * undefined.
+   */
   readonly fault?: (declaring: Declaring) => string | undefined;
   /**
-   * The deployment without its name, namespace and labels, such as `{ ...container, api: "read" }`. `container` has the fields
-   * that make a container call `run`: `image`, `command`, `files`, `user`, `readOnlyRoot` and `capabilities`.
+   * Returns the deployment's manifest without name, namespace and labels, such as `{ ...container, api:
+   * "read" }`. `container` has the fields that make a container call `run`: `image`, `command`, `files`,
+   * `user`, `readOnlyRoot` and `capabilities`.
    */
   manifest(declaring: Declaring, container: ManifestFields): ManifestFields;
-  /** What `muster add` says once the program runs: how to use it. `client` is that of the person who adds it. */
+  /**
+   * Returns the usage hint that `muster add` prints once the add-on runs. `client` has the permissions of the
+   * user who installs it.
+   */
   readonly hint?: (declaring: Declaring, client: MusterClient) => string | Promise<string>;
-  /** Resolves soon after `signal` aborts. A rejection is printed, and the replica is restarted. */
+  /**
+   * Runs the add-on. Must resolve soon after `signal` aborts. If it rejects, the error is printed and the
+   * replica restarts.
+   */
   run(running: Running): Promise<void>;
 }
 
-/** For a program that reads the whole fleet, and may be told to look at less. */
+/** The namespace filter for add-ons that watch the whole fleet. */
 export const namespacesParameter: Parameter = {
   name: "namespaces",
-  help: "only deployments of these namespaces, with commas",
+  help: "only include deployments in these namespaces, comma-separated",
   fault: (value) =>
     value.split(",").every((one) => /^[a-z\d]([a-z\d-]*[a-z\d])?$/i.test(one.trim()))
       ? undefined
-      : "expected names of namespaces with commas between them, such as shop,blog",
+      : "expected comma-separated namespace names, such as shop,blog",
 };
 
-/** Undefined: all. */
+/** Returns the namespaces to include, or undefined for all. */
 export function namespacesIn(values: Values): readonly string[] | undefined {
   return values[namespacesParameter.name]?.split(",").map((one) => one.trim().toLowerCase());
 }

@@ -1,4 +1,4 @@
-/** The programs that ship in the executable, in the order in which `muster add` lists them. */
+/** The add-ons that are built into the executable, in the order in which `muster add` lists them. */
 import { entrance } from "./entrance/entrance.ts";
 import { gitops } from "./gitops/gitops.ts";
 import { nats } from "./nats/nats.ts";

@@ -1,4 +1,4 @@
-/** The proxy's view of each replica of a site. */
+/** The health of each replica of a site, as HAProxy reports it. */
 import type { BackendStatus, NameStatus } from "../../model/entrance/status.ts";
 import type { ServerState } from "./haproxy/master.ts";
 import type { Backend } from "./wanted.ts";
@@ -11,7 +11,10 @@ export interface SiteHealth {
   readonly replicas: readonly BackendStatus[];
 }
 
-/** `homes` has the name of the worker's backend for each wanted one. A replica that the worker lacks yet is `unchecked`. */
+/**
+ * Returns the health of each backend's replicas. `homes` maps each desired backend to its name in the running
+ * worker. A replica that the worker does not have yet is `unchecked`.
+ */
 export function healthOf(
   backends: readonly Backend[],
   homes: ReadonlyMap<string, string>,
@@ -27,7 +30,7 @@ export function healthOf(
   }));
 }
 
-/** Returns the fields of a name's status. Replicas that are down come first. */
+/** Returns the backend fields of a host's status. Replicas that are down are listed first. */
 export function backendFields(health: SiteHealth | undefined): Pick<NameStatus, "down" | "backends"> {
   if (health === undefined || health.replicas.length === 0) return {};
   const { down = [], other = [] } = Object.groupBy(health.replicas, ({ state }) =>

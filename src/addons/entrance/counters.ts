@@ -1,24 +1,31 @@
-/** HAProxy's own counters, by its runtime socket. The columns are those of "CSV format" in its management guide. */
+/**
+ * Reads HAProxy's counters from its runtime socket. The columns are described under "CSV format" in HAProxy's
+ * management guide.
+ */
 import type { Counters } from "../../model/entrance/status.ts";
 
 export interface Counted {
-  /** The age of the worker: each reload starts a new one, which counts from zero. */
+  /** The worker's uptime. Each reload starts a new worker, which counts from zero. */
   readonly countedMs: number;
   readonly byBackend: ReadonlyMap<string, Counters>;
 }
 
-/** `ask` sends one command to the runtime socket. Rejects when the proxy does not answer with counters. */
+/**
+ * Returns the counters by backend. `ask` sends one command to the runtime socket. Rejects if the response has
+ * no counters.
+ */
 export async function readCounters(ask: (command: string) => Promise<string>): Promise<Counted> {
-  // All proxies, of them only the backends' own rows.
+  // `-1 2 -1` selects only the backend rows of all proxies.
   const [info, stat] = await Promise.all([ask("show info"), ask("show stat -1 2 -1")]);
   const seconds = /^Uptime_sec: (\d+)$/m.exec(info)?.[1];
   const [head = "", ...rows] = stat.trim().split("\n");
   if (seconds === undefined || !head.startsWith("# pxname,"))
-    throw new Error(`the proxy answers without counters: ${head.slice(0, 200)}`);
+    throw new Error(`the proxy returned no counters: ${head.slice(0, 200)}`);
   const columns = head.slice("# ".length).split(",");
   const byBackend = new Map<string, Counters>();
   for (const row of rows) {
-    // Only descriptions and the words of a server's check are quoted, and a backend here has neither.
+    // Splitting at commas is safe. Only descriptions and server check texts are quoted, and these backends
+    // have neither.
     const cells = row.split(",");
     const text = (column: string): string => cells[columns.indexOf(column)] ?? "";
     const count = (column: string): number => Number(text(column)) || 0;

@@ -4,7 +4,7 @@ import { entrance } from "./entrance.ts";
 const errorOf = (name: string, value: string): string | undefined =>
   entrance.parameters.find((one) => one.name === name)?.fault?.(value);
 
-test("trusted-proxies takes up to 256 networks, also on lines of their own", () => {
+test("trusted-proxies accepts up to 256 networks, including one per line", () => {
   const networks = (count: number): string =>
     Array.from({ length: count }, (_, n) => `2001:db8:${n}::/48`).join("\n");
   expect(errorOf("trusted-proxies", networks(256))).toBeUndefined();
@@ -12,12 +12,12 @@ test("trusted-proxies takes up to 256 networks, also on lines of their own", () 
     expect(errorOf("trusted-proxies", value)).toStartWith("expected up to 256 addresses");
 });
 
-test("an error page is refused if it is too large or only a file name", () => {
+test("an error page is rejected if it is too large or only a file name", () => {
   expect(errorOf("error-page", "<p>Back soon")).toBeUndefined();
   expect(errorOf("error-page", "page.html")).toBe("expected HTML; error-page=@FILE reads a file");
   expect(errorOf("not-found-page", `<p>${"ü".repeat(16 * 1024)}`)).toBe("longer than 31 KiB");
 });
 
-test("access-log refuses an unknown mode", () => {
+test("access-log rejects an unknown mode", () => {
   expect(errorOf("access-log", "true")).toBe("expected off, on or queries");
 });

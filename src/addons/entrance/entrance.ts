@@ -1,4 +1,7 @@
-/** HTTPS for the fleet: a stock HAProxy on every machine, and its feeder. docs/guides/ingress.md is its manual. */
+/**
+ * The ingress add-on: an unmodified HAProxy and its controller on every node. Documented in
+ * docs/guides/ingress.md.
+ */
 import type { Shipped } from "../shipped.ts";
 import { certificateFault, certificateParameters } from "./certificates/parameters.ts";
 import { feed } from "./feeder.ts";
@@ -7,13 +10,13 @@ import { argumentsOf, startOf } from "./haproxy/configuration.ts";
 import { proxyParameters } from "./haproxy/settings.ts";
 import { listeningFault, listeningOf, listeningParameters, portsOf } from "./listening.ts";
 
-/** The one directory in memory that the containers of a replica share. */
+/** The only in-memory directory that the containers of a replica share. */
 const directory = "/dev/shm";
 const startFile = "/etc/entrance/start.cfg";
 
 export const entrance: Shipped = {
   name: "entrance",
-  summary: "answers for the hosts of deployments on every machine, by HTTPS with certificates that renew",
+  summary: "routes HTTP and HTTPS traffic to deployments on every node, with automatic certificates",
   namespace: "muster",
   parameters: [
     ...certificateParameters,
@@ -21,8 +24,8 @@ export const entrance: Shipped = {
     ...proxyParameters,
     {
       name: "image",
-      help: "an image with HAProxy 2.6 or later as haproxy on its PATH",
-      // A long-term branch. docs/internals/testing.md says how to run the tests with it.
+      help: "an image that has HAProxy 2.6 or later on its PATH as haproxy",
+      // A long-term support branch. docs/internals/testing.md explains how to run the tests with it.
       default: "haproxy:3.4",
     },
   ],
@@ -35,7 +38,8 @@ export const entrance: Shipped = {
       private: true,
       place: { everywhere: true, priority: "high" },
       stopTimeout: "30s",
-      // Containers stop in the reverse order, so the proxy is fed until its last request has ended.
+      // Containers stop in reverse order, so the controller keeps updating the proxy until its last request
+      // has finished.
       containers: [
         { name: "feeder", ...container },
         {
@@ -49,9 +53,10 @@ export const entrance: Shipped = {
           readOnlyRoot,
           capabilities,
           files: [{ path: startFile, content: startOf(directory) }],
-          // The signal closes the inner socket too, which the last visitors reach only after their TLS greeting.
+          // Delay the stop signal, because it also closes the inner socket, which the last clients reach only
+          // after their TLS ClientHello.
           preStop: { exec: ["sleep", "2"] },
-          // SIGTERM cuts every open request.
+          // SIGTERM would abort all open requests.
           stopSignal: "SIGUSR1",
           ports: portsOf(listening).map((port) => `${port}:${port}`),
           probes: { readiness: { tcp: listening.http, period: "1s" } },
@@ -60,6 +65,6 @@ export const entrance: Shipped = {
     };
   },
   hint: () =>
-    "Give a deployment hosts: [shop.example.org], and lead that name to the machines. muster entrance lists the names.",
+    "Add hosts: [shop.example.org] to a deployment, and point that name to the nodes in DNS. muster ingress lists the hosts.",
   run: (running) => feed(running, { directory }),
 };

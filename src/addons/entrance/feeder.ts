@@ -1,4 +1,7 @@
-/** The feeder beside each proxy. Routes, certificates, the store and the proxy have a loop each, so none waits for another. */
+/**
+ * The ingress controller, which runs next to each proxy. Routes, certificates, the store and the proxy each
+ * have their own loop, so that none blocks another.
+ */
 import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
 import type { Site } from "../../model/entrance/site.ts";
@@ -26,18 +29,21 @@ import { serveStatus } from "./status-port.ts";
 import type { Wanted } from "./wanted.ts";
 
 export interface Place {
-  /** In memory, and the proxy's too. */
+  /** An in-memory directory that is shared with the proxy. */
   readonly directory: string;
   readonly statusPort?: number;
 }
 
-/** How often the proxy is compared while nothing changes, and while something is not in force. */
+/** Reconcile intervals: `restMs` while the proxy is up to date, and `againMs` while a change is pending. */
 const restMs = 2_000;
 const againMs = 50;
-/** A new replica waits so long for a store that cannot be read, and then serves without it. */
+/** How long a new replica waits for an unreadable store before it serves without it. */
 const patienceMs = 20_000;
 const rereadMs = 30_000;
-/** While a claim is blocked, an operator may release or transfer its host in the store. */
+/**
+ * Shorter poll interval while a claim is blocked, because an operator may release or transfer its host in the
+ * store.
+ */
 const blockedRereadMs = 900;
 
 export async function feed(running: Running, place: Place): Promise<void> {
@@ -59,11 +65,11 @@ class Feeder {
   #isOrdering = false;
   #wanted: Wanted | undefined;
   #isStale = true;
-  /** The last line of the present stream, until `took` has answered it. */
+  /** The last event of the current watch stream, until it is acked with `took`. */
   #owed: { readonly n: number } | undefined;
   #breaks = 0;
   #wake = new AbortController();
-  /** By subject: the last line of the log, which is not repeated. */
+  /** The last line logged for each subject, used to suppress repeats. */
   readonly #said = new Map<string, string | undefined>();
 
   constructor(running: Running, place: Place) {
@@ -108,7 +114,10 @@ class Feeder {
     this.#wake.abort();
   }
 
-  /** Only notes each line, so that a reload holds up none. The driver says `took`. */
+  /**
+   * Records each route event without applying it, so that a reload does not block the stream. `#drive`
+   * applies and acks the events.
+   */
   async #followRoutes(): Promise<void> {
     const { client, self, signal } = this.#running;
     const onBreak = (): void => {
@@ -137,7 +146,7 @@ class Feeder {
       if (isTold || this.#known.isInherited) {
         const [owed, breaks] = [this.#owed, this.#breaks];
         isInForce = await this.#driver.bring(this.#wantedNow());
-        this.#sayOnce("proxy", this.#driver.fault?.message, "HAProxy takes changes again");
+        this.#sayOnce("proxy", this.#driver.fault?.message, "HAProxy accepts changes again");
         if (isInForce && owed !== undefined && breaks === this.#breaks) {
           if (this.#owed === owed) this.#owed = undefined;
           void this.#answer(owed.n, breaks);
@@ -150,7 +159,8 @@ class Feeder {
 
   async #answer(n: number, breaks: number): Promise<void> {
     await this.#driver.drained();
-    // Where this fails the stream breaks too, and nobody waits for a reader that has left.
+    // A failed ack can be ignored. The stream then breaks too, and the agent does not wait for a disconnected
+    // watcher.
     if (breaks === this.#breaks) await this.#running.client.took(n).catch(() => {});
   }
 
@@ -163,7 +173,10 @@ class Feeder {
     return this.#wanted;
   }
 
-  /** Another feeder's write matters only where this one settles otherwise, and then its own write fails. So it reads seldom. */
+  /**
+   * Keeps the host owners in sync with the store. Reads are infrequent: another controller's write matters
+   * only if this one computes different owners, and then this one's write fails and triggers a read.
+   */
   async #keepOwners(): Promise<void> {
     const { signal } = this.#running;
     const textOf = (owners = this.#known.owners) => ownersText(owners);
@@ -180,14 +193,11 @@ class Feeder {
         const owners = this.#known.settle(this.#store.owners, Date.now());
         if (textOf(owners) !== before && this.#wanted !== undefined) this.#changed();
         if (textOf(owners) !== textOf(this.#store.owners)) await this.#store.write(owners);
-        this.#sayOnce("store", undefined, "the store takes the owners of hosts again");
+        this.#sayOnce("store", undefined, "host owners are being saved to the store again");
       } catch (error) {
         readMs = -Infinity;
         if (signal.aborted || (error instanceof ProblemError && error.problem.code === "changed")) continue;
-        this.#sayOnce(
-          "store",
-          `new hosts are served, but their owners are not remembered: ${errorMessage(error)}`,
-        );
+        this.#sayOnce("store", `new hosts are served, but their owners cannot be saved: ${errorMessage(error)}`);
         await sleep(2_000, signal);
       }
     }
@@ -198,19 +208,19 @@ class Feeder {
     this.#said.set(subject, fault);
   }
 
-  /** Returns the sites whose claims hold. */
+  /** Returns the sites whose deployment owns the host. */
   #sites(): readonly Site[] {
     const { claims, owners } = this.#known;
     return claims.filter((claim) => has(owners, claim)).map(({ site }) => site);
   }
 
-  /** Returns all problems of this replica: each report replaces the one before. */
+  /** Returns all problems of this replica, because each report replaces the previous one. */
   #report(): Report | undefined {
     if (!this.#known.isSynced || this.#served === nothingServed) return undefined;
     const sites = this.#sites();
     const refused = this.#refusedHosts().map((host) => ({
       id: `certificate:${host}`,
-      message: `HAProxy refuses the newest certificate of ${host}`,
+      message: `HAProxy rejected the newest certificate of ${host}`,
     }));
     return {
       problems: [
@@ -259,7 +269,7 @@ class Feeder {
         },
       ];
     });
-    const refusal = "HAProxy refuses it, and its log says why";
+    const refusal = "HAProxy rejected it; see its log for the reason";
     const refusedSites = backends
       .filter(({ name }) => this.#driver.hasRefused(name))
       .map(({ deployment, key }) => ({ deployment, fault: `${key}: ${refusal}` }));

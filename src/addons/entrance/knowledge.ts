@@ -1,6 +1,8 @@
 /**
- * What a feeder has been told. A copy lies beside the proxy's files, so a feeder that restarts takes nothing away that the
- * agent or the store cannot tell it again at that moment.
+ * The ingress controller's state: routes, host owners and certificates.
+ *
+ * A copy is saved next to the proxy's files. A restarted controller loads it, so that nothing is dropped
+ * while the agent or the store is unavailable.
  */
 import { existsSync, readFileSync } from "node:fs";
 import type { InvalidItem } from "../../model/entrance/status.ts";
@@ -29,13 +31,13 @@ export class Knowledge {
   readonly #settings: ProxySettings;
   readonly #routes: Map<DeploymentName, Route>;
   readonly #read = new WeakMap<Route, ReturnType<typeof claimsOf>>();
-  /** Routes of an earlier feeder that the agent has not told this one yet. */
+  /** Routes loaded from the previous controller that the agent has not sent yet. */
   readonly #inherited: Set<DeploymentName>;
-  /** Undefined until all routes have been told. */
+  /** Deployments whose routes the agent is unsure about. Undefined until the initial sync is complete. */
   #unsure: readonly DeploymentName[] | undefined;
   #keys: Keys;
   owners: Owners;
-  /** An earlier feeder has set the proxy up. */
+  /** Whether a previous controller has already configured the proxy. */
   readonly isInherited: boolean;
 
   constructor(directory: string, listening: Listening, settings: ProxySettings) {
@@ -44,7 +46,8 @@ export class Knowledge {
     this.#settings = settings;
     const left = (name: string) =>
       existsSync(`${directory}/${name}`) ? readFileSync(`${directory}/${name}`, "utf8") : undefined;
-    // Only the same executable writes and reads these: the directory ends with the replica.
+    // These files need no versioning. The directory is deleted with the replica, so the same executable
+    // writes and reads them.
     const [routes, keys] = [left("routes.json"), left("keys.json")];
     this.#routes = new Map(JSON.parse(routes ?? "[]") as [DeploymentName, Route][]);
     this.#inherited = new Set(this.#routes.keys());
@@ -72,7 +75,7 @@ export class Knowledge {
     for (const name of this.#inherited) if (!unsure.includes(name)) this.hearRoute(name, undefined);
   }
 
-  /** False: the store could not be read, and what was served stays. */
+  /** Stores the certificates. Returns false, and keeps the previous ones, if the store could not be read. */
   hearServed({ thumbprint, pairs, certified, fault }: Served): boolean {
     if (fault !== undefined && thumbprint === undefined && pairs.size === 0) return false;
     this.#keys = {
@@ -93,7 +96,7 @@ export class Knowledge {
     return this.#readings().flatMap(({ invalid }) => invalid);
   }
 
-  /** `stored` undefined: the store has not been read. */
+  /** Recomputes and returns the host owners. `stored` is undefined if the store has not been read yet. */
   settle(stored: Owners | undefined, nowMs: number): Owners {
     const base = stored ?? this.owners;
     const doubtful = this.#unsure ?? [...base.values()].flatMap(({ places }) => Object.values(places));
@@ -102,7 +105,7 @@ export class Knowledge {
     return this.owners;
   }
 
-  /** Also leaves the copy for the next feeder. */
+  /** Returns the desired proxy state, and saves the routes and owners for the next controller. */
   wanted(): Wanted {
     writeWhole(this.#directory, "owners.json", ownersText(this.owners));
     writeWhole(this.#directory, "routes.json", JSON.stringify([...this.#routes]));

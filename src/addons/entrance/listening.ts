@@ -1,4 +1,4 @@
-/** The parameters that say where the entrance listens, and who stands in front of it. */
+/** The parameters for the ingress's ports, and for the load balancers and proxies in front of it. */
 import { siteValues } from "../../model/entrance/site-values.ts";
 import { httpsPort } from "../../model/entrance/site.ts";
 import { statusPort } from "../../model/entrance/status.ts";
@@ -6,15 +6,15 @@ import type { Parameter, Values } from "../shipped.ts";
 
 export interface Listening {
   readonly http: number;
-  /** A site means this one by 443. */
+  /** The HTTPS port. A site always refers to it as 443. */
   readonly https: number;
-  /** For TLS that is passed on by name. */
+  /** Additional ports for TLS passthrough by SNI. */
   readonly further: readonly number[];
-  /** Networks whose connections begin with a header of the PROXY protocol. */
+  /** Networks whose connections begin with a PROXY protocol header. */
   readonly balancers: readonly string[];
-  /** Networks of HTTP proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` are believed. */
+  /** Networks of HTTP proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` headers are trusted. */
   readonly trustedProxies?: readonly string[];
-  /** The port that clients use for HTTPS, if a router in front forwards it to another one. */
+  /** The port that clients use for HTTPS, if a router forwards it to a different port. */
   readonly publicHttps?: number;
 }
 
@@ -25,7 +25,10 @@ const portFault = (text: string) =>
 /** Enough for the published networks of a large CDN. */
 const trustedProxiesMax = 256;
 
-/** Returns undefined if an item is no address or network, or if there are too many. */
+/**
+ * Parses the trusted proxies. Returns undefined if an item is not an address or network, or if there are too
+ * many.
+ */
 function trustedProxiesIn(text: string | undefined): readonly string[] | undefined {
   const items = itemsOf(text);
   const networks = items
@@ -35,35 +38,35 @@ function trustedProxiesIn(text: string | undefined): readonly string[] | undefin
 }
 
 export const listeningParameters: readonly Parameter[] = [
-  { name: "http-port", help: "the port of plain HTTP on every machine", default: "80", fault: portFault },
-  { name: "https-port", help: "the port of HTTPS on every machine", default: "443", fault: portFault },
+  { name: "http-port", help: "HTTP port on every node", default: "80", fault: portFault },
+  { name: "https-port", help: "HTTPS port on every node", default: "443", fault: portFault },
   {
     name: "tls-ports",
-    help: "more ports on which TLS is passed on by name, with commas",
+    help: "additional ports for TLS passthrough by SNI, comma-separated",
     fault: (text) =>
       itemsOf(text).length <= 32 && itemsOf(text).every((one) => portFault(one) === undefined)
         ? undefined
-        : "expected up to 32 ports with commas between them, such as 465,993",
+        : "expected up to 32 comma-separated ports, such as 465,993",
   },
   {
     name: "balancers",
-    help: "the addresses or networks of balancers in front that send the PROXY protocol, with commas",
+    help: "addresses or networks of load balancers that send the PROXY protocol, comma-separated",
     fault: (text) =>
       siteValues.addresses(itemsOf(text)).ok
         ? undefined
-        : "expected up to 64 addresses or networks with commas between them, such as 192.0.2.0/28",
+        : "expected up to 64 comma-separated addresses or networks, such as 192.0.2.0/28",
   },
   {
     name: "trusted-proxies",
-    help: "the addresses or networks of a CDN, tunnel or HTTP proxy in front whose X-Forwarded-For is believed, with commas",
+    help: "addresses or networks of a CDN, tunnel or HTTP proxy whose X-Forwarded-For is trusted, comma-separated",
     fault: (text) =>
       trustedProxiesIn(text) === undefined
-        ? `expected up to ${trustedProxiesMax} addresses or networks with commas between them, such as 192.0.2.0/28`
+        ? `expected up to ${trustedProxiesMax} addresses or networks, separated by commas, such as 192.0.2.0/28`
         : undefined,
   },
   {
     name: "public-https-port",
-    help: "the port in redirects to HTTPS, if a router in front maps it to another https-port",
+    help: "port to use in HTTPS redirects, if a router forwards it to a different https-port",
     fault: portFault,
   },
 ];
@@ -87,10 +90,10 @@ export function listeningFault(listening: Listening): string | undefined {
   const ports = portsOf(listening);
   const twice = ports.find((port, index) => ports.indexOf(port) < index);
   if (twice !== undefined)
-    return `the port ${twice} is named twice among http-port, https-port and tls-ports`;
+    return `port ${twice} is used more than once in http-port, https-port and tls-ports`;
   if (listening.further.includes(httpsPort))
-    return `tls-ports cannot have ${httpsPort}: it stands for https-port`;
+    return `tls-ports cannot include ${httpsPort}, which always refers to https-port`;
   return ports.includes(statusPort)
-    ? `the port ${statusPort} is the entrance's own: take another`
+    ? `port ${statusPort} is reserved for the status of the ingress: choose another`
     : undefined;
 }

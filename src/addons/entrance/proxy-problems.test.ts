@@ -29,14 +29,14 @@ const unreachable = [
   },
 ];
 
-test("a site is unreachable once all its replicas have been down for a while", () => {
+test("a site is reported as unreachable after all its replicas have been down for a while", () => {
   const problems = new ProxyProblems();
   expect(problems.update(siteWith("down", "unchecked"), working, 0)).toEqual([]);
   expect(problems.update(siteWith("down", "down"), working, failingMs)).toEqual([]);
   expect(problems.update(siteWith("down", "down"), working, 2 * failingMs)).toEqual(unreachable);
 });
 
-test("a check that passes ends the failure, and a reload does not", () => {
+test("a passing check clears the problem, but a reload does not", () => {
   const problems = new ProxyProblems();
   problems.update(siteWith("down", "down"), working, 0);
   problems.update(siteWith("down", "down"), working, failingMs);
@@ -45,19 +45,19 @@ test("a check that passes ends the failure, and a reload does not", () => {
   expect(problems.update(siteWith("down", "down"), working, failingMs + 3)).toEqual([]);
 });
 
-test("a site without ready replicas is its deployment's problem, not the ingress's", () => {
+test("a site without ready replicas is not reported as an ingress problem", () => {
   const problems = new ProxyProblems();
   problems.update(siteWith("down"), working, 0);
   expect(problems.update(siteWith(), working, failingMs)).toEqual([]);
 });
 
-test("a refused configuration or site is a problem", () => {
+test("a rejected configuration or site is reported as a problem", () => {
   const driver = { fault: { kind: "reload", message: "" } as const, hasRefused: () => true };
   const ids = new ProxyProblems().update(siteWith("up"), driver, 0).map(({ id }) => id);
   expect(ids).toEqual(["reload", "refused:shop.test/api/"]);
 });
 
-test("the status lists replicas that are down before it leaves any out", () => {
+test("a truncated status lists the replicas that are down first", () => {
   const { down, backends = [] } = backendFields(
     siteWith(...Array.from({ length: 99 }, () => "up" as const), "down")[0],
   );

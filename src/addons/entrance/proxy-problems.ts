@@ -5,7 +5,10 @@ import { entranceName } from "../../model/entrance/status.ts";
 import type { SiteHealth } from "./backend-health.ts";
 import type { Driver } from "./haproxy/driver.ts";
 
-/** A replica that is busy or starting fails its checks for a few seconds. */
+/**
+ * How long checks must fail before a problem is reported. A busy or starting replica can fail them for a few
+ * seconds.
+ */
 export const failingMs = 10_000;
 
 interface Failure {
@@ -15,10 +18,13 @@ interface Failure {
 }
 
 export class ProxyProblems {
-  /** By the id of the problem: the sites whose ready replicas all fail their checks. */
+  /** The sites whose ready replicas all fail their checks, by problem ID. */
   #failures = new Map<string, Failure>();
 
-  /** Returns the current problems. Call it regularly, because it measures for how long a site has failed. */
+  /**
+   * Returns the current problems. Must be called regularly, because it tracks how long each site has been
+   * failing.
+   */
   update(
     sites: readonly SiteHealth[],
     driver: Pick<Driver, "fault" | "hasRefused">,
@@ -27,14 +33,14 @@ export class ProxyProblems {
     const next = `muster logs ${entranceName} -c proxy shows the reason`;
     const reload = {
       id: "reload",
-      message: "HAProxy refuses the newest configuration, and serves the previous one",
+      message: "HAProxy rejected the newest configuration and still serves the previous one",
       next,
     };
     const refused = sites
       .filter(({ backend }) => driver.hasRefused(backend.name))
       .map(({ backend }) => ({
         id: `refused:${placeOfSite(backend.site)}`,
-        message: `HAProxy refuses the options of ${nameOf(backend)}, a host of ${backend.deployment}`,
+        message: `HAProxy rejected the options of ${nameOf(backend)}, a host of ${backend.deployment}`,
         next,
       }));
     return [
@@ -49,11 +55,11 @@ export class ProxyProblems {
     this.#failures = new Map();
     return sites.flatMap(({ backend, replicas }): ProgramProblem[] => {
       const { site, deployment } = backend;
-      // A site without ready replicas is a problem of its deployment.
+      // A site without ready replicas is already reported by its deployment.
       if (!("port" in site) || replicas.length === 0) return [];
       const id = `backends:${placeOfSite(site)}`;
       const known = before.get(id);
-      // A reload forgets the checks, so only a check that passes ends a failure.
+      // A reload resets the check results, so only a passing check clears a failure.
       if (!replicas.every(({ state }) => (known === undefined ? state === "down" : state !== "up")))
         return [];
       const sinceMs = known?.sinceMs ?? nowMs;
@@ -65,8 +71,8 @@ export class ProxyProblems {
       return [
         {
           id,
-          message: `the proxy reaches no replica of ${deployment} for ${nameOf(backend)}: ${reason}`,
-          next: `check the host's protocol, and that the program listens on port ${site.port} of all addresses; muster entrance ${host} shows each replica`,
+          message: `the proxy cannot reach any replica of ${deployment} for ${nameOf(backend)}: ${reason}`,
+          next: `check the host's protocol, and that the application listens on port ${site.port} on all addresses; muster ingress ${host} shows each replica`,
         },
       ];
     });

@@ -11,7 +11,10 @@ export interface Report {
 
 const pollMs = 1_000;
 
-/** Runs until the signal aborts. While `current` returns undefined, the report of an earlier process stays. */
+/**
+ * Reports until the signal aborts. While `current` returns undefined, the agent keeps the previous process's
+ * report.
+ */
 export async function keepReporting(
   { client, signal, say }: Pick<Running, "client" | "signal" | "say">,
   current: () => Report | undefined,
@@ -27,7 +30,7 @@ export async function keepReporting(
     if (sent !== undefined && atMs - sent.atMs < gaugeTtlMs / 4 && Bun.deepEquals(gauges, sent.gauges))
       continue;
     sent = { gauges, atMs };
-    // An agent that restarts gets the next report. An agent of 0.2.0 takes none.
+    // Errors are ignored. A restarting agent gets the next report, and a 0.2.0 agent does not support gauges.
     await client.reportGauges(gauges).catch(() => {});
   }
 }

@@ -1,4 +1,7 @@
-/** The certificate for hosts that have none yet. The runtime reads X.509 (RFC 5280), and cannot write it. */
+/**
+ * Generates the fallback certificate for hosts that have none yet. The DER is built here because the runtime
+ * can read X.509 (RFC 5280) but not write it.
+ */
 import { generateKeyPairSync, randomBytes, sign, X509Certificate } from "node:crypto";
 
 function der(tag: number, ...parts: readonly Uint8Array[]): Buffer {
@@ -14,7 +17,9 @@ const identifier = (hex: string): Buffer => der(0x06, Buffer.from(hex, "hex"));
 const ecdsaWithSha256 = sequence(identifier("2a8648ce3d040302"));
 const commonName = identifier("550403");
 
-/** Key and certificate in PEM. Nobody trusts it, so it need not end. */
+/**
+ * Returns a key and self-signed certificate in PEM. No client trusts the certificate, so it never expires.
+ */
 export function selfSigned(subject: string): string {
   const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
   const name = sequence(der(0x31, sequence(commonName, der(0x0c, Buffer.from(subject)))));

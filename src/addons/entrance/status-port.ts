@@ -1,22 +1,24 @@
 /**
- * The feeder's side of `muster entrance`: each newline that comes is answered with the status, as one line of JSON.
- * Nothing is stored, so it costs nothing while nobody asks, and it works while the store has no majority.
- * The deployment is `private`, so only its own replicas and the API's `forward` reach the port.
+ * The status server that `muster ingress` reads. It responds to each newline with the status as one line of
+ * JSON.
+ *
+ * Nothing is stored, so it costs nothing when idle and works while the store has no quorum. The deployment is
+ * `private`, so only its own replicas and the API's `forward` can reach the port.
  */
 import { createServer, type Socket } from "node:net";
 import { statusPort, type FeederStatus } from "../../model/entrance/status.ts";
 
 const readersMax = 256;
-/** A view asks more often than this. */
+/** Idle timeout of a connection. The dashboards poll more often than this. */
 const idleMs = 120_000;
 
-/** Resolves with the port once it listens, and listens until the signal aborts. */
+/** Starts the server and resolves with its port. The server runs until the signal aborts. */
 export async function serveStatus(
   status: () => Promise<FeederStatus>,
   { signal, port = statusPort }: { readonly signal: AbortSignal; readonly port?: number },
 ): Promise<number> {
   const readers = new Set<Socket>();
-  // Readers that ask at the same time share one question to the proxy.
+  // Concurrent requests share one query to the proxy.
   let underWay: Promise<string> | undefined;
   const line = (): Promise<string> =>
     (underWay ??= status()
@@ -28,7 +30,7 @@ export async function serveStatus(
     socket.setTimeout(idleMs, () => socket.destroy());
     socket.on("data", (data) => {
       if (!data.includes("\n")) return;
-      // A reader that does not read has one answer waiting at most.
+      // Pause the socket, so that at most one response is queued for a client that does not read.
       socket.pause();
       line().then(
         (text) => socket.write(text, () => socket.resume()),

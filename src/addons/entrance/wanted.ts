@@ -1,4 +1,4 @@
-/** What the proxy is to do, as a pure function of routes, owners and certificates. */
+/** Computes the proxy's desired state as a pure function of routes, host owners and certificates. */
 import { createHash } from "node:crypto";
 import { isIP } from "node:net";
 import { faultWords, httpsPort, readSites, type Site } from "../../model/entrance/site.ts";
@@ -20,42 +20,45 @@ import type { Listening } from "./listening.ts";
 import { has, placeOf, wildcardOver, type Claim, type Owners } from "../../model/entrance/owners.ts";
 
 export interface Backend extends Claim {
-  /** Of its entry in the map. */
+  /** The key of the backend's map entry. */
   readonly key: string;
-  /** `KIN-RULES`, both digests: other options are another backend. */
+  /** `KIN-RULES`, where both parts are hashes. Changed options therefore yield a new backend. */
   readonly name: string;
-  /** Backends of one kin lead to one deployment and let the same visitors in, so one may stand in for another. */
+  /**
+   * Hash of the site, deployment and access restrictions. Backends with the same hash can substitute for each
+   * other.
+   */
   readonly kin: string;
   readonly rules: readonly string[];
-  /** A spare backend has just these rules. */
+  /** Whether the rules equal those of a spare backend. */
   readonly isPlain: boolean;
   readonly servers: readonly Server[];
 }
 
 export interface Entry {
-  /** A text is taken as it is. */
+  /** The target backend, or a literal map value. */
   readonly to: Backend | string;
-  /** Only for a host with paths: what the path has to lead to also when it is decoded and tidied. */
+  /** Set only for a host with path routes. The decoded and normalized path must map to the same mark. */
   readonly mark?: string;
 }
 
 export interface Certificate {
-  /** The host; undefined for the fallback. */
+  /** The host, or undefined for the fallback certificate. */
   readonly host: string | undefined;
-  /** `HOST-CONTENT.pem`, both digests. */
+  /** The file name, `HOST-CONTENT.pem`, where both parts are hashes. */
   readonly file: string;
   readonly pem: string;
 }
 
 export interface Wanted {
-  /** All of the configuration but the sites' backends. */
+  /** The base configuration: everything except the sites' backends. */
   readonly frame: { readonly name: string; readonly text: string; readonly pages: ErrorPages };
-  /** Wildcards first. */
+  /** The sites' backends, with wildcards first. */
   readonly backends: readonly Backend[];
   readonly entries: ReadonlyMap<string, Entry>;
-  /** The fallback first. */
+  /** The certificates, with the fallback first. */
   readonly certificates: readonly Certificate[];
-  /** The instances that run, by the digest of their deployment. */
+  /** The running instances, by the hash of their deployment's name. */
   readonly running: ReadonlyMap<string, ReadonlySet<string>>;
 }
 
@@ -67,7 +70,7 @@ export interface Facts {
   readonly claims: readonly Claim[];
   readonly owners: Owners;
   readonly thumbprint: string | undefined;
-  /** Key and chain by host. */
+  /** The key and chain of each host. */
   readonly pems: ReadonlyMap<string, string>;
   readonly fallbackPem: string;
   readonly certified?: Certified | undefined;
@@ -85,7 +88,7 @@ export function claimsOf(
   const { sites, faults } = readSites(settings, ports);
   const unheard = sites.flatMap((site) =>
     site.kind === "tls" && site.listen !== httpsPort && !further.includes(site.listen)
-      ? `${site.host}: the entrance does not listen on ${site.listen}; muster add entrance tls-ports=${[...further, site.listen].join(",")} opens it`
+      ? `${site.host}: the ingress does not listen on port ${site.listen}; open it with muster add ingress tls-ports=${[...further, site.listen].join(",")}`
       : [],
   );
   return {
@@ -143,7 +146,7 @@ function flagEntries({ claims, owners, certified = nothingCertified }: Facts): [
   ].map((key) => [key, { to: "-" }]);
 }
 
-/** The map finds the longest key with which a text begins. */
+/** Returns the map key for a path or port of a host. The map is searched by longest prefix. */
 function keyOf(host: string, place: string): string {
   return place.startsWith(":") ? `${place}:${host}/` : `${host}${place}`;
 }
@@ -154,7 +157,7 @@ function backendOf({ deployment, site }: Claim, route: Route | undefined): Backe
   const kin = digest(key, deployment, site.kind, guardsOf(site));
   const servers = (route?.replicas ?? []).flatMap(({ replica, node, instance, ipv4, ipv6, families }) => {
     if (site.kind !== "web" && site.kind !== "tls") return [];
-    // Each machine chooses alike, since the sticky cookie is made of the address.
+    // Every node must pick the same address, because the sticky cookie is derived from it.
     const isSix = isIP(ipv4) === 0 || (families?.includes("ipv6") === true && !families.includes("ipv4"));
     if (isSix && isIP(ipv6) === 0) return [];
     const address = `${isSix ? `[${ipv6}]` : ipv4}:${site.port}`;
@@ -170,7 +173,7 @@ export function guardsOf(site: Site): readonly unknown[] {
   return site.kind === "closed" ? [] : [...site.addresses, ...(site.kind === "tls" ? [] : site.users)];
 }
 
-/** Returns the wildcard over a host, if it is of the same namespace and may share the host. */
+/** Returns the wildcard that covers a host, if it is in the same namespace and may share the host. */
 function ownWildcard(host: string, owners: Owners): string | undefined {
   const wildcard = wildcardOver(host);
   const [own, wide] = [owners.get(host), owners.get(wildcard)];
@@ -178,17 +181,21 @@ function ownWildcard(host: string, owners: Owners): string | undefined {
   return wildcard !== host && isShared ? wildcard : undefined;
 }
 
-/** Each host that has an owner gets an entry for `/`, so that its requests never fall to the wildcard of another namespace. */
+/**
+ * Returns the map entries for a host's paths. Every owned host gets an entry for `/`, so that its requests
+ * never fall through to another namespace's wildcard.
+ */
 function pathEntries(host: string, owners: Owners, byKey: ReadonlyMap<string, Backend>): [string, Entry][] {
   const placesOf = (name: string) => Object.keys(owners.get(name)?.places ?? {});
-  // A place with an owner and no backend has a fault, or its deployment is not heard of.
+  // A path with an owner but no backend is closed, because its site is invalid or its deployment's route is
+  // unknown.
   const pathsOf = (name: string) =>
     placesOf(name)
       .filter((place) => place.startsWith("/"))
       .map((prefix) => [prefix, byKey.get(keyOf(name, prefix)) ?? fixed.closed] as const);
   const isPassed = placesOf(host).includes(`:${httpsPort}`);
   const own = pathsOf(host);
-  // The sites of a name whose TLS is passed through serve plain HTTP only, so no other name inherits them.
+  // The sites of a TLS passthrough host serve only plain HTTP, so no other host inherits them.
   const over = isPassed ? undefined : ownWildcard(host, owners);
   const wildcard = over !== undefined && placesOf(over).includes(`:${httpsPort}`) ? undefined : over;
   const inherited = (wildcard === undefined ? [] : pathsOf(wildcard)).filter(
@@ -213,7 +220,8 @@ function portEntries(host: string, owners: Owners, byKey: ReadonlyMap<string, Ba
   const places = Object.keys(owners.get(host)?.places ?? {});
   const isOwn = ownWildcard(host, owners) !== undefined;
   const isEnded = (port: string) => port === `:${httpsPort}` && places.some((one) => one.startsWith("/"));
-  // A wildcard that is passed on takes neither a name of another namespace nor one that is ended here.
+  // A passthrough wildcard must not capture a host of another namespace, or a host whose TLS is terminated
+  // here.
   const shielded = Object.keys(owners.get(wildcardOver(host))?.places ?? {}).filter(
     (port) => port.startsWith(":") && (!isOwn || isEnded(port)),
   );

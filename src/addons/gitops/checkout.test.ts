@@ -1,4 +1,4 @@
-/** The script of the container `git`, with this machine's git against a private repository over HTTPS on loopback. */
+/** Runs the `git` container's script with the local git, against a private HTTPS repository on loopback. */
 import { afterAll, afterEach, expect, test } from "bun:test";
 import {
   mkdirSync,
@@ -80,7 +80,7 @@ function started(values: Values = {}, secret = token, settings = "") {
   return () => checkOut(signal);
 }
 
-test("each request gets the head of the branch, also after a force push", async () => {
+test("each request gets the head of the branch, even after a force push", async () => {
   const head = started();
   const first = await repository.commit({ "a.yaml": "a" });
   expect(await head()).toMatchObject({ commit: first, subject: "change a.yaml" });
@@ -92,7 +92,7 @@ test("each request gets the head of the branch, also after a force push", async 
   expect((await started({ branch: "old" })()).commit).toBe(first);
 });
 
-test("a failure has git's words, and no token", async () => {
+test("an error includes git's message but not the token", async () => {
   await expect(started({ branch: "none" })()).rejects.toThrow("the repository has no refs/heads/none");
   await expect(started({ ca: "" })()).rejects.toThrow(/certificate/);
   const refusal = String(await started({}, "wr0ng")().catch((error: unknown) => error));
@@ -100,7 +100,7 @@ test("a failure has git's words, and no token", async () => {
   expect(refusal).not.toContain("wr0ng");
 });
 
-test("an address has no credentials, and is nothing but an address", () => {
+test("a repository URL must have a supported form and no credentials", () => {
   const fault = (url: string) => gitops.parameters[0]?.fault?.(url);
   const good = [
     "https://example.org/a/b.git",
@@ -148,7 +148,7 @@ test.each([
     symlinkSync("lib", join(mono.folder, "shared"));
     symlinkSync("../../etc/web", join(mono.folder, "apps/[a] b/conf"));
     const commit = await mono.commit({});
-    // The server fails if it has to send this file.
+    // Delete the blob, so that the server fails if it has to send this file.
     const clip = mono.git("rev-parse", "HEAD:assets/clip");
     if (hasFilter && protocol === 2)
       rmSync(join(mono.folder, ".git/objects", clip.slice(0, 2), clip.slice(2)));
@@ -164,13 +164,13 @@ test.each([
   },
 );
 
-test("Git LFS is told not to download its files", async () => {
+test("Git LFS files are not downloaded", async () => {
   await repository.commit({ ".gitattributes": "*.png filter=lfs", "logo.png": "pointer" });
   const filter = '[filter "lfs"]\nrequired = true\nsmudge = printenv GIT_LFS_SKIP_SMUDGE >/dev/null && cat\n';
   expect(filesIn((await started({}, token, filter)()).folder)).toContain("logo.png");
 });
 
-test("a token is refused for every address but https://", () => {
+test("a token is rejected unless the URL is https://", () => {
   const fault = (scheme: string) =>
     gitops.fault?.({ self, values: { repository: `${scheme}://example.org/a` }, secrets: ["token"] });
   expect(["https", "http", "git"].filter(fault)).toEqual(["http", "git"]);

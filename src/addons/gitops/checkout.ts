@@ -1,8 +1,14 @@
 /**
- * The repository, by a second container with the real git: that speaks ssh and every server's dialect, and it alone has the
- * credentials, so the container that parses the repository's files has none to lose.
- * The two meet in a folder in memory. A request is a line in the pipe `ask`; its answer is a file of that name, and the files lie in `tree`.
- * The file `patterns` selects them. The script is stored in the deployment, so each side may be of another release.
+ * Checks out the repository through a sidecar container that runs the real git.
+ *
+ * Git supports ssh and every server. Only the sidecar has the credentials, so the container that parses the
+ * repository's files cannot leak them.
+ *
+ * The containers communicate through an in-memory folder:
+ * - A request is a line in the named pipe `ask`, and the response is a file named after that line.
+ * - The file `patterns` selects the files to check out into `tree`.
+ *
+ * The script is stored in the deployment, so the two sides may come from different releases.
  */
 import { constants } from "node:fs";
 import { open, readFile, rename, rm, writeFile } from "node:fs/promises";
@@ -11,14 +17,17 @@ import { setTimeout as delay } from "node:timers/promises";
 import { parentsOf } from "../../applying/needed-paths.ts";
 
 export const exchangeFolder = "/dev/shm/gitops";
-/** For the checkout, and again for git's packed copy. */
+/** Size limit of the checkout. Git's packed copy has a separate limit of the same size. */
 export const checkoutMiBMax = 256;
 const fetchSecondsMax = 120;
 
 /**
- * For any POSIX shell. Parameters come as variables, so none is read as code, and credentials as files in `$SECRETS`.
- * Each commit is fetched into an empty repository: a force push is a commit like any other, and nothing grows.
- * A server without filters sends the whole commit. One that refuses to send single files later is asked again without a filter.
+ * The sidecar's script, for any POSIX shell. Parameters are passed as variables, so none is evaluated as
+ * code. Credentials are files in `$SECRETS`.
+ *
+ * Each commit is fetched into an empty repository, so a force push needs no special handling and disk usage
+ * does not grow. A server without filter support sends the whole commit. If a server refuses to send
+ * individual blobs, the fetch is retried without a filter.
  */
 export const fetchScript = `umask 022
 export GIT_DIR="$HOME/repository" GIT_TERMINAL_PROMPT=0 GIT_LFS_SKIP_SMUDGE=1 LC_ALL=C
@@ -66,11 +75,11 @@ done 3<>"$EXCHANGE/ask"
 export interface Checkout {
   readonly commit: string;
   readonly subject: string;
-  /** Stays as it is until the next request. */
+  /** The checked-out tree, which is valid until the next request. */
   readonly folder: string;
 }
 
-/** Returns the patterns of a sparse checkout. A parent of a path is included only where it is a link. */
+/** Returns the patterns of a sparse checkout. A parent of a path is included only if it is a symlink. */
 function patternsOf(paths: readonly string[]): string {
   const escaped = paths.map((path) =>
     path === "." ? "*" : path.replace(/[\\*?[ ]/g, "\\$&").replace(/[\r\n]/g, "?"),
@@ -79,14 +88,17 @@ function patternsOf(paths: readonly string[]): string {
   return [...parents, ...escaped.map((path) => `/${path}\n`)].join("");
 }
 
-/** Returns `paths` of the branch's head at some moment after this call; none may lie below another. Rejects with git's error. */
+/**
+ * Checks out `paths` from the current head of the branch. No path may be inside another. Rejects with git's
+ * error.
+ */
 export async function checkOut(
   exchange: string,
   signal: AbortSignal,
   paths: readonly string[] = ["."],
 ): Promise<Checkout> {
   const asked = crypto.randomUUID();
-  // Without a reader the pipe does not open.
+  // Opening the pipe fails until the sidecar has opened it for reading.
   const pipe = await soon(10, signal, () =>
     open(join(exchange, "ask"), constants.O_WRONLY | constants.O_NONBLOCK),
   );
@@ -109,8 +121,8 @@ export async function checkOut(
     answer
       .slice(1)
       .trim()
-      .replace(/\s*\n\s*/g, " ") || `git has exceeded its time limit (${fetchSecondsMax} s for a fetch)`;
-  // With the time that it took, the same failure would be news at each look.
+      .replace(/\s*\n\s*/g, " ") || `git timed out (the limit for a fetch is ${fetchSecondsMax} s)`;
+  // Remove the duration from the message, or the same failure would look new on every poll.
   throw new Error(`the repository cannot be fetched: ${why.replace(/ after \d+ ms/g, "")}`);
 }
 
@@ -120,5 +132,5 @@ async function soon<T>(seconds: number, signal: AbortSignal, attempt: () => Prom
     if (result !== undefined) return result;
     await delay(50, undefined, { signal });
   }
-  throw new Error("the container git does not answer");
+  throw new Error("the git container does not respond");
 }

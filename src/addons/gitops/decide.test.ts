@@ -13,7 +13,7 @@ const one = (name: string, has: Wanted["has"], more: Partial<Wanted> = {}): Want
 });
 const failedWeb = { name: "web", version: "v2", cause: "crashed" };
 
-test("what differs is declared, with its prerequisites", () => {
+test("a deployment that differs is applied together with its prerequisites", () => {
   const all = [
     one("db", "same"),
     one("job", "same", { after: ["db", "other/x"] }),
@@ -27,7 +27,7 @@ test("what differs is declared, with its prerequisites", () => {
 });
 
 test.each(["nothing", "other-version", "unknown"] as const)(
-  "a failure is remembered while the fleet has %s",
+  "a failure is remembered while the fleet's state is %s",
   (has) => {
     expect(decide([one("web", has)], [failedWeb], true)).toEqual({
       differing: [],
@@ -38,7 +38,7 @@ test.each(["nothing", "other-version", "unknown"] as const)(
   },
 );
 
-test("a failure ends with another version, or when a person has declared that one again", () => {
+test("a failure is cleared by a new version, or when a user applies the failed version again", () => {
   expect(decide([one("web", "other-version", { version: "v3" })], [failedWeb], true)).toMatchObject({
     declared: ["web"],
     failed: [],
@@ -46,7 +46,7 @@ test("a failure ends with another version, or when a person has declared that on
   expect(decide([one("web", "same")], [failedWeb], false).failed).toEqual([]);
 });
 
-test("updates wait behind a failed job, and a deleted deployment comes back without it", () => {
+test("updates wait for a failed job, but a deleted deployment is recreated without waiting", () => {
   const all = [
     one("worker", "other-version", { after: ["web"] }),
     one("web", "other-version", { after: ["job"] }),
@@ -59,7 +59,7 @@ test("updates wait behind a failed job, and a deleted deployment comes back with
   });
 });
 
-test("a held update is no drift, and a silent deployment is not judged", () => {
+test("a held update is not drift, and an unresponsive deployment is skipped", () => {
   const all = [one("web", "held"), one("db", "unknown")];
   expect(decide(all, [], false)).toMatchObject({
     declared: [],
@@ -68,7 +68,7 @@ test("a held update is no drift, and a silent deployment is not judged", () => {
   expect(decide(all, [], true).declared).toEqual(["web"]);
 });
 
-test("a deployment that hands a host name over is declared with its heir, and waits while that cannot serve", () => {
+test("a deployment that gives up a host is applied with the new owner, and waits until that one can serve", () => {
   const decided = (heir: Wanted) => decide([one("old", "other-fields", { heirs: ["web"] }), heir], [], false);
   expect(decided(one("web", "same")).declared).toEqual(["old", "web"]);
   expect(decided(one("web", "other-version", { isDown: true })).declared).toEqual(["old", "web"]);

@@ -1,13 +1,13 @@
-/** Which of a commit's deployments are declared now, and which are left alone. */
+/** Decides which of a commit's deployments to apply now, and which to skip. */
 import type { Standing } from "../../applying/deployments/standing.ts";
 
 export interface Wanted extends Standing {
   readonly name: string;
-  /** The names in its `after`. */
+  /** The names in the deployment's `after` field. */
   readonly after: readonly string[];
-  /** The deployments that take over some of its host names. */
+  /** The deployments that take over some of this deployment's hosts. */
   readonly heirs: readonly string[];
-  /** It exists, and lacks a ready replica. */
+  /** Whether the deployment exists but lacks a ready replica. */
   readonly isDown: boolean;
 }
 
@@ -18,19 +18,26 @@ export interface Failed {
 }
 
 export interface Decision {
-  /** They differ from the commit, and are to be declared. */
+  /** The deployments that differ from the commit and must be applied. */
   readonly differing: readonly Wanted[];
-  /** Those, the prerequisites that their updates have to be held for, and the heirs of their host names. */
+  /**
+   * The names to apply: the differing deployments, the prerequisites that their updates wait for, and the new
+   * owners of their hosts.
+   */
   readonly declared: readonly string[];
   readonly failed: readonly Failed[];
-  /** Sentences on those that have to wait. */
+  /** One message for each deployment that has to wait. */
   readonly waiting: readonly string[];
 }
 
-/** `remembered`: the fleet forgets a failure with the next declaration. `isNew`: the commit is not wholly applied yet. */
+/**
+ * Returns the deployments to apply.
+ * - `remembered` holds earlier failures, because the fleet forgets a failure on the next apply.
+ * - `isNew` is true until the commit has been fully applied.
+ */
 export function decide(all: readonly Wanted[], remembered: readonly Failed[], isNew: boolean): Decision {
   const failed = all.flatMap(({ name, version, has, failure }) => {
-    // Where the fleet has the version again, a person has given it another try.
+    // If the fleet has the failed version again, a user has retried it, so the remembered failure is dropped.
     const isAway = has === "other-version" || has === "nothing" || has === "unknown";
     const before = remembered.find((one) => isAway && one.name === name && one.version === version);
     const cause = before?.cause ?? failure;
@@ -40,9 +47,10 @@ export function decide(all: readonly Wanted[], remembered: readonly Failed[], is
   const waiting: string[] = [];
   for (const { name } of all.filter((one) => one.has === "unknown" && !stuck.has(one.name))) {
     stuck.add(name);
-    waiting.push(`${name} waits: no machine that leads it answers`);
+    waiting.push(`${name} waits: its leader does not respond`);
   }
-  // `apply` keeps a name until its heir runs only if it declares both.
+  // `apply` keeps a host on its old deployment until the new owner runs, but only if both are applied
+  // together.
   const cannotServe = all.filter(({ name, has, isDown }) => stuck.has(name) || (has === "same" && isDown));
   for (const { name, heirs } of all.filter((one) => !stuck.has(one.name))) {
     const heir = cannotServe.find((one) => heirs.includes(one.name));
@@ -50,7 +58,8 @@ export function decide(all: readonly Wanted[], remembered: readonly Failed[], is
     stuck.add(name);
     waiting.push(`${name} keeps its host names until ${heir.name} runs`);
   }
-  // A set's loop comes to what is added meanwhile. A new deployment waits for its prerequisites by itself.
+  // Iterating a Set also visits entries added during the loop. Only updates are blocked here, because a new
+  // deployment waits for its prerequisites automatically.
   for (const other of stuck)
     for (const { name, has, after } of all)
       if (has === "other-version" && after.includes(other) && !stuck.has(name)) {

@@ -1,4 +1,4 @@
-/** The deployments that a commit declares, and those that it no longer does. */
+/** Reads the deployments that a commit declares, and finds those that it has removed. */
 import { normalize } from "node:path";
 import { withImagePort } from "../../applying/deployments/image-ports.ts";
 import { unusable } from "../../applying/failures.ts";
@@ -11,11 +11,17 @@ import type { Running, Values } from "../shipped.ts";
 
 export const pathsOf = (values: Values): readonly string[] => (values["path"] ?? ".").split(",");
 
-/** A repository's address and a branch have no spaces. */
+/**
+ * Returns a string that identifies the source. Spaces are a safe separator, because URLs and branch names
+ * contain none.
+ */
 export const sourceOf = (values: Values): string =>
   [values["repository"], values["branch"], values["path"]].join(" ");
 
-/** All specs are parts of the application that has the add-on's name: that is what it owns. */
+/**
+ * Reads the specs of a commit. Each spec is assigned to the application named after the add-on, which marks
+ * it as owned by the add-on.
+ */
 export async function readCommit(
   { self, values, signal }: Pick<Running, "self" | "values" | "signal">,
   folder: string,
@@ -29,16 +35,19 @@ export async function readCommit(
     if (spec.namespace !== self.namespace)
       throw unusable(
         `${deploymentName(spec)} is not in the namespace ${self.namespace}`,
-        "add gitops to each namespace",
+        "install a separate gitops add-on in each namespace",
       );
     if (spec.name === self.name)
-      throw unusable(`${deploymentName(spec)} is the name of this program`, "rename the deployment");
+      throw unusable(`${deploymentName(spec)} is the name of the GitOps add-on`, "rename the deployment");
     return { ...spec, application: self.name };
   });
   return { ...projects, specs };
 }
 
-/** Returns the projects with the ports that `apply` would give their hosts, so that these ports are no drift. */
+/**
+ * Returns the projects with the host ports that `apply` would infer, so that these ports do not count as
+ * drift.
+ */
 export async function withHostPorts(
   client: MusterClient,
   projects: Projects,
@@ -59,8 +68,8 @@ export async function withHostPorts(
 }
 
 /**
- * Returns the deployments to prune. Throws when one of them is missing for another reason than its removal from the repository.
- * `sourceBefore` is the source of the last accepted commit.
+ * Returns the deployments to prune. Throws if one is missing for any reason other than its removal from the
+ * repository. `sourceBefore` is the source of the last accepted commit.
  */
 export function removedFrom(
   { specs, off, coverage }: Projects,
@@ -75,8 +84,8 @@ export function removedFrom(
   const isPathDropped = pathsBefore.some((path) => !paths.includes(normalize(`${path || "."}/`)));
   if (sourceBefore !== sourceOf(values) && left.length > 0 && (isPathDropped || left.length === owned.length))
     throw unusable(
-      `this repository, branch and path declare none of ${left.map(({ name }) => name).join(", ")}, which would be deleted`,
-      "correct the parameters, or delete these deployments by hand",
+      `the configured repository, branch and path do not declare ${left.map(({ name }) => name).join(", ")}, which would be deleted`,
+      "correct the parameters, or delete these deployments manually",
     );
   refuseUnreadPrune(coverage, left);
   return left;

@@ -1,4 +1,7 @@
-/** A namespace follows a git repository: docs/guides/gitops.md. */
+/**
+ * The GitOps add-on, which keeps a namespace in sync with a git repository. Documented in
+ * docs/guides/gitops.md.
+ */
 import type { Running, Shipped, Values } from "../shipped.ts";
 import { checkoutMiBMax, exchangeFolder, fetchScript } from "./checkout.ts";
 import { run } from "./run.ts";
@@ -12,20 +15,20 @@ const expecting = (pattern: RegExp, words: string) => (value: string) =>
 
 function repositoryFault(url: string): string | undefined {
   if (/^(https?:\/\/[^/]*@|\w+:\/\/[^/@]*:[^/@]*@)|\?/.test(url))
-    return "an address is shown to others: give credentials as user= and token=";
+    return "the URL is visible to other users: pass credentials with user= and token=";
   const isUrl = /^(https?|ssh|git):\/\/[\w[]\S*\/\S+$/.test(url) && URL.canParse(url);
   return isUrl || /^\w[\w.-]*@\w[\w.-]*:[^\s:]+$/.test(url)
     ? undefined
     : "expected https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH";
 }
 
-/** The variables of `fetchScript`. */
+/** Returns the environment variables for `fetchScript`. */
 export function fetchVariables({ repository = "", branch, user = "", ca = "", ...rest }: Values): Values {
   const hostKeys = [...(rest["host-key"] ?? "").matchAll(hostKeyPattern)];
   return {
     REPOSITORY: repository,
     REF: branch === undefined ? "HEAD" : `refs/heads/${branch}`,
-    // A redirection to another server gets no token.
+    // The token is limited to this origin, so a redirect to another server does not receive it.
     ORIGIN: isHttps(repository) ? new URL(repository).origin : "",
     ACCOUNT: user,
     CA: ca,
@@ -33,7 +36,10 @@ export function fetchVariables({ repository = "", branch, user = "", ca = "", ..
   };
 }
 
-/** Release 0.2.0 accepted a token with http://. Its stored script would send the token, so the script gets no request. */
+/**
+ * Throws if a token would be sent over http://. Release 0.2.0 accepted that combination, and its stored
+ * script would send the token on any request.
+ */
 export async function refusePlainToken({ client, self, values }: Running): Promise<void> {
   if (!values["repository"]?.startsWith("http:")) return;
   const { containers } = (await client.inspect(self)).spec.template;
@@ -45,30 +51,30 @@ export async function refusePlainToken({ client, self, values }: Running): Promi
 
 export const gitops: Shipped = {
   name: "gitops",
-  summary: "keep a namespace as a git repository declares it",
+  summary: "keeps a namespace in sync with a git repository",
   namespace: "default",
   parameters: [
-    { name: "repository", help: "its address, for HTTPS or ssh", required: true, fault: repositoryFault },
+    { name: "repository", help: "repository URL, for HTTPS or ssh", required: true, fault: repositoryFault },
     {
       name: "branch",
-      help: "the branch, where it is not the repository's default one",
-      fault: expecting(/^[^\s\p{Cc}~^:?*[\\]+$/u, "the name of a branch"),
+      help: "branch to follow, instead of the repository's default branch",
+      fault: expecting(/^[^\s\p{Cc}~^:?*[\\]+$/u, "a branch name"),
     },
     {
       name: "path",
-      help: "folders or files in it, with commas between them",
+      help: "folders or files in the repository, comma-separated",
       default: ".",
-      fault: expecting(/^[^/,][^,]*(,[^/,][^,]*)*$/, "paths from the top of the repository"),
+      fault: expecting(/^[^/,][^,]*(,[^/,][^,]*)*$/, "paths relative to the repository root"),
     },
     {
       name: "every",
-      help: "the pause between two looks",
+      help: "polling interval",
       default: "30s",
       fault: expecting(/^[1-9]\d{0,3}[sm]$/, "seconds or minutes, such as 30s or 5m"),
     },
     {
       name: "prune",
-      help: "delete deployments that have left the repository",
+      help: "delete deployments that are removed from the repository",
       default: "true",
       fault: expecting(/^(true|false)$/, "true or false"),
     },
@@ -80,13 +86,13 @@ export const gitops: Shipped = {
     },
     {
       name: "user",
-      help: "for HTTPS: the token's user",
+      help: "for HTTPS: the user name for the token",
       default: "git",
-      fault: expecting(/^[^\s:]+$/, "a user's name"),
+      fault: expecting(/^[^\s:]+$/, "a user name"),
     },
     {
       name: "ca",
-      help: "for HTTPS: the certificate of a private authority, as ca=@FILE",
+      help: "for HTTPS: the certificate of a private CA, as ca=@FILE",
       fault: expecting(/-----BEGIN CERTIFICATE-----/, "certificates in PEM"),
     },
     {
@@ -104,14 +110,14 @@ export const gitops: Shipped = {
   ],
   fault({ values, secrets }) {
     if (!isHttps(values["repository"]) && secrets.includes("token"))
-      return "token= needs an address with https://, so that nobody on the way can read it";
-    if (!isSsh(values["repository"]))
-      return secrets.includes("key") ? "key= is for an address of ssh" : undefined;
+      return "token= requires an https:// URL, so that it is encrypted in transit";
+    if (!isSsh(values["repository"])) return secrets.includes("key") ? "key= requires an ssh URL" : undefined;
     return secrets.includes("key") && values["host-key"]
       ? undefined
-      : "an address of ssh needs key= and host-key=";
+      : "an ssh URL requires key= and host-key=";
   },
-  // Not exclusive: the store fences a second instance, and this one has to run without a majority to say what helps.
+  // The deployment is not exclusive. The store already fences a second instance, and the add-on must run
+  // without quorum to report how to recover.
   manifest: ({ values }, { files, ...container }) => ({
     api: "namespace",
     sharedMemory: `${checkoutMiBMax}Mi`,
@@ -127,13 +133,12 @@ export const gitops: Shipped = {
         env: { ...fetchVariables(values), HOME: "/git", EXCHANGE: exchangeFolder, SECRETS: "/run/secrets" },
         files,
         mounts: [`tmpfs:/git:${checkoutMiBMax}Mi`],
-        // It keeps nothing, and a shell that is process 1 ignores SIGTERM.
+        // The sidecar has no state to save, and a shell that runs as PID 1 ignores SIGTERM.
         stopSignal: "SIGKILL",
       },
     ],
   }),
-  hint: ({ self }) =>
-    `muster gitops ${self.namespace}/${self.name} shows which commit is applied, and what was refused`,
+  hint: ({ self }) => `muster gitops ${self.namespace}/${self.name} shows the applied commit and any errors`,
   run(running) {
     const checkOut = sparseCheckOut(running, exchangeFolder);
     return run(running, (signal) => refusePlainToken(running).then(() => checkOut(signal)));

@@ -1,4 +1,4 @@
-/** `muster gitops pause` and `resume` against the add-on's main loop and an agent in memory. */
+/** Tests `muster gitops pause` and `resume` against the add-on's main loop and an in-memory agent. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { join } from "node:path";
 import { personAt } from "../../../test/callers.ts";
@@ -98,7 +98,7 @@ test("pause does not wait for a fetch that hangs", async () => {
   expect((await muster("gitops pause")).code).toBe(0);
 });
 
-test("a stopped add-on is paused at once, and a namespace without one is refused", async () => {
+test("pausing a stopped add-on succeeds immediately, and fails in a namespace without the add-on", async () => {
   await muster("stop gitops --wait");
   expect((await muster("gitops resume")).out).toBe("shop/gitops: was not paused\n");
   expect((await muster("gitops pause")).code).toBe(0);
@@ -106,21 +106,21 @@ test("a stopped add-on is paused at once, and a namespace without one is refused
   expect((await node.muster("gitops pause -n blog")).errors).toContain("no GitOps add-on");
 });
 
-test("a mistyped subcommand names the subcommands", async () => {
+test("a misspelled subcommand prints the valid subcommands", async () => {
   expect((await muster("gitops puase")).errors).toContain("the subcommands of gitops are pause and resume");
 });
 
-test("a viewer who asks for the status is sent to the add-on's log", async () => {
+test("a viewer who requests the status is referred to the add-on's log", async () => {
   const viewer = personAt(node, { name: "ann", role: "viewer", namespaces: ["shop"] });
   const { code, errors } = await viewer.muster("gitops");
   await viewer.close();
   expect({ code, errors }).toEqual({ code: 1, errors: expect.stringContaining("muster logs shop/gitops") });
 });
 
-test("each manual change of a managed deployment names the command that pauses GitOps", async () => {
+test("each manual change of a managed deployment prints the command that pauses GitOps", async () => {
   const note = /^note: shop\/web: GitOps manages .* muster gitops pause -n shop$/m;
   const other = "{ name: web, image: web, env: { A: b } }";
-  // `rollout undo` returns only to a version that has run for a while.
+  // `rollout undo` only rolls back to a version that has run for a while.
   const settled = () =>
     waitFor(
       "the rollout is done",

@@ -1,6 +1,6 @@
 /**
- * The pause of the add-on: a value in its store, which editors may set. The add-on copies the value's version into its status
- * between two rounds, so that copy proves that no apply is in flight.
+ * Pausing the add-on. A pause is a value in the add-on's store, which editors may set. Between two rounds the
+ * add-on copies the value's version into its status, which confirms that no apply is in flight.
  */
 import { sleep } from "../../client/sleep.ts";
 import { pauseKey } from "../../model/store.ts";
@@ -8,12 +8,15 @@ import type { Running } from "../shipped.ts";
 
 const pollMs = 2_000;
 
-/** Returns the version of the pause; undefined when the add-on is not paused. */
+/** Returns the version of the pause value, or undefined if the add-on is not paused. */
 export async function readPause({ client, self }: Pick<Running, "client" | "self">, stale = false) {
   return (await client.stores.get(self, pauseKey, { stale }))?.version;
 }
 
-/** Calls `onChange` after each pause and resume, until the signal aborts. The rounds report a store that fails. */
+/**
+ * Calls `onChange` after each pause and resume, until the signal aborts. Store errors are ignored here,
+ * because the rounds report them.
+ */
 export async function watchPause(running: Running, onChange: () => void): Promise<void> {
   for (let seen: number | undefined; !running.signal.aborted;) {
     const version = await readPause(running).catch(() => seen);

@@ -1,16 +1,16 @@
 /**
- * The add-on's problems, for `muster ps`, the metrics and notify. Viewers and webhooks get these texts, so they quote neither
- * git nor the repository's files.
+ * The add-on's problems, for `muster ps`, the metrics and notify. Viewers and webhooks receive these
+ * messages, so they never quote git's output or the repository's files.
  */
 import type { ProgramProblem } from "../../client/problem-reporter.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { Instance } from "../shipped.ts";
 import type { Status } from "./status.ts";
 
-/** Pruning waits for the commit's deployments, which is no problem for so long. */
+/** How long pruning may wait for the commit's deployments before that is reported as a problem. */
 const pruneWaitMs = 5 * 60_000;
 
-/** `status` is undefined after a round that could not use the store. */
+/** Returns the current problems. `status` is undefined after a round that could not access the store. */
 export function problemsOf(
   self: Instance,
   status: Status | undefined,
@@ -18,14 +18,14 @@ export function problemsOf(
 ): readonly ProgramProblem[] {
   const next = `muster gitops ${deploymentName(self)} shows the cause`;
   if (status === undefined)
-    return [{ id: "store", message: "nothing is applied: the add-on cannot use its store", next }];
+    return [{ id: "store", message: "nothing is being applied: the add-on cannot access its store", next }];
   const { commit, outcome, isOnlyWaiting, pauseVersion, trouble } = status;
   const problems: ProgramProblem[] = [];
   if (pauseVersion !== undefined)
     problems.push({
       id: "paused",
       message: "GitOps is paused",
-      next: `muster gitops resume -n ${self.namespace} ends the pause`,
+      next: `resume it with muster gitops resume -n ${self.namespace}`,
     });
   if (trouble?.isOfFetch === true)
     problems.push({ id: "repository", message: "the repository cannot be fetched", next });
@@ -33,7 +33,7 @@ export function problemsOf(
     problems.push({ id: "fleet", message: "the deployments cannot be compared or changed", next });
   const isEarly = isOnlyWaiting === true && nowMs - (commit?.seenMs ?? 0) < pruneWaitMs;
   if (commit !== undefined && (outcome === "refused" || (outcome === "partly" && !isEarly))) {
-    const result = outcome === "refused" ? "is refused" : "is applied only in part";
+    const result = outcome === "refused" ? "was rejected" : "is only partly applied";
     problems.push({ id: "commit", message: `commit ${commit.id.slice(0, 12)} ${result}`, next });
   }
   return problems;

@@ -1,4 +1,4 @@
-/** Rounds against an agent in memory; a commit is a folder. */
+/** Tests reconcile rounds against an in-memory agent. A folder stands in for a commit. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { mkdirSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -41,7 +41,7 @@ async function look(values: Values = {}, checkOut = async () => head): Promise<S
   return (await readStatus(client, self, false)).status;
 }
 
-/** Runs rounds until the commit is applied: pruning waits for its deployments. */
+/** Runs rounds until the commit is applied, because pruning waits for the commit's deployments. */
 const applied = (values: Values = {}): Promise<Status> =>
   waitFor("the commit is applied", async () => {
     const status = await look(values);
@@ -59,7 +59,7 @@ const byHand = async (words: string, input?: string) =>
   expect(await node.muster(`${words} -n shop`, input)).toMatchObject({ code: 0 });
 const service = (name: string, more = ""): string => `{ name: ${name}, image: web, ${more} }`;
 
-test("a commit is applied once, drift is put back, and only its own deployments are pruned", async () => {
+test("a commit is applied once, drift is reverted, and only managed deployments are pruned", async () => {
   await byHand("apply -f -", `${service("mine")}\n---\n${service("gitops", "application: gitops")}`);
   await push({ "web.yaml": service("web", "env: { PASSWORD: one }"), "more/db.yaml": service("db") });
   expect(await look()).toMatchObject({ outcome: "applied", commit: { id: head.commit } });
@@ -84,7 +84,7 @@ test("a commit is applied once, drift is put back, and only its own deployments 
   );
 });
 
-test("a number of replicas within the range of scale is no drift", async () => {
+test("a replica count within the autoscaling range is not drift", async () => {
   const web = (min: number) =>
     service("web", `resources: { cpu: 100m }, scale: { min: ${min}, max: 4, cpu: 60% }`);
   await byHand("apply -f -", web(3));
@@ -102,20 +102,23 @@ test.each([
   [{ "a.yaml": service("gitops") }, /name of this program/],
   [{ "a.yaml": service("a", "namespace: blog") }, /not in the namespace shop/],
   [{ "a.yaml": service("a", "resources: { memory: 900Gi }") }, /shop\/a/],
-])("a broken commit changes nothing, is told once, and the next one is applied: %j", async (files, cause) => {
-  await push({ "web.yaml": service("web") });
-  await look();
-  await push(files);
-  expect(await look()).toMatchObject({ outcome: "refused", faults: [expect.stringMatching(cause)] });
-  const told = [...said];
-  await look();
-  expect([said, await names()]).toEqual([told, ["web"]]);
-  await push({ "a.yaml": service("a") });
-  expect(await applied()).toMatchObject({ faults: [] });
-  expect(await names()).toEqual(["a"]);
-});
+])(
+  "a broken commit changes nothing and is logged once, and the next commit is applied: %j",
+  async (files, cause) => {
+    await push({ "web.yaml": service("web") });
+    await look();
+    await push(files);
+    expect(await look()).toMatchObject({ outcome: "refused", faults: [expect.stringMatching(cause)] });
+    const told = [...said];
+    await look();
+    expect([said, await names()]).toEqual([told, ["web"]]);
+    await push({ "a.yaml": service("a") });
+    expect(await applied()).toMatchObject({ faults: [] });
+    expect(await names()).toEqual(["a"]);
+  },
+);
 
-test("a wrong path deletes nothing, also where it has manifests", async () => {
+test("a wrong path deletes nothing, even if it contains manifests", async () => {
   await push({ "shop/web.yaml": service("web"), "blog/blog.yaml": service("blog") });
   await look({ path: "shop" });
   for (const path of ["blog", "none", ".."]) expect((await look({ path })).outcome).toBe("refused");
@@ -123,7 +126,7 @@ test("a wrong path deletes nothing, also where it has manifests", async () => {
   expect((await look({ path: "shop" })).outcome).toBe("applied");
 });
 
-test("a failed version is not declared again, by drift or by a commit that leaves it as it is", async () => {
+test("a failed version is not applied again after drift or after an unrelated commit", async () => {
   await push({ "web.yaml": service("web") });
   await look();
   await until("web", ({ rollout, running }) => running > 0 && rollout?.status === "done");
@@ -141,7 +144,7 @@ test("a failed version is not declared again, by drift or by a commit that leave
   expect(await applied()).toMatchObject({ failed: [] });
 });
 
-test("a revert to the version that came back ends the failure, and is no drift", async () => {
+test("reverting to the rolled-back version clears the failure and is not drift", async () => {
   await push({ "web.yaml": service("web") });
   await look();
   await until("web", ({ rollout, running }) => running > 0 && rollout?.status === "done");
@@ -153,7 +156,7 @@ test("a revert to the version that came back ends the failure, and is no drift",
   expect((await view("web")).rollout?.failure).toBeUndefined();
 });
 
-test("a failed job runs once, and the update behind it comes with the job's next version", async () => {
+test("a failed job runs once, and the dependent update proceeds with the job's next version", async () => {
   const files = (code: number, version: number) => ({
     "job.yaml": `{ name: job, image: job, entrypoint: [/job, ${code}], env: { V: ${version} }, job: { tries: 1 } }`,
     "web.yaml": service("web", `after: { job: ended }, env: { V: ${Math.min(version, 2)} }`),
@@ -174,7 +177,7 @@ test("a failed job runs once, and the update behind it comes with the job's next
   expect((await client.runs({ ...self, name: "job" })).runs).toHaveLength(3);
 });
 
-test("a half applied commit is finished, and that is no drift", async () => {
+test("a partly applied commit is completed without being reported as drift", async () => {
   await push({ "a.yaml": service("a"), "b.yaml": service("b", "after: { a: running }") });
   const declare = client.declare.bind(client);
   const spy = spyOn(client, "declare").mockImplementation((spec, options) =>
@@ -191,7 +194,7 @@ test("a half applied commit is finished, and that is no drift", async () => {
   ]);
 });
 
-test("of two instances, the one that was overtaken with its old commit declares nothing", async () => {
+test("an instance that another has overtaken does not apply its old commit", async () => {
   await Bun.write(join(node.directory, "old/old.yaml"), service("old"));
   await push({ "new.yaml": service("new") });
   const overtaken = look({}, async () => {
@@ -202,7 +205,7 @@ test("of two instances, the one that was overtaken with its old commit declares 
   expect(await names()).toEqual(["new"]);
 });
 
-test("a repository out of reach is told once, and nothing is put back meanwhile", async () => {
+test("an unreachable repository is logged once, and drift is not reverted meanwhile", async () => {
   await push({ "web.yaml": service("web") });
   await look();
   await byHand("scale web 2");
@@ -211,7 +214,7 @@ test("a repository out of reach is told once, and nothing is put back meanwhile"
   expect([said, (await view("web")).desired]).toEqual([["stands still: no route"], 2]);
 });
 
-test("a Compose file takes along what is in the repository, and none of the program's variables", async () => {
+test("a Compose file can use files from the repository, but not the add-on's environment", async () => {
   const compose =
     'services: { web: { image: web, env_file: ../a.env, environment: { P: "${PATH:-none}" }, volumes: ["./w.conf:/w.conf:ro"] } }';
   await push({ "deploy/compose.yaml": compose, "deploy/w.conf": "text", "a.env": "A=b" });
@@ -244,7 +247,7 @@ test.each([
   expect(await names()).toEqual([]);
 });
 
-test("a commit waits for the secret that it names, and a new version of the secret is no drift", async () => {
+test("a commit waits for a secret that it references, and a new version of the secret is not drift", async () => {
   await push({ "web.yaml": service("web", "env: { PASSWORD: { from: password } }") });
   expect(await look()).toMatchObject({ outcome: "refused", faults: [expect.stringContaining("password")] });
   await byHand("secret set password", "one");
@@ -255,7 +258,7 @@ test("a commit waits for the secret that it names, and a new version of the secr
   expect(declare).not.toHaveBeenCalled();
 });
 
-test("the log has the cause with each commit that is refused for it", async () => {
+test("the cause is logged again for each commit that is rejected for it", async () => {
   for (const _ of [1, 2]) {
     await push({ "web.yaml": service("web", "replicas: many") });
     await look();
@@ -265,10 +268,10 @@ test("the log has the cause with each commit that is refused for it", async () =
 
 const pointer = "version https://git-lfs.github.com/spec/v1\noid sha256:00\nsize 9\n";
 const compose = (name: string, more = ""): string => `services: { ${name}: { image: web, ${more} } }`;
-/** Stands for a folder without files, which is how git checks a submodule out. */
+/** Marks an empty folder, which is how git checks out a submodule. */
 const submodule = "(submodule)";
 
-/** Like `push`; a text that begins with `-> ` makes a symbolic link. */
+/** Like `push`, but content that begins with `-> ` creates a symlink. */
 async function pushTree(files: Readonly<Record<string, string>>): Promise<void> {
   const isSpecial = ([, text]: readonly [string, string]) => text === submodule || text.startsWith("-> ");
   await push(Object.fromEntries(Object.entries(files).filter((entry) => !isSpecial(entry))));
@@ -277,7 +280,7 @@ async function pushTree(files: Readonly<Record<string, string>>): Promise<void> 
     else symlinkSync(text.slice(3), join(head.folder, name));
 }
 
-test("a deployment in anything that is skipped refuses the commit, and a real removal is pruned", async () => {
+test("a commit is rejected if a deployment is in a skipped file, and a real removal is pruned", async () => {
   const web = { "prod/web.yaml": service("web") };
   await push({ ...web, "prod/db.yaml": service("db") });
   await look({ path: "prod" });
@@ -334,7 +337,7 @@ test("a link to a folder is followed once, and a link to a parent folder is not"
   expect(await names()).toEqual(["db", "web"]);
 });
 
-test("a service that a profile switches off stays, and so does one whose path is dropped", async () => {
+test("a service is kept if a profile disables it or its path is dropped", async () => {
   const files = (more: string) => ({
     "app/compose.yaml": `services: { web: { image: web }, db: { image: web, ${more} } }`,
     "jobs/mail.yaml": service("mail"),
@@ -390,7 +393,7 @@ test("an override file is read through a link that leaves its folder, and a brok
   ]);
 });
 
-test("a value that the repository lacks refuses the commit, and other notes are in the status", async () => {
+test("a commit is rejected if the repository lacks a value, and other notes appear in the status", async () => {
   const lacking: readonly (readonly [string, Record<string, string>, string])[] = [
     ['environment: { A: "${PASSWORD}" }', {}, "PASSWORD is not set"],
     ["environment: [PASSWORD]", {}, "PASSWORD is not set"],
@@ -430,7 +433,7 @@ test("a stored add-on with a token for http:// refuses to fetch", async () => {
   await expect(refusePlainToken(running)).rejects.toThrow("the token is not sent over http://");
 });
 
-test("a renamed deployment is deleted only when its successor runs", async () => {
+test("a renamed deployment is deleted only after its replacement runs", async () => {
   await push({ "front.yaml": service("front") });
   await look();
   await push({ "web.yaml": "{ name: web, image: misspelt }" });
@@ -446,7 +449,7 @@ test("a renamed deployment is deleted only when its successor runs", async () =>
   expect(await names()).toEqual(["web"]);
 });
 
-test("a refused commit, a failed version and an unreachable repository are problems that clear by themselves", async () => {
+test("a rejected commit, a failed version and an unreachable repository are problems that clear automatically", async () => {
   const problems = (status: Status, laterMs = 0) =>
     problemsOf(self, status, Date.now() + laterMs).map(({ message }) => message);
   await push({ "web.yaml": service("web", "replicas: hunter2") });
@@ -471,7 +474,7 @@ test("a refused commit, a failed version and an unreachable repository are probl
 
 const sitesOf = async (name: string) => claimsOfSpec((await view(name)).spec).map(({ site }) => site);
 
-test("a port that the image gives to a host is no drift, and does not hold up pruning", async () => {
+test("a host port inferred from the image is not drift and does not block pruning", async () => {
   node.world.registry.exposedPorts.set("web", ["8080/tcp"]);
   await push({ "web.yaml": service("web", "hosts: [a.test]"), "old.yaml": service("old") });
   await look();
@@ -488,7 +491,7 @@ test("a port that the image gives to a host is no drift, and does not hold up pr
   expect([await names(), await sitesOf("web")]).toMatchObject([["web"], [{ port: 8080 }]]);
 });
 
-test("a router of Traefik without a port does not refuse the commit", async () => {
+test("a Traefik router without a port does not cause the commit to be rejected", async () => {
   const labels = ["traefik.http.routers.a.rule=Host(`a.test`)"];
   await push({ "compose.yaml": JSON.stringify({ services: { web: { image: "web", labels } } }) });
   const expected = {

@@ -1,7 +1,10 @@
 /**
- * One look at the store, the repository and the fleet, in this order, and the changes that follow. A change begins with a
- * compare-and-set on the status that was read before the fetch: so of two instances the one with the older commit loses,
- * and an instance without a majority does nothing. The fleet itself says what is left to do, so a round may die at any point.
+ * One reconcile round: reads the store, the repository and the fleet, in that order, and applies the
+ * differences.
+ *
+ * Every change begins with a compare-and-set on the status that was read before the fetch. If two instances
+ * run, the one with the older commit therefore loses, and an instance without quorum does nothing. The
+ * remaining work is derived from the fleet's state, so a round may crash at any point.
  */
 import { apply } from "../../applying/apply.ts";
 import { hostMovesOf, type HostMove } from "../../applying/deployments/host-moves.ts";
@@ -20,10 +23,10 @@ import { readCommit, removedFrom, sourceOf, withHostPorts } from "./declarations
 import { readPause } from "./pause.ts";
 import { managerOf, readStatus, statusKey, statusLines, type Status } from "./status.ts";
 
-/** So that the status fits into one value. */
+/** Limits that keep the status within one store value. */
 const [linesMax, lineLengthMax, putBackMax] = [50, 400, 10];
 
-/** Returns the new status. Rejects when the store does not answer, or takes no write. */
+/** Runs one round and returns the new status. Rejects if the store cannot be read or written. */
 export async function round(running: Running, checkOut: () => Promise<Checkout>): Promise<Status> {
   const { client, self, say, signal } = running;
   let { status, version } = await readStatus(client, self, false);
@@ -61,7 +64,7 @@ export async function round(running: Running, checkOut: () => Promise<Checkout>)
   return status;
 }
 
-/** `isFence`: also when nothing changes. */
+/** Saves a status change. With `isFence`, writes even if nothing changed, to fence other instances. */
 type Save = (change: Partial<Status>, isFence?: boolean) => Promise<void>;
 
 async function follow(running: Running, checkout: Checkout, before: Status, save: Save): Promise<void> {
@@ -87,7 +90,7 @@ async function follow(running: Running, checkout: Checkout, before: Status, save
       ...owned
         .filter(({ name }) => off.some((key) => key.name === name))
         .map(
-          ({ name }) => `${name} is switched off by its Compose profiles, and is neither changed nor deleted`,
+          ({ name }) => `${name} is disabled by its Compose profiles, so it is neither changed nor deleted`,
         ),
     ]
       .slice(0, linesMax)
@@ -99,7 +102,8 @@ async function follow(running: Running, checkout: Checkout, before: Status, save
     const failed = all.map((one) => ({ ...one, cause: one.cause.slice(0, 200) }));
     const faults = [...waiting];
     let { putBack } = before;
-    // A renamed deployment stays until a later round sees its successor run. `apply` deletes only what is in a successor's way at once.
+    // A renamed deployment is kept until a later round sees its replacement running. `apply` deletes it
+    // immediately only if it blocks the replacement.
     const up = views.filter((view) => isRunning(view, commit.seenMs, Date.now())).map(({ name }) => name);
     const starting = wanted
       .filter(({ name, has }) => has !== "same" || !up.includes(name))
@@ -109,7 +113,7 @@ async function follow(running: Running, checkout: Checkout, before: Status, save
     if (declared.length > 0 || (prune && starting.length === 0)) {
       const isRetry = known !== undefined && before.outcome === "refused";
       await save(isNew && !isRetry ? { commit, outcome: "applying", faults: [], failed, notes } : {}, true);
-      // `apply` moves host names without a gap only to deployments that it declares.
+      // `apply` moves hosts without downtime only to deployments that are part of the same apply.
       const movesHosts =
         prune && starting.length === 0 && left.some(({ spec }) => spec.programs !== undefined);
       const declarations = specs
@@ -135,8 +139,10 @@ async function follow(running: Running, checkout: Checkout, before: Status, save
       }
     }
     const isOnlyWaiting = staying.size > 0 && faults.length + failed.length === 0;
-    const once = isOnlyWaiting ? `these run: ${starting.join(", ")}` : "the rest is applied";
-    faults.push(...[...staying].map((name) => `${name} is deleted once ${once}`.slice(0, lineLengthMax)));
+    const once = isOnlyWaiting ? `these are running: ${starting.join(", ")}` : "the rest is applied";
+    faults.push(
+      ...[...staying].map((name) => `${name} will be deleted once ${once}`.slice(0, lineLengthMax)),
+    );
     const outcome = faults.length + failed.length === 0 ? "applied" : "partly";
     await save({
       commit,
@@ -163,7 +169,7 @@ async function wantedOf(
   const view = views.find(({ name }) => name === spec.name);
   const owner = view && managerOf(view, views);
   if (owner !== undefined && owner.name !== self.name)
-    throw unusable(`${spec.name} belongs to ${deploymentName(owner)}`, "declare it in one repository");
+    throw unusable(`${spec.name} belongs to ${deploymentName(owner)}`, "declare it in only one repository");
   const after = Object.keys(spec.after ?? {}).map((name) => name.replace(`${self.namespace}/`, ""));
   const heirs = moves.find(({ from }) => from.name === spec.name)?.to.map(({ name }) => name) ?? [];
   const isDown = spec.replicas > 0 && view?.running === 0;

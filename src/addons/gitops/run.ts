@@ -1,4 +1,4 @@
-/** The main loop of the add-on: one round after the other. */
+/** The add-on's main loop, which runs one reconcile round per polling interval. */
 import { ProblemReporter } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
 import type { Running } from "../shipped.ts";
@@ -17,7 +17,7 @@ export async function run(
   const reporter = new ProblemReporter(client, { signal: running.signal, log: say });
   const every = values["every"] ?? "";
   const everyMs = Number.parseInt(every, 10) * (every.endsWith("m") ? 60_000 : 1000);
-  // A pause or resume ends a fetch and a sleep. An apply runs to its end.
+  // A pause or resume aborts a fetch or a sleep, but never an apply.
   let wake = new AbortController();
   const watching = watchPause(running, () => wake.abort());
   for (let logged = ""; !running.signal.aborted;) {
@@ -25,11 +25,11 @@ export async function run(
     const signal = AbortSignal.any([running.signal, wake.signal]);
     const { status, failure } = await round({ ...running, signal }, () => checkOut(signal)).then(
       (result) => ({ status: result, failure: "" }),
-      (error: unknown) => ({ status: undefined, failure: `stands still: ${linesOf(error).join("; ")}` }),
+      (error: unknown) => ({ status: undefined, failure: `stalled: ${linesOf(error).join("; ")}` }),
     );
     if (signal.aborted) continue;
     reporter.report(problemsOf(self, status, Date.now()));
-    if (failure !== logged) say(failure || "goes on");
+    if (failure !== logged) say(failure || "recovered");
     logged = failure;
     await sleep(failure ? Math.min(everyMs, retryMs) : everyMs, signal);
   }

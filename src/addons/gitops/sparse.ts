@@ -1,11 +1,14 @@
-/** A checkout of only the files that `path` needs. Trial readings find those that lie outside of `path`. */
+/**
+ * A sparse checkout of only the files that `path` needs. Dry-run reads of the commit discover the needed
+ * files outside `path`.
+ */
 import { join, normalize } from "node:path";
 import { isCovered, neededPaths, outermost } from "../../applying/needed-paths.ts";
 import type { Running } from "../shipped.ts";
 import { checkOut, type Checkout } from "./checkout.ts";
 import { pathsOf, readCommit } from "./declarations.ts";
 
-/** After so many fetches of a growing part, the whole commit is fetched. */
+/** Maximum number of partial fetches before the whole commit is fetched. */
 const partialFetchesMax = 6;
 
 export function sparseCheckOut(
@@ -18,13 +21,13 @@ export function sparseCheckOut(
   return async (signal) => {
     for (let fetches = 1; ; fetches++) {
       const checkout = await checkOut(exchange, signal, wanted).catch((error: unknown) => {
-        // The next commit may not need the path that was too large.
+        // Start over, because the next commit may not need the path that was too large.
         [wanted, completeCommit] = [given, undefined];
         throw error;
       });
       if (checkout.commit === completeCommit || given.includes(".")) return checkout;
       const accessed = given.map((path) => join(checkout.folder, path));
-      // The round reads the commit again, and reports its faults.
+      // Errors are ignored here. The round reads the commit again and reports them.
       await readCommit(running, checkout.folder, (path) => accessed.push(path)).catch(() => {});
       const [needed, fetched] = [neededPaths(checkout.folder, accessed), new Set(wanted)];
       if (needed.every((path) => isCovered(path, fetched))) {

@@ -1,4 +1,7 @@
-/** The one value in the program's store: its memory, and what people are shown. */
+/**
+ * The add-on's status, saved in its store. It is both the add-on's persistent state and what `muster gitops`
+ * shows.
+ */
 import * as v from "valibot";
 import { formatAge } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -8,23 +11,23 @@ import type { Instance } from "../shipped.ts";
 export const statusKey = "status";
 
 const statusSchema = v.object({
-  /** The head of the branch when it was last seen. */
+  /** The last seen head of the branch. */
   commit: v.optional(v.object({ id: v.string(), subject: v.string(), seenMs: v.number() })),
-  /** `refused`: nothing of the commit was declared. `partly`: see `faults` and `failed`. */
+  /** `refused` means that nothing from the commit was applied. For `partly`, see `faults` and `failed`. */
   outcome: v.optional(v.picklist(["applying", "applied", "partly", "refused"])),
   faults: v.array(v.string()),
   failed: v.array(v.object({ name: v.string(), version: v.string(), cause: v.string() })),
-  /** Of `partly`: nothing was refused, and pruning waits for deployments to run. */
+  /** Set with `partly` if nothing was rejected, and pruning is only waiting for deployments to run. */
   isOnlyWaiting: v.optional(v.boolean()),
-  /** Remarks on the commit's files, which do not keep it from being applied. */
+  /** Warnings about the commit's files, which do not prevent it from being applied. */
   notes: v.optional(v.array(v.string()), []),
-  /** The newest last. */
+  /** The drift that was reverted, oldest first. */
   putBack: v.array(v.object({ atMs: v.number(), what: v.string() })),
-  /** Why the last look at the repository or the fleet came to nothing. */
+  /** The reason why the last round could not fetch the repository or update the fleet. */
   trouble: v.optional(v.object({ sinceMs: v.number(), why: v.string(), isOfFetch: v.optional(v.boolean()) })),
-  /** The repository, branch and path of the deployments that it owns. */
+  /** The repository, branch and path that the managed deployments came from. */
   source: v.optional(v.string()),
-  /** The version of the pause that the add-on has confirmed: see pause.ts. */
+  /** The version of the pause that the add-on has confirmed. See pause.ts. */
   pauseVersion: v.optional(v.number()),
 });
 
@@ -33,13 +36,14 @@ export type Status = v.InferOutput<typeof statusSchema>;
 export async function readStatus(client: MusterClient, self: Instance, stale: boolean) {
   const stored = await client.stores.get(self, statusKey, { stale });
   const text = new TextDecoder().decode(stored?.bytes);
-  // A value that somebody has overwritten is as good as none: the fleet is compared with the commit anyway.
+  // An invalid value is treated as missing. That is safe, because the fleet is compared with the commit
+  // anyway.
   const read = v.safeParse(v.pipe(v.string(), v.parseJson(), statusSchema), text);
   const status: Status = read.success ? read.output : { faults: [], failed: [], notes: [], putBack: [] };
   return { status, version: stored?.version };
 }
 
-/** Returns the GitOps add-on that owns `view`, from the deployments of its namespace. */
+/** Returns the GitOps add-on that owns `view`, if any. `all` holds the deployments of its namespace. */
 export function managerOf(view: DeploymentView, all: readonly DeploymentView[]): DeploymentView | undefined {
   const owner = all.find(({ name }) => name === view.spec.application && name !== view.name);
   return owner?.status === "active" &&
@@ -52,11 +56,11 @@ export function managerOf(view: DeploymentView, all: readonly DeploymentView[]):
 const outcomeWords = {
   applying: "is being applied",
   applied: "is applied",
-  partly: "is applied in part",
-  refused: "is refused, and has changed nothing",
+  partly: "is partly applied",
+  refused: "was rejected; nothing was changed",
 } as const;
 
-/** With `nowMs` they say how long ago. */
+/** Formats the status as lines of text. If `nowMs` is given, they include relative times. */
 export function statusLines(
   { commit, outcome, faults, failed, notes, putBack, trouble }: Status,
   nowMs?: number,
@@ -70,9 +74,9 @@ export function statusLines(
         ]
       : []),
     ...faults.map((fault) => `  ${fault}`),
-    ...failed.map(({ name, cause }) => `  ${name} has failed, and this version is not tried again: ${cause}`),
+    ...failed.map(({ name, cause }) => `  ${name} failed, and this version will not be retried: ${cause}`),
     ...notes.map((note) => `note: ${note}`),
-    ...putBack.map(({ atMs, what }) => `put back${ago("", atMs)}: ${what}`),
-    ...(trouble ? [`stands still${ago("began ", trouble.sinceMs)}: ${trouble.why}`] : []),
+    ...putBack.map(({ atMs, what }) => `reverted${ago("", atMs)}: ${what}`),
+    ...(trouble ? [`stalled${ago("since ", trouble.sinceMs)}: ${trouble.why}`] : []),
   ];
 }

@@ -1,4 +1,7 @@
-/** The fleet's events as messages of NATS, and what a stream's last messages say of where to go on. Pure. */
+/**
+ * Converts fleet events to NATS messages, and derives the resume position from a stream's last messages. No
+ * I/O.
+ */
 import { createHash } from "node:crypto";
 import type { NodeEvent } from "../../client/streams/node-news.ts";
 import type { NodeView } from "../../model/views.ts";
@@ -6,17 +9,22 @@ import type { EventLine } from "../../model/watch.ts";
 
 export interface Message {
   readonly subject: string;
-  /** The server drops a second message with the same one. */
+  /** The deduplication ID. The server drops a second message with the same ID. */
   readonly id: string;
   readonly body: Body;
 }
 
-/** `bookmark` is the line's `version` in `watch`, and `machine` the state after the event. */
+/**
+ * A message body. `bookmark` is the event's `version` in the watch stream, and `machine` is the node's state
+ * after the event.
+ */
 type Body =
   | { readonly deployment: string; readonly kind: string; readonly bookmark?: string }
   | (NodeEvent & { readonly machine?: NodeView });
 
-/** A dot would divide a name, and `*`, `>` and blanks mean something too. */
+/**
+ * Returns a subject. Names are percent-encoded, because `.`, `*`, `>` and spaces are special in a subject.
+ */
 function subjectOf(prefix: string, ...names: readonly string[]): string {
   const escape = (char: string): string =>
     Buffer.from(char).toString("hex").toUpperCase().replace(/../g, "%$&");
@@ -27,7 +35,10 @@ function idOf(...parts: readonly unknown[]): string {
   return createHash("sha256").update(JSON.stringify(parts)).digest("hex").slice(0, 32);
 }
 
-/** `bookmark`: where the stream stands in that history before this line. */
+/**
+ * Returns the message for a deployment event. `bookmark` is the stream's position in the deployment's history
+ * before this event.
+ */
 export function ofDeployment(
   prefix: string,
   line: EventLine,
@@ -55,12 +66,14 @@ export function ofMachine(prefix: string, event: NodeEvent, machine: NodeView | 
   return { subject: subjectOf(prefix, "machine", nodeName, kind), id: idOf(node, kind, atMs), body };
 }
 
-/** Where a stream stands. */
+/**
+ * The position that a stream has reached: a bookmark for each deployment, and the last state of each node.
+ */
 export class Standing {
   readonly bookmarks = new Map<string, string>();
   readonly machines = new Map<string, { readonly is: NodeView; readonly atMs: number }>();
 
-  /** In the order of the stream. What somebody else has published there is passed over. */
+  /** Records a message body. Must be called in stream order. Messages from other publishers are ignored. */
   note(body: unknown): void {
     if (typeof body !== "object" || body === null) return;
     const known = body as Body;

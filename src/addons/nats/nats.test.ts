@@ -1,4 +1,4 @@
-/** The whole program, between an agent in memory and a real nats-server on loopback. */
+/** Tests the whole add-on between an in-memory agent and a real nats-server on loopback. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { jetstreamManager } from "@nats-io/jetstream";
@@ -13,12 +13,12 @@ import type { Values } from "../shipped.ts";
 import { ofMachine } from "./messages.ts";
 import { nats } from "./nats.ts";
 
-test("a name is one token of a subject", () => {
+test("a name is escaped into a single subject token", () => {
   const event = { node: "a" as NodeId, nodeName: "n1.example *>", kind: "dead", atMs: 0, cause: "" } as const;
   expect(ofMachine("muster", event, undefined).subject).toBe("muster.machine.n1%2Eexample%20%2A%3E.dead");
 });
 
-test("credentials do not go into the address", () => {
+test("a server URL with credentials is rejected", () => {
   const fault = nats.parameters.find(({ name }) => name === "server")?.fault;
   expect(["a", "TLS://a:1, [::1]:2"].map((one) => fault?.(one))).toEqual([undefined, undefined]);
   for (const one of ["nats://ann:pw@a", "http://a", "a:99999", "a,"]) expect(fault?.(one)).toBeString();
@@ -76,9 +76,9 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
     return running;
   }
 
-  /** All that a late joiner finds, once the stream has this subject. */
+  /** Waits until the stream has this subject, and returns all messages that a late subscriber would get. */
   async function stored(subject: string): Promise<readonly { subject: string; cause: string }[]> {
-    // nats-server 2.9.10 crashes when it is asked for a message of a stream that is just being made.
+    // nats-server 2.9.10 crashes if a message is requested from a stream that is still being created.
     await waitFor("the stream is there", async () => said.find((line) => line.includes("tells the stream")));
     const connection = await reach();
     const { streams } = await jetstreamManager(connection);
@@ -100,14 +100,14 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
 
   async function makeStream(subjects: string[]): Promise<void> {
     const connection = await reach();
-    // The shortest window of ids, so that only the bookmarks keep a line from coming twice.
+    // Use the shortest deduplication window, so that only the bookmarks prevent duplicates.
     await (
       await jetstreamManager(connection)
     ).streams.add({ name: "MUSTER", subjects, duplicate_window: nanos(100) });
     await connection.close();
   }
 
-  test("each line comes once and in order, across a restart of the program and an absence of the server", async () => {
+  test("each event is published once and in order, across an add-on restart and a server outage", async () => {
     await serve();
     await makeStream(["muster.>"]);
     await node.muster("run web --name web --replicas 3");
@@ -149,7 +149,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
     ]);
   });
 
-  test("it makes the stream, keeps to its namespaces, and tells nothing again that the stream has dropped", async () => {
+  test("the add-on creates the stream, filters by namespace, and does not republish purged events", async () => {
     await serve();
     await node.muster("run web --name web");
     await node.muster("run web --name till -n shop");
@@ -191,12 +191,12 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
     await stored("muster.machine.n1.joined");
   });
 
-  test("wrong credentials end it with what helps", async () => {
+  test("wrong credentials stop the add-on with a helpful error", async () => {
     await serve([]);
     expect(await start({ token: "wrong" }).catch(String)).toContain("refuses the credentials");
   });
 
-  test("a stream of other subjects is left alone", async () => {
+  test("an existing stream for other subjects is not modified", async () => {
     await serve();
     await makeStream(["orders.>"]);
     expect(await start().catch(String)).toContain("does not take the subjects muster.>");

@@ -1,6 +1,9 @@
 /**
- * The stream is the only memory: each message says where the program stood, so a successor, or this program after a break,
- * reads the last ones and goes on. While the server is away, the deployments' own histories are the queue.
+ * The main loop of the NATS add-on.
+ *
+ * The stream is the only persistent state. Each message records the add-on's position, so after a restart or
+ * reconnect the add-on reads the last messages and resumes. While the server is down, the deployments'
+ * histories act as the queue.
  */
 import { ProblemReporter } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
@@ -12,9 +15,9 @@ import { namespacesIn, type Running } from "../shipped.ts";
 import { ofDeployment, ofMachine, type Message, type Standing } from "./messages.ts";
 import { openStream, Unfit, type Stream } from "./stream.ts";
 
-/** Machines have no history, so their events wait here. */
+/** Maximum number of node events to queue in memory. Nodes have no history to replay from. */
 const waitingMax = 10_000;
-/** A server that fails so often in a row is a problem of the add-on. The tries take 3 s or more. */
+/** Number of consecutive failures after which a problem is reported. The attempts take at least 3 s. */
 const failuresReported = 4;
 
 export async function publishEvents(running: Running): Promise<void> {
@@ -32,21 +35,21 @@ export async function publishEvents(running: Running): Promise<void> {
       let stream: Stream | undefined;
       try {
         stream = await openStream(values);
-        say(`tells the stream ${values["stream"]} at ${values["server"]}`);
+        say(`publishing to the stream ${values["stream"]} at ${values["server"]}`);
         machines ??= watchMachines({ ...running, signal }, stream.standing, waiting).catch((error) =>
           over.abort(error),
         );
-        const closed = stream.closed.then(() => Promise.reject(new Error("the connection has ended")));
+        const closed = stream.closed.then(() => Promise.reject(new Error("the connection was closed")));
         failures = 0;
         reporter.report([]);
         await Promise.race([tellDeployments(session, stream), tellWaiting(session, stream, waiting), closed]);
       } catch (error) {
         if (error instanceof Unfit) throw error;
         const why = errorMessage(error);
-        if (failures++ === 0) say(`${values["server"]} takes no events, and they wait for it: ${why}`);
+        if (failures++ === 0) say(`cannot publish to ${values["server"]}, so events are queued: ${why}`);
         const message = `events are not published to ${values["server"]}: ${why}`;
         if (failures >= failuresReported)
-          reporter.report([{ id: "server", message, next: "check the NATS server; the events wait for it" }]);
+          reporter.report([{ id: "server", message, next: "check the NATS server; events are queued until it is back" }]);
       } finally {
         broken.abort();
         await stream?.close();
@@ -66,7 +69,8 @@ async function tellDeployments({ client, values, signal }: Running, stream: Stre
   for await (const line of watchFleet(client, request, { signal })) {
     if (!("event" in line) || namespaces?.includes(line.event.split("/")[0] ?? "") === false) continue;
     const bookmark = bookmarks.get(line.event);
-    // The stream has had these, and its limits have dropped them with their bookmark.
+    // Skip events that were already published, but that the stream's retention limits have dropped along with
+    // their bookmark.
     if (bookmark === undefined && "is" in line && line.is.atMs < stream.keptSinceMs) continue;
     const message = ofDeployment(values["prefix"] ?? "", line, bookmark);
     if (message === undefined) continue;
@@ -84,7 +88,10 @@ async function tellWaiting({ signal }: Running, stream: Stream, waiting: Message
   }
 }
 
-/** News is what differs from the stream's last word, so the death of the predecessor's machine is told too. */
+/**
+ * Queues node events. They are computed against the stream's last state of each node, so the death of the
+ * previous replica's node is published too.
+ */
 async function watchMachines(
   { client, values, signal, say }: Running,
   standing: Standing,
@@ -103,7 +110,7 @@ async function watchMachines(
         waiting.push(ofMachine(values["prefix"] ?? "", event, "is" in line ? line.is : undefined)) >
         waitingMax
       )
-        say(`too many events wait, and one is dropped: ${waiting.shift()?.subject}`);
+        say(`the event queue is full; dropped ${waiting.shift()?.subject}`);
   };
   for await (const line of watchFleet(client, { kinds: ["node"] }, { signal })) {
     if ("node" in line) hear(line);

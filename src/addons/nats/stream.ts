@@ -1,4 +1,7 @@
-/** One connection to the server and its stream, by NATS's own client: it knows the protocol, TLS and every kind of credentials. */
+/**
+ * A connection to the NATS server and its stream. The official client handles the protocol, TLS and all
+ * credential types.
+ */
 import {
   DeliverPolicy,
   JetStreamApiCodes,
@@ -18,12 +21,14 @@ import {
 import type { Values } from "../shipped.ts";
 import { Standing, type Message } from "./messages.ts";
 
-/** No other try mends it. */
+/** A configuration error that retrying cannot fix. */
 export class Unfit extends Error {}
 
 export interface Stream {
   readonly standing: Standing;
-  /** The stream's limits have dropped what was published before this; 0: nothing. */
+  /**
+   * The time before which the stream's retention limits have dropped all messages, or 0 if none were dropped.
+   */
   readonly keptSinceMs: number;
   /** Resolves when the server has stored the message. */
   publish(message: Message): Promise<void>;
@@ -33,7 +38,10 @@ export interface Stream {
 
 const answerMs = 5_000;
 
-/** The connection does not come back by itself: after a break only the stream can say what has arrived. */
+/**
+ * Connects and opens the stream. Automatic reconnection is off, because after a disconnect the stream must be
+ * read again to learn which messages arrived.
+ */
 export async function openStream(values: Values): Promise<Stream> {
   const { server = "", stream: name = "", prefix = "", user, password, token, creds, ca } = values;
   const servers = server.split(",").map((one) => one.trim().toLowerCase());
@@ -52,7 +60,7 @@ export async function openStream(values: Values): Promise<Stream> {
   }).catch((error: unknown) => {
     if (!(error instanceof AuthorizationError)) throw error;
     throw new Unfit(
-      `${server} refuses the credentials: give user and password, token or creds as it expects them`,
+      `${server} rejected the credentials: set user and password, token, or creds, as the server requires`,
     );
   });
   try {
@@ -72,21 +80,22 @@ export async function openStream(values: Values): Promise<Stream> {
     await connection.close();
     const isDisabled = error instanceof Error && error.name === "JetStreamNotEnabled";
     const cause = isDisabled ? error.cause : error;
-    // A cluster member or leaf node without JetStream may route to a server that has it, and that route may be down for now.
+    // This error is retried. A cluster member or leaf node without JetStream may route to a server that has
+    // it, and that route may be down temporarily.
     if (isDisabled && !(cause instanceof JetStreamApiError) && connection.info?.jetstream !== true)
       throw new Error(
-        "neither this server nor one that it routes to has JetStream: start nats-server with --jetstream",
+        "JetStream is not enabled on this server or on any server that it routes to: start nats-server with --jetstream",
         { cause: error },
       );
-    // A cluster without a leader answers 503, and that passes.
+    // A cluster without a leader returns 503, which is temporary.
     const isLasting =
       cause instanceof JetStreamApiError &&
       (cause.status !== 503 || cause.code === JetStreamApiCodes.JetStreamNotEnabledForAccount);
-    throw isLasting ? new Unfit(`${server} refuses the stream ${name}: ${cause.message}`) : error;
+    throw isLasting ? new Unfit(`${server} rejected the stream ${name}: ${cause.message}`) : error;
   }
 }
 
-/** A stream that is there stays as its owner has made it. */
+/** Returns the stream, creating it if needed. An existing stream's configuration is not changed. */
 async function foundOrMade({ streams }: JetStreamManager, name: string, prefix: string): Promise<StreamInfo> {
   const all = `${prefix}.>`;
   const info = await streams.info(name).catch((error: unknown) => {
@@ -95,7 +104,7 @@ async function foundOrMade({ streams }: JetStreamManager, name: string, prefix: 
   });
   if (info.config.subjects?.includes(all) === true) return info;
   throw new Unfit(
-    `the stream ${name} does not take the subjects ${all}: add them to it, or name another stream`,
+    `the stream ${name} does not include the subjects ${all}: add them to it, or choose another stream`,
   );
 }
 
@@ -116,10 +125,10 @@ async function standingOf(connection: NatsConnection, name: string, prefix: stri
       try {
         standing.note(message.json());
       } catch {
-        // Not JSON, so somebody else's.
+        // A message that is not JSON comes from another publisher.
       }
     }
-    if (left === before) throw new Error("the stream's last messages did not come");
+    if (left === before) throw new Error("timed out reading the stream's last messages");
   }
   return standing;
 }

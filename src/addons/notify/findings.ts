@@ -1,4 +1,4 @@
-/** How each machine and deployment stands, in the words of the views. Pure. */
+/** Derives the health of each node and deployment, worded as in the CLI and dashboards. No I/O. */
 import { details, plainSymptomWords, troubleWords } from "../../format/trouble-words.ts";
 import { counted } from "../../format/counting.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
@@ -11,25 +11,39 @@ import type { Picture } from "./picture.ts";
 export interface Finding {
   readonly about: "machine" | "deployment";
   readonly name: string;
-  /** `unsettled`: work is under way, which says neither. */
+  /**
+   * `well` is healthy and `unwell` is unhealthy. `unsettled` means that a change is in progress, so the
+   * health is not known yet.
+   */
   readonly state: "well" | "unsettled" | "unwell";
-  /** What is wrong, so coarsely that the phases of a crash loop are one mark. A new mark is news. */
+  /**
+   * Coarse identifiers of the problems. All phases of a crash loop share one mark. A new mark triggers a
+   * notification.
+   */
   readonly marks: readonly string[];
-  /** It has happened, and is news even when it is over before it is told. */
+  /**
+   * Whether this is a one-time event, which is reported even if it is over before the notification is sent.
+   */
   readonly isIncident: boolean;
   readonly headline: string;
   readonly details: readonly string[];
-  /** The deployments that a machine's death has hit. */
+  /** The deployments affected by a node's death. */
   readonly hit?: readonly DeploymentName[];
 }
 
-/** A replica that has ended once or twice, and runs again, asks for nobody. */
+/**
+ * Number of restarts from which a replica is reported. One or two restarts need no attention if it runs
+ * again.
+ */
 const restartsTold = 3;
 
-/** Begins the mark of a problem that a program reports. */
+/** Prefix of the mark for a problem that a program reports. */
 export const reportedMark = "reported ";
 
-/** By subject. `sinceMs` says of a machine from when its deaths are news. */
+/**
+ * Returns the findings by subject (deployment name or node ID). `sinceMs` returns the time after which a
+ * node's deaths have not been reported yet.
+ */
 export function findingsOf(
   picture: Picture,
   nowMs: number,
@@ -67,7 +81,7 @@ function ofDeployment(deployment: DeploymentName, all: readonly Trouble[]): Find
     return {
       ...plain,
       state: troubles.length > 0 ? "unsettled" : "well",
-      headline: `${deployment} is well again`,
+      headline: `${deployment} is healthy again`,
     };
   const [namespace = "", name = ""] = deployment.split("/");
   const adviceFor = (trouble: Trouble): string[] => {
@@ -100,14 +114,17 @@ function ofMachine({ name, status, condition }: NodeView, hit: readonly Deployme
   const plain = { about: "machine", name, marks: [], isIncident: false, details: [], hit } as const;
   if (status === "dead") {
     const headline =
-      condition === "lost" ? `${name} counts as lost: its disk takes no writes` : `${name} died`;
+      condition === "lost" ? `${name} is considered lost: its disk is not writable` : `${name} died`;
     return { ...plain, ...death, headline };
   }
   const headline = status === "left" ? `${name} has left the fleet` : `${name} is back`;
   return { ...plain, state: status === "suspect" ? "unsettled" : "well", headline };
 }
 
-/** What became of the replicas of a dead machine: `n2 died: 1 replica moved to n1`, with the deployments of which that is so. */
+/**
+ * Describes what happened to a dead node's replicas, such as `1 replica moved to n1`. Deployments with the
+ * same outcome share a line.
+ */
 export function fatesOf(picture: Picture, node: NodeId, hit: readonly DeploymentName[]): readonly string[] {
   const names = (id: NodeId): string => picture.machines.get(id)?.name ?? shortId(id);
   const fates = hit.toSorted().flatMap((deployment) => {
@@ -119,6 +136,6 @@ export function fatesOf(picture: Picture, node: NodeId, hit: readonly Deployment
   return [...Map.groupBy(fates, ({ fate }) => fate)].map(([fate, alike]) => {
     const named = alike.slice(0, 8).map(({ deployment }) => deployment);
     const more = alike.length > named.length ? ` and ${counted(alike.length - named.length, "other")}` : "";
-    return `${named.join(", ")}${more}: ${alike.length > 1 ? "of each, " : ""}${fate}`;
+    return `${named.join(", ")}${more}: ${alike.length > 1 ? "for each, " : ""}${fate}`;
   });
 }

@@ -1,4 +1,4 @@
-/** One message of many items, small enough for every service. Pure. */
+/** Combines items into one notification that is small enough for every service. No I/O. */
 import { withheld } from "../../model/rights/withheld.ts";
 import { harmless } from "../../model/unseen.ts";
 
@@ -11,30 +11,36 @@ export interface Item {
 }
 
 export interface Message {
-  /** Wall clock, milliseconds since 1970. */
+  /** Unix time in milliseconds. */
   readonly atMs: number;
   readonly title: string;
-  /** The gravest first, and as many as fit. */
+  /** As many items as fit, with the most severe first. */
   readonly items: readonly Item[];
-  /** How many did not fit. */
+  /** The number of items that did not fit. */
   readonly more: number;
 }
 
-/** Slack takes 3,000 characters in a block, and ntfy makes an attachment of more than 4,096 bytes. */
+/** Slack allows 3,000 characters in a block, and ntfy turns more than 4,096 bytes into an attachment. */
 const textMaxBytes = 2_700;
 const lineMaxBytes = 300;
 const titleMaxBytes = 140;
 const detailsMax = 6;
 
-/** With Slack's entities, which are the longest form that a text takes. */
+/**
+ * Returns the size in bytes after Slack's entity escaping, which is the longest encoding that any service
+ * uses.
+ */
 function sizeOf(text: string): number {
   return Buffer.byteLength(text) + 4 * (text.match(/[&<>]/g)?.length ?? 0);
 }
 
-/** The add-on is a viewer, so the API has this word in place of a probe's output or a command. */
+/**
+ * Matches the placeholder that the API returns instead of a probe's output or a command, because the add-on
+ * only has the viewer role.
+ */
 const withheldQuote = new RegExp(`:? ?${withheld}`, "g");
 
-/** One line, whatever a user has put into it. */
+/** Sanitizes user-controlled text into one line of at most `maxBytes`. */
 function line(text: string, maxBytes: number): string {
   const whole = harmless(text).replace(withheldQuote, "");
   if (sizeOf(whole) <= maxBytes) return whole;
@@ -72,16 +78,21 @@ function wordsOf({ headline, details }: Item): string {
   return [headline, ...details.map((one) => `  ${one}`)].join("\n");
 }
 
-/** `dropped`: so many messages before this one never reached the receiver. */
+/**
+ * Formats the message as text. `dropped` is the number of earlier messages that never reached the receiver.
+ */
 export function textOf({ items, more }: Message, dropped: number): string {
   return [
     ...items.map(wordsOf),
     ...(more > 0 ? [`and ${more} more: muster ps -A lists them`] : []),
-    ...(dropped > 0 ? [`earlier messages that did not get here: ${dropped}`] : []),
+    ...(dropped > 0 ? [`earlier messages that could not be delivered: ${dropped}`] : []),
   ].join("\n");
 }
 
-/** Returns `textOf` in at most `lengthMax` characters: the last items are counted, and then the only one loses details. */
+/**
+ * Returns `textOf`, shortened to `lengthMax` characters. Trailing items are replaced by a count, and then the
+ * remaining item loses its details.
+ */
 export function textWithin(message: Message, dropped: number, lengthMax: number): string {
   const text = textOf(message, dropped);
   const { items, more } = message;

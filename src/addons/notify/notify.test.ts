@@ -1,4 +1,4 @@
-/** The whole program, between an agent in memory and receivers on loopback. */
+/** Tests the whole add-on between an in-memory agent and webhook receivers on loopback. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { personAt } from "../../../test/callers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
@@ -54,7 +54,7 @@ function start(client = new MusterClient(node.socketPath)): void {
 const until = (lines: () => readonly string[], words: string) =>
   waitFor(words, async () => lines().find((line) => line.includes(words)));
 
-test("a successor delivers what was owed and repeats nothing, beside a receiver that hangs", async () => {
+test("a restarted add-on delivers pending messages without repeats, even if another receiver hangs", async () => {
   start();
   await until(() => taken, "Muster tells");
   await waitFor("its store says that only Slack is owed the greeting", async () => {
@@ -74,7 +74,7 @@ test("a successor delivers what was owed and repeats nothing, beside a receiver 
   expect(said.join("\n")).not.toContain("secret");
 });
 
-test("it tells when its store can be neither read nor written", async () => {
+test("notifications are sent even if the store can be neither read nor written", async () => {
   const client = new MusterClient(node.socketPath);
   for (const verb of ["get", "put"] as const)
     spyOn(client.stores, verb).mockRejectedValue(new Error("no majority"));
@@ -85,7 +85,7 @@ test("it tells when its store can be neither read nor written", async () => {
   expect(taken).toEqual([expect.stringContaining("Muster tells"), "n3 died"]);
 });
 
-test("a receiver that drops messages is a problem of the add-on until it takes one", async () => {
+test("a receiver that rejects messages is reported as a problem until it accepts one", async () => {
   await node.muster("run web --name notify -n muster");
   const [replica] = (await new MusterClient(node.socketPath).inspect(self)).replicas;
   const agent = defined(node.world.nodes.find(({ id }) => id === replica?.node)?.agent, "its agent");
@@ -93,7 +93,7 @@ test("a receiver that drops messages is a problem of the add-on until it takes o
     { ...node, agent },
     programCaller({ deployment: "muster/notify", replica: 0, api: "read" }),
   );
-  // The agent's time runs much faster than the add-on's renewals.
+  // The agent's simulated clock runs much faster than the add-on renews its reports, so use the longest TTL.
   const client = new MusterClient(program.socketPath);
   spyOn(client, "reportProblems").mockImplementation((body) =>
     program.client.reportProblems({ ...body, ttlMs: problemTtlMs.max }),
@@ -105,7 +105,7 @@ test("a receiver that drops messages is a problem of the add-on until it takes o
   await program.close();
 });
 
-test("each reported problem is followed by its own advice", async () => {
+test("each reported problem is followed by its own hint", async () => {
   await node.muster("run web --name pay --wait");
   const key = { namespace: "default", name: "pay" };
   const [replica] = (await new MusterClient(node.socketPath).inspect(key)).replicas;
@@ -122,7 +122,7 @@ test("each reported problem is followed by its own advice", async () => {
   await program.close();
 });
 
-test("nobody to tell, and a token without its URL, are refused", () => {
+test("the parameters are rejected without a receiver, or with a token that has no URL", () => {
   const fault = (...secrets: string[]) => notify.fault?.({ self, values: {}, secrets });
   expect([fault(), fault("slack", "ntfy-token"), fault("slack")]).toEqual([
     expect.stringContaining("nobody"),

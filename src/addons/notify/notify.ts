@@ -1,15 +1,18 @@
-/** Tells people what they want to hear of a fleet, by webhooks that gather. docs/guides/notify.md is its manual. */
+/**
+ * The notify add-on, which sends batched webhook notifications about the fleet's problems. Documented in
+ * docs/guides/notify.md.
+ */
 import { namespacesIn, namespacesParameter, type Parameter, type Shipped, type Values } from "../shipped.ts";
 import { notify as run, type Settings } from "./run.ts";
 import { services, urlFault, type Service } from "./services.ts";
 
 const urlHelp: Readonly<Record<Service, string>> = {
-  slack: "the URL of an incoming webhook of Slack",
-  discord: "the URL of a webhook of Discord",
-  mattermost: "the URL of an incoming webhook of Mattermost",
-  ntfy: "the URL of a topic of ntfy",
-  gotify: "the URL of a Gotify server",
-  json: "a URL that takes the messages as JSON",
+  slack: "Slack incoming webhook URL",
+  discord: "Discord webhook URL",
+  mattermost: "Mattermost incoming webhook URL",
+  ntfy: "ntfy topic URL",
+  gotify: "Gotify server URL",
+  json: "URL that receives the messages as JSON",
 };
 
 const unitMs: Readonly<Record<string, number>> = { s: 1_000, m: 60_000 };
@@ -23,13 +26,13 @@ function span(name: string, help: string, usual: string): Parameter {
   const fault = (text: string) =>
     spanMs(text) >= 1_000 && spanMs(text) <= 3_600_000
       ? undefined
-      : "expected a time from 1s to 60m, such as 30s";
+      : "expected a duration from 1s to 60m, such as 30s";
   return { name, help, default: usual, fault };
 }
 
 function token(service: Service, help: string): Parameter {
   const fault = (text: string) =>
-    /^[!-~]+$/.test(text.trim()) ? undefined : "expected the token alone: one word of ASCII characters";
+    /^[!-~]+$/.test(text.trim()) ? undefined : "expected only the token: ASCII characters without spaces";
   return { name: `${service}-token`, help, secret: true, fault };
 }
 
@@ -47,7 +50,7 @@ function settingsOf(values: Values): Settings {
 
 export const notify: Shipped = {
   name: "notify",
-  summary: "reports dead machines and deployments with problems to a chat, ntfy, Gotify or any webhook",
+  summary: "reports dead nodes and unhealthy deployments to a chat, ntfy, Gotify or any webhook",
   namespace: "muster",
   parameters: [
     ...services.map((name): Parameter => ({
@@ -56,23 +59,24 @@ export const notify: Shipped = {
       secret: true,
       fault: (text) => urlFault(name, text),
     })),
-    token("ntfy", "an access token of ntfy"),
-    token("gotify", "the token of an application of Gotify"),
-    token("json", "a bearer token for the URL of json"),
+    token("ntfy", "ntfy access token"),
+    token("gotify", "Gotify application token"),
+    token("json", "bearer token for the json URL"),
     namespacesParameter,
-    span("gather", "how long news waits for more news", "10s"),
-    span("patience", "how long a trouble, or its end, lasts before it is news", "30s"),
+    span("gather", "how long to wait for more changes to batch into one message", "10s"),
+    span("patience", "how long a problem or a recovery must last before it is reported", "30s"),
   ],
   fault({ secrets }) {
     const lone = services.find((one) => secrets.includes(`${one}-token`) && !secrets.includes(one));
     if (lone !== undefined) return `${lone}-token needs the URL in ${lone}`;
     return secrets.length > 0
       ? undefined
-      : `nobody would be told: give a URL as one of ${services.join(", ")}`;
+      : `no receiver is configured: set a URL in one of ${services.join(", ")}`;
   },
-  // Not exclusive: it has to run when a majority is lost. Two at once would tell everything twice.
+  // The deployment is not exclusive, because it must run when quorum is lost. Updates are stop-first, because
+  // two replicas would send everything twice.
   manifest: (_declaring, container) => ({ ...container, api: "read", update: { order: "stop-first" } }),
   hint: ({ self }) =>
-    `Each new receiver gets a greeting now. If none comes, muster logs ${self.namespace}/${self.name} says why.`,
+    `Each new receiver gets a test message now. If none arrives, see muster logs ${self.namespace}/${self.name}.`,
   run: (running) => run(running, settingsOf(running.values)),
 };

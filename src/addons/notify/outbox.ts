@@ -1,17 +1,23 @@
-/** The messages that receivers are still owed. Pure, and plain data: the store keeps it for a successor. */
+/**
+ * The queue of undelivered messages. It is plain data, so that it can be saved in the store for the next
+ * replica.
+ */
 import type { Message } from "./message.ts";
 
 export interface Outbox {
-  /** Oldest first. */
+  /** The pending messages with their remaining receivers, oldest first. */
   readonly letters: readonly { readonly message: Message; readonly to: readonly string[] }[];
-  /** Of each receiver that was greeted: the messages that it has missed since the last one that it took. */
+  /**
+   * For each receiver that has been greeted, the number of messages dropped since its last successful
+   * delivery.
+   */
   readonly dropped: Readonly<Record<string, number>>;
 }
 
-/** A value of a store has room for the ledger beside so much. */
+/** Size limit of the queue, which leaves space for the ledger in the same store value. */
 const lettersMaxBytes = 48 * 1024;
 
-/** The oldest letters make room. */
+/** Returns the outbox with the message added. The oldest messages are dropped if the queue is full. */
 export function posted(outbox: Outbox, message: Message, to: readonly string[]): Outbox {
   const letters = [...outbox.letters, { message, to }];
   const dropped = { ...Object.fromEntries(to.map((one) => [one, 0])), ...outbox.dropped };
@@ -20,19 +26,21 @@ export function posted(outbox: Outbox, message: Message, to: readonly string[]):
   return { letters, dropped };
 }
 
-/** Each letter keeps the receivers of which `isOwed` holds. */
+/** Returns the queue with only those deliveries for which `isOwed` returns true. */
 function owed({ letters }: Outbox, isOwed: (receiver: string, message: Message) => boolean) {
   const left = letters.map(({ message, to }) => ({ message, to: to.filter((one) => isOwed(one, message)) }));
   return left.filter(({ to }) => to.length > 0);
 }
 
-/** `change` is added to the receiver's count of missed messages. */
+/**
+ * Returns the outbox without this delivery. `change` is added to the receiver's count of dropped messages.
+ */
 export function settled(outbox: Outbox, receiver: string, message: Message, change: number): Outbox {
   const letters = owed(outbox, (one, other) => one !== receiver || other !== message);
   return { letters, dropped: { ...outbox.dropped, [receiver]: (outbox.dropped[receiver] ?? 0) + change } };
 }
 
-/** Without the receivers that are gone. */
+/** Returns the outbox without the receivers that are no longer configured. */
 export function onlyFor(outbox: Outbox, receivers: readonly string[]): Outbox {
   const dropped = Object.entries(outbox.dropped).filter(([one]) => receivers.includes(one));
   return { letters: owed(outbox, (one) => receivers.includes(one)), dropped: Object.fromEntries(dropped) };

@@ -1,21 +1,21 @@
-/** The fleet as the lines of `watch` have told it. Pure. */
+/** The fleet's state, built from watch events. No I/O. */
 import type { HistoryEvent } from "../../model/event.ts";
 import type { DeploymentName, NodeId } from "../../model/ids.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { WatchedDeployment, WatchLine } from "../../model/watch.ts";
 
-/** Of each history: enough for a death with all that follows it. */
+/** Number of events to keep per deployment, which is enough for a node's death and all its consequences. */
 export const linesKept = 200;
 
 export class Picture {
   readonly machines = new Map<NodeId, NodeView>();
   readonly deployments = new Map<DeploymentName, WatchedDeployment>();
   readonly histories = new Map<DeploymentName, HistoryEvent[]>();
-  /** No steward speaks for these. Undefined until all has been told once. */
+  /** The deployments whose state no leader has confirmed. Undefined until the initial sync is complete. */
   unsure: ReadonlySet<DeploymentName> | undefined;
   readonly #namespaces: readonly string[] | undefined;
 
-  /** Undefined: all namespaces. */
+  /** If `namespaces` is undefined, all namespaces are included. */
   constructor(namespaces?: readonly string[]) {
     this.#namespaces = namespaces;
   }

@@ -1,4 +1,7 @@
-/** Watching, each receiver and the store have a loop of their own, so that none of them waits for another. */
+/**
+ * The main loop of the notify add-on. The watch, each receiver and the store have separate loops, so that
+ * none blocks another.
+ */
 import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { ProblemReporter, type ProgramProblem } from "../../client/problem-reporter.ts";
@@ -17,18 +20,24 @@ export interface Settings extends Pace {
 }
 
 interface Memory {
-  /** Absent: the store could not be read. */
+  /** Absent if the store could not be read. */
   readonly ledger?: Ledger;
   readonly outbox: Outbox;
 }
 
-/** Another form of the memory takes another key. */
+/** The store key of the saved state. An incompatible format must use a new key. */
 const key = "told.1";
 const answerMs = 10_000;
 const lookMs = 100;
-/** A receiver that fails so often in a row is a problem of the add-on. The tries take 7 s or more. */
+/**
+ * Number of consecutive failures after which a receiver is reported as a problem. The attempts take at least
+ * 7 s.
+ */
 const failuresReported = 4;
-/** Without its memory the program may repeat a death of this age, and misses none. */
+/**
+ * How far back to report node deaths if the saved state is unreadable. A death may then be repeated, but is
+ * not missed.
+ */
 const forgottenMs = 600_000;
 
 export async function notify(running: Running, settings: Settings): Promise<void> {
@@ -39,15 +48,15 @@ export async function notify(running: Running, settings: Settings): Promise<void
   const receivers = new Map(settings.receivers.map((one) => [idOf(one), one]));
   const ids = [...receivers.keys()];
   const memory = await recall(running);
-  /** From the first beat on: the histories go by the fleet's clock. */
+  /** Created at the first heartbeat, because history timestamps use the fleet's clock. */
   let teller: Teller | undefined;
   let outbox = onlyFor(memory?.outbox ?? { letters: [], dropped: {} }, ids);
 
   const reporter = new ProblemReporter(client, { signal, log: say });
   const problems = new Map<string, ProgramProblem>();
-  /** Reports why a receiver gets no messages; undefined clears that. */
+  /** Reports why a receiver gets no messages. An undefined cause clears the problem. */
   function reportReceiver({ service }: Receiver, cause: string | undefined): void {
-    const next = `check the receiver, and the parameter ${service} of this add-on`;
+    const next = `check the receiver and the add-on's ${service} parameter`;
     if (cause === undefined) problems.delete(service);
     else
       problems.set(service, {
@@ -90,17 +99,17 @@ export async function notify(running: Running, settings: Settings): Promise<void
       const verdict = verdictOf(answer, failures, Date.now());
       if (typeof verdict === "number") {
         if (!signal.aborted)
-          say(`${receiver.service} ${answer.words}; next try in ${Math.ceil(verdict / 1_000)} s`);
+          say(`${receiver.service} ${answer.words}; retrying in ${Math.ceil(verdict / 1_000)} s`);
         failures += 1;
         if (failures >= failuresReported) reportReceiver(receiver, answer.words);
       } else {
         if (verdict === "refused") say(`${receiver.service} ${answer.words}; the message is dropped`);
-        else if (failures > 0) say(`${receiver.service} takes messages again`);
+        else if (failures > 0) say(`${receiver.service} accepts messages again`);
         reportReceiver(receiver, verdict === "refused" ? answer.words : undefined);
         outbox = settled(outbox, id, message, verdict === "taken" ? -dropped : 1);
         failures = 0;
       }
-      // Slack takes one message a second.
+      // Slack accepts one message per second.
       await pause(typeof verdict === "number" ? verdict : 1_000);
     }
   }
@@ -113,11 +122,11 @@ export async function notify(running: Running, settings: Settings): Promise<void
     if (text === kept) return;
     try {
       await client.stores.put(self, key, text);
-      if (isRefused) say("its store takes writes again");
+      if (isRefused) say("the store is writable again");
       [kept, isRefused] = [text, false];
     } catch (error) {
       if (!isRefused)
-        say(`its store takes no writes, so a successor may repeat messages: ${errorMessage(error)}`);
+        say(`cannot write to the store, so messages may be repeated after a restart: ${errorMessage(error)}`);
       isRefused = true;
     }
   }
@@ -135,12 +144,15 @@ export async function notify(running: Running, settings: Settings): Promise<void
   }
 }
 
-/** Another URL is another receiver, and is greeted. */
+/** Returns the receiver's ID. A changed URL counts as a new receiver, which gets a greeting. */
 function idOf({ service, url }: Receiver): string {
   return `${service}-${createHash("sha256").update(url).digest("hex").slice(0, 6)}`;
 }
 
-/** Undefined: this is the first start. The store's steward may have died with the predecessor, so any member's word will do. */
+/**
+ * Loads the saved state, or returns undefined on the first start. A stale read is accepted, because the
+ * store's leader may have died with the previous replica.
+ */
 async function recall({ client, self, say, signal }: Running): Promise<Memory | undefined> {
   for (let tries = 1; ; tries += 1) {
     try {
@@ -149,21 +161,24 @@ async function recall({ client, self, say, signal }: Running): Promise<Memory | 
     } catch (error) {
       if (tries < 3 && !signal.aborted) await sleep(1_000);
       else {
-        say(`its store cannot be read, so all that is wrong now is told: ${errorMessage(error)}`);
+        say(`cannot read the store, so all current problems are reported again: ${errorMessage(error)}`);
         return { outbox: { letters: [], dropped: {} } };
       }
     }
   }
 }
 
-/** The words have only a status or a code: an error's message and an answer's body may repeat the URL. */
+/**
+ * Sends one request. The returned description has only a status or error code, because an error message or
+ * response body may contain the secret URL.
+ */
 async function send(
   { url, headers, body }: Post,
   stop: AbortSignal,
 ): Promise<Answer & { readonly words: string }> {
   const late = AbortSignal.timeout(answerMs);
   try {
-    // A redirection would take the token elsewhere, or make a GET of the message.
+    // Following a redirect could send the token to another server, or turn the POST into a GET.
     const response = await fetch(url, {
       method: "POST",
       headers,
@@ -174,10 +189,12 @@ async function send(
     await response.body?.cancel().catch(() => {});
     const { status } = response;
     const advice = status >= 300 && status < 500 && status !== 429 ? ": check its URL and token" : "";
-    return { status, retryAfter: response.headers.get("retry-after"), words: `answers ${status}${advice}` };
+    return { status, retryAfter: response.headers.get("retry-after"), words: `returned ${status}${advice}` };
   } catch (error) {
     const code = error instanceof Error && "code" in error ? String(error.code) : "";
     const why = /^[A-Za-z_]+$/.test(code) ? ` (${code})` : "";
-    return { words: late.aborted ? `does not answer in ${answerMs / 1_000} s` : `cannot be reached${why}` };
+    return {
+      words: late.aborted ? `did not respond within ${answerMs / 1_000} s` : `cannot be reached${why}`,
+    };
   }
 }

@@ -13,7 +13,7 @@ const item = (headline: string, details: readonly string[] = []): Item => ({
 });
 const rude = messageOf([item("<!channel> <https://a.example|b> & c\r\nX-Tags: skull\u202e")], 0);
 
-test("users' text is text for Slack", () => {
+test("user text is escaped for Slack", () => {
   const { text, blocks, mrkdwn } = JSON.parse(
     postOf({ service: "slack", url: "https://a.example/x" }, rude, 0).body,
   );
@@ -44,14 +44,14 @@ test.each(["mattermost", "slack"] as const)(
   },
 );
 
-test("Slack gets the title as its text, and another server with its API gets the whole text", () => {
+test("Slack gets the title as `text`, and a Slack-compatible server gets the whole text", () => {
   const textAt = (url: string): string =>
     JSON.parse(postOf({ service: "slack", url }, detailed, 0).body).text;
   expect(textAt("https://hooks.slack.com/services/T/B/x")).toBe(detailed.title);
   expect(textAt("https://chat.example/x")).toBe(textOf(detailed, 0));
 });
 
-test("a text that is too long for Discord counts the items that it leaves out", () => {
+test("a text that is too long for Discord counts the omitted items", () => {
   const long = messageOf(
     Array.from({ length: 9 }, () => item("x".repeat(290))),
     0,
@@ -60,7 +60,7 @@ test("a text that is too long for Discord counts the items that it leaves out", 
   expect(content).toEndWith("\nand 3 more: muster ps -A lists them\n```");
 });
 
-test("a message leaves out the word that stands for a withheld quote", () => {
+test("a message omits the placeholder for withheld output", () => {
   const quoted = "not ready: readiness probe: exited with 1: muster-withheld (replica 0 on n1)";
   const plain = "not ready: readiness probe: exited with 1 (replica 0 on n1)";
   expect(messageOf([item(quoted, [quoted])], 0)).toMatchObject({
@@ -69,7 +69,7 @@ test("a message leaves out the word that stands for a withheld quote", () => {
   });
 });
 
-test("ntfy gets JSON at its root, Gotify at /message, and headers have credentials alone", () => {
+test("ntfy gets JSON at its root and Gotify at /message, with no user text in headers", () => {
   const ntfy = postOf({ service: "ntfy", url: "https://ann:p%40ss@a.example/push/alerts/" }, rude, 0);
   expect(ntfy.url).toBe("https://a.example/push/");
   expect(ntfy.headers).toEqual({
@@ -83,7 +83,7 @@ test("ntfy gets JSON at its root, Gotify at /message, and headers have credentia
   }
 });
 
-test("any message fits every service, and counts what it leaves out", () => {
+test("every message fits every service, and counts the omitted items", () => {
   const text = fc
     .tuple(fc.oneof(fc.string({ unit: "binary" }), fc.constant("&<😀")), fc.nat(200))
     .map(([one, times]) => `x${one.repeat(times)}`);
@@ -106,7 +106,7 @@ test("any message fits every service, and counts what it leaves out", () => {
   fc.assert(property, { numRuns: 30 });
 });
 
-test("a URL that cannot work is refused without being repeated", () => {
+test("an invalid URL is rejected without being echoed", () => {
   for (const url of [
     "a.example/secret",
     "ftp://a.example/secret",
@@ -118,7 +118,7 @@ test("a URL that cannot work is refused without being repeated", () => {
   expect(urlFault("ntfy", "HTTPS://a.example/alerts\r\n")).toBeUndefined();
 });
 
-test("pauses double, and Retry-After counts in seconds and as a date", () => {
+test("the backoff doubles, and Retry-After is honoured as seconds or a date", () => {
   expect([0, 1, 2, 2_000].map((failures) => verdictOf({}, failures, 0))).toEqual([
     1_000, 2_000, 4_000, 300_000,
   ]);
@@ -129,7 +129,7 @@ test("pauses double, and Retry-After counts in seconds and as a date", () => {
   expect([204, 400, 404].map((status) => verdictOf({ status }, 0, 0))).toEqual(["taken", "refused", 1_000]);
 });
 
-test("the outbox drops the oldest, and counts them for the receiver that has missed them", () => {
+test("a full outbox drops the oldest messages, and counts them per receiver", () => {
   let outbox: Outbox = { letters: [], dropped: {} };
   for (let at = 0; at < 1_000; at += 1) {
     const message = messageOf([item("down")], at);

@@ -1,4 +1,7 @@
-/** The request that each service takes, and what its answer means. Pure. Users' text goes into no header. */
+/**
+ * Builds the webhook request for each service, and interprets the response. No I/O. User text never goes into
+ * a header.
+ */
 import { textOf, textWithin, type Message } from "./message.ts";
 
 export const services = ["slack", "discord", "mattermost", "ntfy", "gotify", "json"] as const;
@@ -6,7 +9,7 @@ export type Service = (typeof services)[number];
 
 export interface Receiver {
   readonly service: Service;
-  /** A secret, as the token is. */
+  /** The URL is secret, like the token. */
   readonly url: string;
   readonly token?: string | undefined;
 }
@@ -19,10 +22,13 @@ export interface Post {
 
 const discordPath = /^(\/api(?:\/v\d+)?\/webhooks\/\d+\/[\w-]+)(?:\/slack)?$/;
 const mattermostPath = /\/hooks\/[a-z\d]{26}$/;
-/** Discord refuses a longer `content`. */
+/** Discord rejects a longer `content`. */
 const discordLengthMax = 2_000;
 
-/** Recognizes the URL of Discord or Mattermost in `slack`, and that of Discord in `json`: neither reads Slack's blocks. */
+/**
+ * Returns the payload format. Detects a Discord or Mattermost URL given as `slack`, and a Discord URL given
+ * as `json`, because neither service supports Slack's blocks.
+ */
 function formatOf(service: Service, path: string): Service {
   if ((service === "slack" || service === "json") && discordPath.test(path)) return "discord";
   return service === "slack" && mattermostPath.test(path) ? "mattermost" : service;
@@ -60,7 +66,7 @@ export function postOf({ service, url: given, token }: Receiver, message: Messag
     case "mattermost":
       return post({ text: codeBlock(text) });
     case "ntfy": {
-      // JSON goes to the server's root, and names the topic.
+      // ntfy expects JSON at the server's root, with the topic in the body.
       const cut = path.lastIndexOf("/") + 1;
       url.pathname = path.slice(0, cut);
       return post({ topic: path.slice(cut), title, message: text, priority: isBad ? 4 : 3 });
@@ -78,17 +84,20 @@ export function postOf({ service, url: given, token }: Receiver, message: Messag
   }
 }
 
-/** Markdown, mentions and links have no effect in a code block. A user's backticks must not close it. */
+/**
+ * Wraps text in a code block, where Markdown, mentions and links have no effect. Backticks are replaced so
+ * that they cannot close the block.
+ */
 function codeBlock(text: string): string {
   return `\`\`\`\n${text.replaceAll("`", "'")}\n\`\`\``;
 }
 
-/** Slack's three control characters. */
+/** Escapes Slack's three control characters. */
 function entities(text: string): string {
   return text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;");
 }
 
-/** Never repeats the URL. */
+/** Returns a validation error for the URL, without echoing it. */
 export function urlFault(service: Service, text: string): string | undefined {
   const url = /\s/.test(text.trim()) ? null : URL.parse(text.trim());
   if (url === null || !/^https?:$/.test(url.protocol))
@@ -96,7 +105,7 @@ export function urlFault(service: Service, text: string): string | undefined {
   try {
     decodeURIComponent(`${url.username}:${url.password}`);
   } catch {
-    return "a % in the URL's user or password is written %25";
+    return "a % in the URL's user or password must be written as %25";
   }
   if (service === "ntfy" && !/\/[\w-]{1,64}\/*$/.test(url.pathname))
     return "expected the URL of a topic, such as https://ntfy.example.org/TOPIC";
@@ -104,7 +113,7 @@ export function urlFault(service: Service, text: string): string | undefined {
 }
 
 export interface Answer {
-  /** Undefined: none came. */
+  /** The HTTP status. Undefined if there was no response. */
   readonly status?: number;
   readonly retryAfter?: string | null;
 }
@@ -112,7 +121,12 @@ export interface Answer {
 const pauseMaxMs = 300_000;
 const askedPauseMaxMs = 3_600_000;
 
-/** `refused`: this message will never be taken, though the next may. A number: the pause before the next try. */
+/**
+ * Classifies a response:
+ * - `taken`: the message was delivered.
+ * - `refused`: this message will never be accepted, although the next one may be.
+ * - A number: retry after that many milliseconds.
+ */
 export function verdictOf(
   { status = 0, retryAfter }: Answer,
   failures: number,

@@ -1,6 +1,6 @@
 /**
- * The notifier's decisions about whole fleets: the lines of `watch` go in, and messages come out.
- * One test simulates its fleet. The others read recordings in `testdata/`, which `REWRITE=1` makes anew.
+ * Tests the notifier against whole fleets: watch events go in, and messages come out. One test simulates its
+ * fleet. The others replay recordings in `testdata/`, which `REWRITE=1` regenerates.
  */
 import { afterEach, expect, test } from "bun:test";
 import { join } from "node:path";
@@ -19,7 +19,7 @@ function recorded(name: string, nodes: number): Promise<WatchedFleet> {
 }
 
 interface Listener {
-  /** Returns the messages up to `seconds` of the fleet's time from now. */
+  /** Returns the messages of the next `seconds` of fleet time. */
   within(this: void, seconds: number): Promise<readonly string[]>;
   ledger(): Ledger;
 }
@@ -49,7 +49,7 @@ async function listen(ledger?: Ledger, namespaces?: readonly string[]): Promise<
   };
 }
 
-test("a machine with fifty deployments is one message, also of a successor, and is told once", async () => {
+test("the death of a node with fifty deployments is reported in one message, once, even across restarts", async () => {
   fleet = await recorded("fifty-deployments", 3);
   const all = Array.from({ length: 50 }, (_, at) => `{name: web${at}, image: web, replicas: 3}`);
   await fleet.muster("apply -f - --wait", all.join("\n---\n"));
@@ -68,7 +68,7 @@ test("a machine with fifty deployments is one message, also of a successor, and 
   expect(await third.within(25)).toEqual(["n3 is back"]);
 });
 
-test("a death that was over before anybody looked is told, but not by a first start", async () => {
+test("a death that ended while the add-on was down is reported, except on its first start", async () => {
   fleet = await WatchedFleet.open({ nodes: 3 });
   await fleet.muster("run web --name web --replicas 3");
   const ledger = (await listen()).ledger();
@@ -85,7 +85,7 @@ test("a death that was over before anybody looked is told, but not by a first st
   expect(await beginner.within(1)).toEqual([expect.stringContaining("Muster tells")]);
 });
 
-test("a machine that flaps is soon told no more, until it stays", async () => {
+test("a flapping node is suppressed until it stays up", async () => {
   fleet = await recorded("flapping-node", 3);
   const { within } = await listen();
   await within(1);
@@ -100,7 +100,7 @@ test("a machine that flaps is soon told no more, until it stays", async () => {
   expect(await within(15)).toEqual(["n3 is back"]);
 });
 
-test("a crash loop is one message and its end another, in the wanted namespaces alone", async () => {
+test("a crash loop and its recovery are one message each, only for the configured namespaces", async () => {
   fleet = await recorded("crash-loop", 1);
   const [all, other] = [await listen(), await listen(undefined, ["shop"])];
   await fleet.muster("apply -f -", "{name: app, image: web, entrypoint: [/job, '3']}");
@@ -112,7 +112,7 @@ test("a crash loop is one message and its end another, in the wanted namespaces 
   expect(await other.within(1)).toHaveLength(1);
 });
 
-test("an update that was taken back and a failed run are told, the run also when the next one went well", async () => {
+test("a rolled-back update is reported, and so is a failed run even if the next run succeeds", async () => {
   fleet = await recorded("failed-update-and-job", 1);
   await fleet.muster("run web --name app");
   const { within } = await listen();

@@ -1,6 +1,8 @@
 /**
- * What is told, and when. Pure. News is the difference between how things stand and what was told of them, so a successor
- * with the same memory finds what its predecessor did not live to tell.
+ * Decides which notifications to send, and when. No I/O.
+ *
+ * A notification reports the difference between the current state and the last reported state. A new replica
+ * with the same ledger therefore sends whatever the previous one did not.
  */
 import { counted, joined } from "../../format/counting.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -8,33 +10,35 @@ import { death, fatesOf, findingsOf, reportedMark, type Finding } from "./findin
 import { messageOf, type Item, type Message } from "./message.ts";
 import type { Picture } from "./picture.ts";
 
-/** The last word about a subject. */
+/** The last reported state of a subject, which is a node or a deployment. */
 export interface Told {
-  /** Empty: that it is well. */
+  /** The reported problems. Empty if the subject was reported as healthy. */
   readonly marks: readonly string[];
   readonly atMs: number;
-  /** How often it was called unwell without a calm between. */
+  /** How often the subject was reported as unhealthy since its last quiet period. */
   readonly times: number;
 }
 
 export interface Ledger {
-  /** Deaths before this are history. */
+  /** Deaths before this time are not reported. */
   readonly sinceMs: number;
-  /** By a deployment's name or a machine's id. */
+  /** The last reported state, by deployment name or node ID. */
   readonly told: Readonly<Record<string, Told>>;
 }
 
 export interface Pace {
-  /** News waits so long for more news. */
+  /** How long to wait for more changes to batch into one message. */
   readonly gatherMs: number;
-  /** A trouble lasts so long before it is news, and so does its end. */
+  /** How long a problem or a recovery must last before it is reported. */
   readonly patienceMs: number;
 }
 
 const holdMaxMs = 3_600_000;
-/** What was well for so long begins with a clean record. */
+/** The flap count of a subject resets after this quiet period. */
 const calmMs = 2 * holdMaxMs;
-/** A death waits so many gatherings at most for its replicas to run elsewhere. */
+/**
+ * Maximum number of batching intervals that a death's notification waits for the replicas to run elsewhere.
+ */
 const gatheringsMax = 3;
 
 interface Waiting {
@@ -47,7 +51,7 @@ export class Teller {
   readonly #sinceMs: number;
   readonly #told: Map<string, Told>;
   readonly #waiting = new Map<string, Waiting>();
-  /** Since when some news is due. */
+  /** The time at which the first change of the current batch became due. */
   #dueMs: number | undefined;
 
   constructor({ sinceMs, told }: Ledger, pace: Pace) {
@@ -60,26 +64,29 @@ export class Teller {
     return { sinceMs: this.#sinceMs, told: Object.fromEntries(this.#told) };
   }
 
-  /** For a receiver that has heard nothing yet. `isFirst`: nobody has, and what is wrong now counts as told by this. */
+  /**
+   * Returns the first message for a new receiver. With `isFirst`, no receiver has had a message yet, so the
+   * current problems count as reported by this one.
+   */
   greeting(picture: Picture, nowMs: number, isFirst: boolean): Message {
     const unwell = [...this.#findings(picture, nowMs)].filter(([, { state }]) => state === "unwell");
     if (isFirst) for (const [subject, finding] of unwell) this.#note(subject, finding, nowMs);
-    const watched = `${counted(picture.machines.size, "machine")} and ${counted(picture.deployments.size, "deployment")}`;
+    const watched = `${counted(picture.machines.size, "node")} and ${counted(picture.deployments.size, "deployment")}`;
     const details =
-      unwell.length === 0 ? [] : [`not well now: ${joined(unwell.map(([, { name }]) => name))}`];
-    const headline = `Muster tells here what happens to ${watched}`;
+      unwell.length === 0 ? [] : [`currently unhealthy: ${joined(unwell.map(([, { name }]) => name))}`];
+    const headline = `Muster will report here on ${watched}`;
     return messageOf([{ about: "fleet", name: "", state: "greeting", headline, details }], nowMs);
   }
 
-  /** To be called about once a second, with a picture that is whole. */
+  /** Returns the next message, if one is due. Call this about once per second, with a fully synced state. */
   step(picture: Picture, nowMs: number): Message | undefined {
     const found = this.#findings(picture, nowMs);
     for (const [subject, finding] of found) this.#weigh(subject, finding, nowMs);
-    // A deployment that was deleted, or a machine that was forgotten, is somebody's own doing.
+    // A deleted deployment or a removed node is not reported, because a user did that on purpose.
     for (const subject of this.#waiting.keys()) if (!found.has(subject)) this.#waiting.delete(subject);
     for (const [subject, { marks, atMs }] of this.#told) {
       const about = found.get(subject)?.about;
-      // A machine's entry says which of its deaths were told.
+      // A node's entry is kept, because it records which of its deaths were reported.
       if (about === undefined || (about === "deployment" && marks.length === 0 && nowMs - atMs > calmMs))
         this.#told.delete(subject);
     }
@@ -93,7 +100,7 @@ export class Teller {
     if (nowMs - (this.#dueMs ?? Infinity) < this.#pace.gatherMs * (isMoving ? gatheringsMax : 1))
       return undefined;
 
-    // The troubles that a death has brought are told with it, and not one patience later.
+    // Problems caused by a death are reported with it, without waiting for `patienceMs`.
     if (deaths.length > 0)
       for (const [subject, one] of this.#waiting)
         if (one.finding.state === "unwell" && !this.#isUnwell(subject)) due.set(subject, one);
@@ -121,7 +128,7 @@ export class Teller {
     return (this.#told.get(subject)?.marks.length ?? 0) > 0;
   }
 
-  /** Keeps in `#waiting` what differs from the last word, with the time since when it does. */
+  /** Records in `#waiting` whether the finding differs from the last reported state, and since when. */
   #weigh(subject: string, finding: Finding, nowMs: number): void {
     const known = this.#told.get(subject)?.marks ?? [];
     const before = this.#waiting.get(subject);
@@ -129,22 +136,23 @@ export class Teller {
       const sinceMs = before?.finding.state === news.state ? before.sinceMs : nowMs;
       this.#waiting.set(subject, { finding: news, sinceMs });
     };
-    // A problem that a program reports may last for weeks, and must not hide a crash loop.
+    // A problem that a program reports may last for weeks, and must not mask a crash loop.
     const isNew = (mark: string): boolean =>
       mark === "attention" ? known.every((one) => one.startsWith(reportedMark)) : !known.includes(mark);
     if (finding.marks.some(isNew)) return wait(finding);
-    // Only the histories know of a death that was over before anybody looked.
+    // If the node died and came back before it was observed, only the histories show the death.
     if (known.length === 0 && (finding.hit?.length ?? 0) > 0)
-      return wait({ ...finding, ...death, headline: `${finding.name} was dead for a while` });
+      return wait({ ...finding, ...death, headline: `${finding.name} was temporarily dead` });
     if (before?.finding.isIncident === true) return;
     if (finding.state === "well" && known.length > 0) return wait(finding);
-    // A crash loop is at work between its crashes.
+    // A crash loop appears `unsettled` between crashes, which must not reset its timer.
     if (finding.state !== "unsettled" || before?.finding.state === "well") this.#waiting.delete(subject);
   }
 
   /**
-   * Against flapping: each time a subject is called unwell, it has to be well for twice as long before that is told, and more
-   * bad news of it waits as long. The first bad news after good news is never held.
+   * Returns whether a change is due, with flap damping. Each time a subject is reported as unhealthy, the
+   * hold time doubles. It delays both the recovery and further problems, but never the first problem after a
+   * recovery.
    */
   #isDue(subject: string, { finding, sinceMs }: Waiting, nowMs: number): boolean {
     const { patienceMs } = this.#pace;

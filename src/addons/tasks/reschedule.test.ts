@@ -1,4 +1,4 @@
-/** Tasks of a fleet in memory whose machines lose their power. */
+/** Tests tasks in an in-memory fleet whose nodes lose power. */
 import { expect, test } from "bun:test";
 import { createMemoryNode } from "../../../test/memory-node.ts";
 import { notYet, waitFor } from "../../../test/wait-for.ts";
@@ -8,7 +8,7 @@ import { TaskApi } from "./task-api.ts";
 import type { Task } from "./task.ts";
 
 test.each(["stays off", "reboots"])(
-  "when a machine %s, its running tasks run again and its ended tasks do not",
+  "when a node %s, its running tasks are restarted and its finished tasks are not",
   async (fate) => {
     const node = await createMemoryNode({ nodes: 3 });
     const stop = new AbortController();

@@ -1,6 +1,8 @@
 /**
- * The rescheduling of tasks without a restart policy. Such a task is a deployment with `restart: never`, which the fleet leaves
- * lost when its machine dies. In Orion the policy is only about the program's exit, so the add-on restarts the deployment.
+ * Reschedules tasks that have no restart policy.
+ *
+ * Such a task is a deployment with `restart: never`, which the fleet does not replace when its node dies. In
+ * Orion the restart policy only covers the process's exit, so the add-on restarts the deployment.
  */
 import { sleep } from "../../client/sleep.ts";
 import { watchFleet } from "../../client/watch-fleet.ts";
@@ -12,7 +14,9 @@ const retryMs = 1_000;
 /** Runs until the signal aborts. */
 export async function rescheduleTasks(running: Running): Promise<void> {
   const { client, self, signal } = running;
-  /** The version of the watch line that calls a deployment interrupted, by its `NAMESPACE/NAME`. */
+  /**
+   * The interrupted deployments by `NAMESPACE/NAME`, with the version of the watch event that reported each.
+   */
   const pending = new Map<string, string>();
   const watch = async (): Promise<void> => {
     for await (const line of watchFleet(
@@ -39,13 +43,16 @@ export async function rescheduleTasks(running: Running): Promise<void> {
   await Promise.all([watch(), work()]);
 }
 
-/** Returns false when the deployment has to be checked again. Only its leader knows whether the program has ended meanwhile. */
+/**
+ * Restarts an interrupted task. Returns false if the deployment must be checked again, because only its
+ * leader knows whether the process has exited in the meantime.
+ */
 async function reschedule({ client, self, say }: Running, name: string): Promise<boolean> {
   const view = await client.inspect({ namespace: self.namespace, name });
   if (view.freshness.source !== "steward") return false;
   if (taskIn(view) === undefined || view.spec.template.restart !== "never") return true;
   if (!isInterrupted(view)) return false;
   await client.restart(view, view.pins);
-  say(`restarted ${name}: its machine was lost`);
+  say(`restarted ${name}: its node was lost`);
   return true;
 }

@@ -58,7 +58,7 @@ test("a task has Orion's fields in Orion's order, and becomes a deployment", asy
   expect((await ask("DELETE", `/tasks/${task.ID}`)).status).toBe(404);
 });
 
-test("a task ends as completed or failed", async () => {
+test("a finished task has the state completed or failed", async () => {
   const { ask } = apiOf("ends");
   for (const [code, state] of [
     ["0", 3],
@@ -76,7 +76,7 @@ test("a task ends as completed or failed", async () => {
   }
 });
 
-test("what is malformed is refused, and makes nothing", async () => {
+test("a malformed request is rejected and creates nothing", async () => {
   const { ask, client } = apiOf("bad");
   const fields = [
     '"memory":1.5',
@@ -106,7 +106,7 @@ test("what is malformed is refused, and makes nothing", async () => {
   expect(await client.deployments("bad")).toEqual([]);
 });
 
-test("the token and the number of tasks are held to", async () => {
+test("the token and the task limit are enforced", async () => {
   const { ask } = apiOf("few", { token: "sesame", "max-tasks": "2" });
   expect((await ask("GET", "/nodes", undefined, { authorization: "Bearer other" })).status).toBe(401);
   const post = () => ask("POST", "/tasks", '{"image":"web"}', { authorization: "Bearer sesame" });

@@ -1,4 +1,7 @@
-/** The requests of the task API. Orion answers errors as a line of text, and an empty list of `/raft` as `null`. */
+/**
+ * The request handlers of the task API. Like Orion, it returns errors as a line of text, and an empty task
+ * list in `/raft` as `null`.
+ */
 import { createHash, timingSafeEqual } from "node:crypto";
 import { apply } from "../../applying/apply.ts";
 import { parseManifests } from "../../applying/manifests.ts";
@@ -37,7 +40,7 @@ const digestOf = (text: string): Buffer => createHash("sha256").update(text).dig
 
 export class TaskApi {
   readonly #running: Running;
-  /** One is created at a time, so that the count holds. */
+  /** Tasks are created one at a time, so that the task limit cannot be exceeded. */
   #turn: Promise<unknown> = Promise.resolve();
   #waiting = 0;
 
@@ -47,7 +50,7 @@ export class TaskApi {
 
   async answer(request: Request): Promise<Response> {
     const { token } = this.#running.values;
-    // Any page that a browser of the machine shows could post here.
+    // Reject browser requests. Otherwise any web page opened on the node could create tasks.
     if (request.headers.has("origin")) return line(403, "web pages may not use this API");
     const shown = request.headers.get("authorization")?.replace(/^bearer +/i, "") ?? "";
     if (token !== undefined && !timingSafeEqual(digestOf(shown), digestOf(token)))
@@ -67,7 +70,8 @@ export class TaskApi {
     if (path === "/nodes") return json(200, await this.#nodes());
     if (path === "/raft") {
       const tasks = await this.#tasks();
-      // Every machine takes writes, and clients look for the one that does.
+      // Orion clients look for the leader, which accepts writes. Here every node accepts writes, so each
+      // reports itself as leader.
       return json(200, {
         state: "Leader",
         taskCount: tasks.length,
@@ -108,7 +112,7 @@ export class TaskApi {
     const task = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/.test(id)
       ? taskIn(await client.inspect(key))
       : undefined;
-    if (task === undefined) return line(404, "there is no such task");
+    if (task === undefined) return line(404, "no such task");
     if (method === "DELETE") {
       await client.delete(key);
       say(`deleted ${key.name}`);
@@ -118,7 +122,7 @@ export class TaskApi {
 
   async #post({ body }: Request): Promise<Response> {
     const bytes = await readAtMost(body ?? new Blob([]).stream(), bodyBytesMax, this.#running.signal);
-    if (bytes === undefined) return line(413, "a task has 64 KiB at most");
+    if (bytes === undefined) return line(413, "a task must be at most 64 KiB");
     const task = readTask(parsed(bytes), crypto.randomUUID(), new Date().toISOString());
     if (this.#waiting >= waitingMax) return line(429, `${waitingMax} tasks are being created; try again`);
     this.#waiting += 1;
@@ -133,10 +137,10 @@ export class TaskApi {
     if (!read.ok) throw new ProblemError(read.error);
     const most = Number(values["max-tasks"]);
     if ((await this.#tasks()).length >= most)
-      return line(429, `the limit of ${most} tasks is reached; DELETE /tasks/ID makes room`);
+      return line(429, `the limit of ${most} tasks is reached; remove one with DELETE /tasks/ID`);
     const [refusal] = (await apply(client, { declarations: read.value })).refusals;
     if (refusal !== undefined) throw refusal;
-    say(`created ${deploymentOf(task.ID)} of ${task.Image}`);
+    say(`created ${deploymentOf(task.ID)} from the image ${task.Image}`);
     return json(201, task);
   }
 }
@@ -145,6 +149,6 @@ function parsed(bytes: Uint8Array): unknown {
   try {
     return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
   } catch {
-    throw invalid("the body is not JSON in UTF-8");
+    throw invalid("the body is not valid UTF-8 JSON");
   }
 }

@@ -1,4 +1,7 @@
-/** A task in the JSON of Orion (github.com/bit2swaz/orion, `internal/task`), and as a deployment. */
+/**
+ * Converts between a task in Orion's JSON format (github.com/bit2swaz/orion, `internal/task`) and a
+ * deployment.
+ */
 import { ofRegistry } from "../../model/images/own-image.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
@@ -7,7 +10,10 @@ import type { ManifestFields } from "../shipped.ts";
 const states = { pending: 0, scheduled: 1, running: 2, completed: 3, failed: 4 } as const;
 /** Go's zero time. */
 const never = "0001-01-01T00:00:00Z";
-/** Has what a task says beside its command, which a viewer of the namespace is not to see. */
+/**
+ * The label that stores the task's fields. The command is left out, because viewers of the namespace must not
+ * see it.
+ */
 const taskLabel = "muster.task";
 const entriesMax = 64;
 
@@ -45,7 +51,10 @@ const isMapOf =
   (value: unknown): value is Record<string, T> =>
     isObject(value) && Object.keys(value).length <= entriesMax && Object.values(value).every(is);
 
-/** As Go decodes it: names in any case, the last of two counts, `null` and unknown names say nothing. Throws ProblemError. */
+/**
+ * Parses a task as Go's JSON decoder would: field names are case-insensitive, the last duplicate wins, and
+ * `null` and unknown fields are ignored. Throws ProblemError.
+ */
 export function readTask(json: unknown, id: string, now: string): Task {
   if (!isObject(json)) throw invalid("expected a JSON object");
   const given = new Map<string, unknown>(
@@ -56,9 +65,9 @@ export function readTask(json: unknown, id: string, now: string): Task {
     if (value === null || is(value)) return value;
     throw invalid(`${name}: expected ${what}`);
   };
-  const text = (name: keyof Task): string => field(name, isName, "a text of 255 characters at most") ?? "";
+  const text = (name: keyof Task): string => field(name, isName, "a string of at most 255 characters") ?? "";
   const bytes = (name: keyof Task): number => field(name, isBytes, "a whole number of bytes") ?? 0;
-  const texts = `an object of ${entriesMax} short texts at most`;
+  const texts = `an object with at most ${entriesMax} short strings`;
   const exposed = field("ExposedPorts", isMapOf(isObject), `an object such as {"80/tcp": {}}`);
   return {
     ID: id,
@@ -66,7 +75,7 @@ export function readTask(json: unknown, id: string, now: string): Task {
     NodeID: "",
     State: states.pending,
     Image: text("Image"),
-    Command: field("Command", isWords, "a list of texts"),
+    Command: field("Command", isWords, "an array of strings"),
     Memory: bytes("Memory"),
     Disk: bytes("Disk"),
     Cpu: field("Cpu", isAmount, "a number of cores") ?? 0,
@@ -81,7 +90,7 @@ export function readTask(json: unknown, id: string, now: string): Task {
 
 export const deploymentOf = (id: string): string => `task-${id}`;
 
-/** By Docker's words, which Orion hands on. */
+/** Maps Docker's restart policies, which Orion passes through, to Muster's. */
 const restarts = new Map([
   ["", "never"],
   ["no", "never"],
@@ -90,18 +99,21 @@ const restarts = new Map([
   ["on-failure", "on-failure"],
 ]);
 
-/** Each field is written here by name, so that a request can declare nothing else. Throws ProblemError. */
+/**
+ * Returns the task's manifest. Fields are copied individually, so that a request cannot set any others.
+ * Throws ProblemError.
+ */
 export function manifestOf({ Command, ...task }: Task): ManifestFields {
   const restart = restarts.get(task.RestartPolicy);
-  if (task.Image === "") throw invalid("Image: a task needs one");
+  if (task.Image === "") throw invalid("Image: this field is required");
   if (restart === undefined)
     throw invalid("RestartPolicy: expected no, always, unless-stopped or on-failure");
-  // Every node of Orion has this one.
+  // Every Orion node has the label role=manager, so that selector is dropped.
   const selectors = Object.entries(task.NodeSelectors ?? {}).filter(
     ([key, value]) => key !== "role" || value !== "manager",
   );
   if (selectors.some(([key]) => !/^[\w./-]+$/.test(key)))
-    throw invalid("NodeSelectors: expected names of labels");
+    throw invalid("NodeSelectors: expected valid label names");
   return {
     name: deploymentOf(task.ID),
     labels: { [taskLabel]: JSON.stringify(task) },
@@ -119,7 +131,7 @@ export function manifestOf({ Command, ...task }: Task): ManifestFields {
   };
 }
 
-/** Returns whether the task's machine died under it, or came back without an exit code for it. */
+/** Returns whether the task's node died while it ran, or came back without an exit code for it. */
 export function isInterrupted(view: Pick<DeploymentView, "desired" | "replicas" | "templateHash">): boolean {
   const current = view.replicas.filter(({ templateHash }) => templateHash === view.templateHash);
   return view.desired > 0 && current.length > 0 && current.every(isLost);
@@ -129,7 +141,10 @@ function isLost({ phase, exitCode }: ReplicaView): boolean {
   return phase === "broken" || (phase === "completed" && exitCode === undefined);
 }
 
-/** Undefined for a deployment that is no task. Any editor of the namespace can write the label. */
+/**
+ * Returns the task that a deployment represents, or undefined. The label is validated, because any editor of
+ * the namespace can write it.
+ */
 export function taskIn({ name, status, spec: { template }, replicas }: DeploymentView): Task | undefined {
   if (status !== "active") return undefined;
   try {

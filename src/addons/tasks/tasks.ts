@@ -1,4 +1,7 @@
-/** The task API of Orion. It has no login, so it listens on the machines' loopback and has an editor's rights in one namespace. */
+/**
+ * The tasks add-on, which implements Orion's task API. That API has no authentication, so by default the
+ * add-on listens on each node's loopback. It has editor permissions in one namespace only.
+ */
 import { isIP } from "node:net";
 import type { Shipped } from "../shipped.ts";
 import { rescheduleTasks } from "./reschedule.ts";
@@ -12,35 +15,40 @@ const upTo = (most: number) => (text: string) =>
 
 export const tasks: Shipped = {
   name: "tasks",
-  summary: "answers the task API of Orion; each task becomes a deployment",
+  summary: "serves Orion's task API; each task becomes a deployment",
   namespace: "tasks",
   parameters: [
-    { name: "port", help: "the port on every machine", default: String(port), fault: upTo(65_535) },
+    { name: "port", help: "port on every node", default: String(port), fault: upTo(65_535) },
     {
       name: "address",
-      help: "where the port is open; 0.0.0.0 lets everybody who reaches a machine run containers",
+      help: "listen address; with 0.0.0.0, anyone who can reach a node can run containers",
       default: loopback,
       fault: (text) => (isIP(text) === 0 ? "expected an IP address" : undefined),
     },
     {
       name: "token",
-      help: "requests need Authorization: Bearer TOKEN",
+      help: "token that requests must send as Authorization: Bearer TOKEN",
       secret: true,
-      fault: (text) => (/^[!-~]+$/.test(text) ? undefined : "expected printable ASCII without blanks"),
+      fault: (text) => (/^[!-~]+$/.test(text) ? undefined : "expected printable ASCII without spaces"),
     },
-    { name: "max-tasks", help: "the most tasks, ended ones included", default: "200", fault: upTo(1_000) },
+    {
+      name: "max-tasks",
+      help: "maximum number of tasks, including finished ones",
+      default: "200",
+      fault: upTo(1_000),
+    },
   ],
   manifest: ({ values: { address = loopback, port: published } }, container) => ({
     ...container,
     api: "namespace",
-    // Its tasks are of its namespace, and are not to make more.
+    // Tasks run in the add-on's namespace, and must not be able to create more tasks.
     private: true,
     ports: [`${isIP(address) === 6 ? `[${address}]` : address}:${published}:${port}`],
     probes: { readiness: { tcp: port, period: "1s" } },
   }),
   hint: ({ values, secrets }) =>
     values["address"] !== loopback && !secrets.includes("token")
-      ? `note: everybody who reaches port ${values["port"]} can run containers; token=@FILE asks them for a token`
+      ? `note: anyone who can reach port ${values["port"]} can run containers; require a token with token=@FILE`
       : `the task API is at ${values["address"]}, port ${values["port"]}`,
   async run(running) {
     const api = new TaskApi(running);
@@ -50,7 +58,7 @@ export const tasks: Shipped = {
       idleTimeout: 60,
       fetch: (request) => api.answer(request),
     });
-    running.say(`tasks become deployments of the namespace ${running.self.namespace}`);
+    running.say(`tasks become deployments in the namespace ${running.self.namespace}`);
     await rescheduleTasks(running).finally(() => server.stop());
   },
 };

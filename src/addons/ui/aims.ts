@@ -1,7 +1,13 @@
-/** A command that the page offers has to reach the fleet that the page shows. The server learns how, and the page applies it. */
+/**
+ * Adds `--host` or `--context` to the commands that the web dashboard suggests, so that they target the fleet
+ * that it shows. The server computes the prefixes, and the page applies them.
+ */
 import { adviceCommands } from "../../model/advice-words.ts";
 
-/** The start of a command, such as `muster net`, and what stands for its first word, such as `muster --context prod `. */
+/**
+ * Pairs of a command's start, such as `muster net`, and the replacement for its first word, such as `muster
+ * --context prod `.
+ */
 export type Aims = readonly (readonly [start: string, program: string])[];
 
 const program = "muster ";

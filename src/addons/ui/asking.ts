@@ -4,10 +4,10 @@ import type { Problem } from "../../model/problem.ts";
 
 export interface Asking {
   readonly client: MusterClient;
-  /** Undefined: all that the caller may see. */
+  /** The namespace to show, or undefined for all that the caller may see. */
   readonly namespace: string | undefined;
-  /** Gives `--host` or `--context` to the commands that a text advises. */
+  /** Adds `--host` or `--context` to the commands that a hint suggests. */
   readonly aimed: (advice: string) => string;
-  /** Adds why a connection has failed, such as that the caller's access has ended. */
+  /** Adds the cause of a connection failure, for example that the caller's access has expired. */
   readonly explained: (problem: Problem) => Problem;
 }

@@ -1,4 +1,7 @@
-/** The watch does not tell what the entrance's feeders know. A view asks them, and only while it has the entrance or a name in sight. */
+/**
+ * Polls the ingress controllers for their status, which the watch does not include. Polling runs only while
+ * the dashboard shows the ingress or a deployment with hosts.
+ */
 import { Feeders } from "../../client/entrance/feeders.ts";
 import { readEntrance } from "../../client/entrance/reading.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -29,7 +32,7 @@ export class EntranceReadings {
     this.#feeders = new Feeders(client);
   }
 
-  /** Each line of the watch. Its beats are the clock, so nothing is asked while no agent answers. */
+  /** Handles a watch event. Heartbeats drive the polling, so it stops while no agent responds. */
   take(line: WatchLine): void {
     if ("deployment" in line) {
       const { deployment } = line;
@@ -53,7 +56,7 @@ export class EntranceReadings {
     if (!isNeeded) return;
     this.#dueMs = Infinity;
     const entrance = await readEntrance(this.#client, this.#feeders, this.#namespace).catch(
-      () => ({ kind: "failed", message: "the agent did not answer" }) as const,
+      () => ({ kind: "failed", message: "the agent did not respond" }) as const,
     );
     this.#tell({ entrance });
     this.#dueMs = performance.now() + everyMs;

@@ -1,4 +1,7 @@
-/** What the page and its server say to each other. Both are of one build, so this is no API and has no versions. */
+/**
+ * The messages between the web dashboard and its server. Both come from the same build, so this is not a
+ * public API and is not versioned.
+ */
 import type { HistoryEvent } from "../../model/event.ts";
 import type { PastUsageView } from "../../model/usage/past-usage.ts";
 import type { Problem } from "../../model/problem.ts";
@@ -12,46 +15,46 @@ export interface Named {
   readonly name: string;
 }
 
-/** All that the page may ask, each by `POST /ask/NAME`. server/questions.ts carries them out. */
+/** The requests that the page may send, each as `POST /ask/NAME`. server/questions.ts handles them. */
 export interface Questions {
-  /** All of a deployment's history that is kept; the watch has only its end. */
+  /** Returns a deployment's whole retained history. The watch has only the latest events. */
   readonly history: { readonly given: Named; readonly answer: readonly HistoryEvent[] };
-  /** An hour of the deployment's containers; `pastSeries` sums them. */
+  /** Returns one hour of usage for the deployment's containers. `pastSeries` sums them. */
   readonly past: { readonly given: Named; readonly answer: PastUsageView };
   readonly scale: { readonly given: Named & { readonly replicas: number }; readonly answer: Notes };
-  /** All replicas one after the other, or the containers of one. */
+  /** Restarts all replicas one by one, or the containers of one replica. */
   readonly restart: { readonly given: Named & { readonly replica?: number }; readonly answer: Notes };
 }
 
-/** What the fleet says beside a change that it has taken. */
+/** Notes that the fleet returns with an accepted change. */
 type Notes = readonly string[];
 
-/** Who looks, and which machine answers. */
+/** The current user, and the node that serves the requests. */
 export interface Onlooker extends SelfView {
-  /** False for a viewer, and with `--read-only`: no scaling, restart or shell. */
+  /** Whether scaling, restarts and shells are allowed. False for a viewer and with `--read-only`. */
   readonly mayChange: boolean;
   readonly aims: Aims;
 }
 
-/** What a `Picture` takes. */
+/** An event that updates a `Picture`. */
 export type FleetLine = WatchLine | NetworkLine | EntranceLine;
 
-/** On the WebSocket `/watch`. */
+/** A message on the `/watch` WebSocket. */
 export type WatchMessage =
-  /** The whole fleet up to `synced`: it replaces all that the page had. */
+  /** A full snapshot, ending with `synced`. It replaces the page's state. */
   | { readonly whole: readonly FleetLine[]; readonly onlooker: Onlooker }
   | { readonly lines: readonly FleetLine[] }
-  /** No agent answers. Only this comes, each second, until the next `whole`. */
+  /** No agent responds. This is the only message, once per second, until the next `whole`. */
   | { readonly lost: Problem };
 
-/** The first message on the WebSocket `/logs`. */
+/** The first message on the `/logs` WebSocket. */
 export interface LogsWanted extends Named {
-  /** Absent: all. */
+  /** Defaults to all replicas. */
   readonly replica?: number;
-  /** Absent: the first. */
+  /** Defaults to the first container. */
   readonly container?: string;
   readonly tail: number;
-  /** The run that failed last, in place of following. */
+  /** Returns the log of the last failed run instead of following the current log. */
   readonly previous?: boolean;
 }
 
@@ -59,7 +62,7 @@ export interface PageLogLine {
   readonly replica: number;
   readonly stream: "stdout" | "stderr";
   readonly atMs: number;
-  /** As the program wrote it, with its control characters. */
+  /** The raw text, including control characters. */
   readonly text: string;
 }
 
@@ -68,21 +71,27 @@ export interface ShellSize {
   readonly rows: number;
 }
 
-/** The first message on the WebSocket `/shell`. Later ones are sizes, or binary for what is typed. */
+/**
+ * The first message on the `/shell` WebSocket. Later messages are terminal sizes, or keyboard input as
+ * binary.
+ */
 export interface ShellWanted extends Named, ShellSize {
-  /** Absent: one that runs. */
+  /** Defaults to any running replica. */
   readonly replica?: number;
   readonly container?: string;
 }
 
-/** The last message of logs and of a shell. `exitCode` is a shell's. */
+/** The last message of a log or shell stream. Only a shell has an `exitCode`. */
 export type Ending = { readonly problem: Problem } | { readonly ended: true; readonly exitCode?: number };
 
 /** The text messages of `/logs` and `/shell`. The output of a shell is binary. */
 export type StreamMessage = { readonly lines: readonly PageLogLine[] } | { readonly started: true } | Ending;
 
-/** A WebSocket carries no headers: the page offers this subprotocol, and `bearer.TOKEN` beside it. */
+/**
+ * Browsers cannot set headers on a WebSocket, so the page sends its token as a second subprotocol,
+ * `bearer.TOKEN`, next to this one.
+ */
 export const subprotocol = "muster";
 
-/** Of a request's body, and of a message from the page. */
+/** Size limit of a request body or a WebSocket message from the page. */
 export const pageBytesMax = 64 * 1024;

@@ -1,4 +1,6 @@
-/** The page and the API under a name at the entrance, for holders of tokens. */
+/**
+ * The ui add-on, which serves the web dashboard and the API through the ingress, with token authentication.
+ */
 import { once } from "node:events";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { siteValues } from "../../model/entrance/site-values.ts";
@@ -11,24 +13,25 @@ const graceMs = 3_000;
 
 export const ui: Shipped = {
   name: "ui",
-  summary: "gives the page and the API a name at the entrance, for holders of tokens",
+  summary: "serves the web dashboard and the API through the ingress, with token authentication",
   namespace: "muster",
   parameters: [
-    { name: "host", help: "the name, such as fleet.example.org", required: true, fault: hostFault },
+    { name: "host", help: "host name, such as fleet.example.org", required: true, fault: hostFault },
     {
       name: "addresses",
-      help: "only visitors of these networks, with commas, such as 192.0.2.0/24",
+      help: "allow only clients from these networks, comma-separated, such as 192.0.2.0/24",
       fault: (text) =>
         siteValues.addresses(listIn(text)).ok
           ? undefined
-          : "expected addresses or networks with commas between them, such as 192.0.2.0/24,2001:db8::/32",
+          : "expected comma-separated addresses or networks, such as 192.0.2.0/24,2001:db8::/32",
     },
   ],
   manifest: ({ values }, container) => ({
     ...container,
     api: "fleet",
     replicas: 2,
-    // With no port published, only the entrance comes in: nobody else can say that a request came by HTTPS.
+    // No port is published, so only the ingress can connect, and no other client can claim that a request
+    // used HTTPS.
     private: true,
     probes: { readiness: { tcp: port, period: "1s" } },
     programs: {
@@ -36,7 +39,8 @@ export const ui: Shipped = {
         {
           host: hostIn(values),
           port,
-          // A pull of an image says nothing until it is done. No longer: the entrance gives all visitors its longest timeout.
+          // An image pull sends nothing until it finishes. The timeout is no longer than this, because the
+          // ingress applies its longest timeout to all clients.
           timeout: "10m",
           headers: { "Strict-Transport-Security": "max-age=31536000" },
           ...(values["addresses"] === undefined ? {} : { addresses: listIn(values["addresses"]) }),
@@ -50,15 +54,15 @@ export const ui: Shipped = {
       ...((await hasEntrance(client))
         ? []
         : [
-            `next: nothing answers for ${host} without the entrance: muster add entrance mail=YOU@example.org`,
+            `next: install the ingress, which is needed to serve ${host}: muster add ingress mail=YOU@example.org`,
           ]),
-      `next: give ${host} the machines' addresses in DNS; muster entrance shows when it has its certificate`,
-      `next: muster access add NAME --role viewer --token makes a token, and https://${host}/#TOKEN is its link`,
-      `next: with a token in $MUSTER_TOKEN, any computer may say: muster --host https://${host} ps`,
+      `next: point ${host} to the nodes in DNS; muster ingress shows when its certificate is issued`,
+      `next: create a token with muster access add NAME --role viewer --token, and open https://${host}/#TOKEN`,
+      `next: with a token in $MUSTER_TOKEN, you can run this on any computer: muster --host https://${host} ps`,
     ].join("\n");
   },
   async run({ client, values, signal, say }) {
-    // Every command loads the table of programs, and most need no server.
+    // Imported lazily, because every command loads the add-on table and most need no server.
     const [{ serveTokenProxy }, { visitorsOf }, { pageFiles }] = await Promise.all([
       import("./token-proxy/token-proxy.ts"),
       import("./token-proxy/visitor.ts"),
@@ -70,7 +74,7 @@ export const ui: Shipped = {
       makeVisitor: visitorsOf((await client.way()).socketPath),
       listen: { hostname: "::", port },
     });
-    say(`serves https://${hostIn(values)} to the entrance`);
+    say(`serving https://${hostIn(values)} through the ingress`);
     if (!signal.aborted) await once(signal, "abort");
     await proxy.stop(graceMs);
   },
@@ -80,10 +84,10 @@ function hostFault(text: string): string | undefined {
   const host = siteValues.host(text);
   return host.ok && !host.value.startsWith("*")
     ? undefined
-    : "expected one name such as fleet.example.org, without https://, a port, a path or *";
+    : "expected one host name such as fleet.example.org, without https://, a port, a path or *";
 }
 
-/** As the entrance and browsers write it. */
+/** Returns the host name, normalized as the ingress and browsers write it. */
 function hostIn({ host = "" }: Values): string {
   const read = siteValues.host(host);
   return read.ok ? read.value : host;

@@ -1,6 +1,9 @@
 /**
- * The way to a certificate authority. acme-client speaks the protocol, but its requests go by `fetch` here: its own sleep through
- * any Retry-After where no lost lock can stop them, have no time limit, and keep neither the type of a refusal nor that header.
+ * The ACME client for a certificate authority (CA).
+ *
+ * acme-client implements the protocol, but its HTTP requests are replaced with `fetch`. The library's own
+ * requests sleep through any Retry-After and cannot be aborted when the lock is lost. They also have no
+ * timeout, and they discard that header and the ACME error type.
  */
 import type { Client } from "acme-client";
 import { readAtMost } from "../../../client/bounded-input.ts";
@@ -12,30 +15,33 @@ import type { Settings } from "./parameters.ts";
 const answerMs = 30_000;
 const answerBytesMax = 64 * 1024;
 
-/** Loaded with the first order: most processes never place one. */
+/** Loads acme-client on the first order, because most processes never need it. */
 export const loadAcme = async () => (await import("acme-client")).default;
 
 const directoryMs = 6 * 3_600_000;
 const changeMail =
-  "give a real address with muster add entrance mail=ADDRESS, or none with muster add entrance mail=";
+  "set a valid address with muster add ingress mail=ADDRESS, or remove it with muster add ingress mail=";
 
-/** The advice for a type of refusal. */
+/** The hint to show for each ACME error type. */
 const remedies: ReadonlyMap<string, string> = new Map([
   ["invalidContact", changeMail],
   ["invalidEmail", changeMail],
   ["unsupportedContact", changeMail],
-  ["rateLimited", "wait for the next attempt. A wildcard needs only one certificate for all its names"],
+  [
+    "rateLimited",
+    "wait for the next attempt. A wildcard certificate would cover all its names with one request",
+  ],
 ]);
 
 export class AuthorityError extends Error {
   override readonly name = "AuthorityError";
-  /** 0: there was no answer. */
+  /** The HTTP status, or 0 if there was no response. */
   readonly status: number;
-  /** Of RFC 8555, without its prefix: `rateLimited`. */
+  /** The RFC 8555 error type without its URN prefix, such as `rateLimited`. */
   readonly type: string;
   readonly waitMs: number | undefined;
   readonly next: string | undefined;
-  /** It concerns the account or the authority, and no single name. */
+  /** Whether the error affects the whole account or CA rather than one host. */
   isOfAll: boolean;
 
   constructor(message: string, status = 0, type = "", waitMs?: number) {
@@ -63,14 +69,17 @@ export class Authority {
     [this.#settings, this.#accountKey, this.#signal] = [settings, accountKey, signal];
   }
 
-  /** The authority finds the account by its key, or makes it. So the store needs no URL of it. */
+  /**
+   * Returns a registered client. The CA looks up the account by its key, or creates it, so the account URL is
+   * not stored.
+   */
   client(): Promise<Client> {
     this.#client ??= this.#register().catch((error: unknown) => {
       this.#client = undefined;
       const told =
         error instanceof AuthorityError
           ? error
-          : new AuthorityError(`${this.#settings.authority} is no ACME directory`);
+          : new AuthorityError(`${this.#settings.authority} is not an ACME directory`);
       told.isOfAll = true;
       throw told;
     });
@@ -105,7 +114,7 @@ export class Authority {
       accountKey: this.#accountKey,
       ...(binding === undefined ? {} : { externalAccountBinding: binding }),
     });
-    // Every request of the pinned version passes this method.
+    // In the pinned version of acme-client, every request goes through this method.
     Object.assign(Reflect.get(client, "http"), { request: this.#request.bind(this) });
     await client.createAccount({
       termsOfServiceAgreed: true,
@@ -135,10 +144,10 @@ export class Authority {
     } catch (error) {
       const code = codeOf(error);
       const advice = /CERT|SIGNATURE/.test(code)
-        ? "; a private authority needs its root as authority-ca=@FILE"
+        ? "; for a private CA, set its root certificate with authority-ca=@FILE"
         : "";
       throw new AuthorityError(
-        `the authority at ${new URL(authority).host} cannot be reached (${code})${advice}`,
+        `the certificate authority at ${new URL(authority).host} cannot be reached (${code})${advice}`,
       );
     }
     const { status, headers } = response;
@@ -147,11 +156,13 @@ export class Authority {
     const { type, detail } = problemOf(data);
     if (status >= 300 && type !== "badNonce") {
       if (type === "accountDoesNotExist") this.#client = undefined;
-      const advice = type === "externalAccountRequired" ? "; give authority-account=KEY-ID:HMAC-KEY" : "";
+      const advice = type === "externalAccountRequired" ? "; set authority-account=KEY-ID:HMAC-KEY" : "";
       const what =
-        remedies.get(type) === changeMail ? "refuses the contact address in mail" : `answers ${status}`;
+        remedies.get(type) === changeMail
+          ? "rejected the contact address in the mail parameter"
+          : `returned ${status}`;
       throw new AuthorityError(
-        `the authority ${what}${detail && `: ${detail}`}${advice}`,
+        `the certificate authority ${what}${detail && `: ${detail}`}${advice}`,
         status,
         type,
         waitMs,

@@ -1,13 +1,16 @@
-/** Which hosts need a certificate from the ingress, and which hosts' HTTP-01 challenges belong to their backends. */
+/**
+ * Decides which hosts need a certificate from the ingress, and which hosts' HTTP-01 challenges are forwarded
+ * to their backends.
+ */
 import { httpsPort, type Site } from "../../../model/entrance/site.ts";
 import { namesCovering } from "./served.ts";
 
 export const challengePath = "/.well-known/acme-challenge/";
 
-/** Names, possibly wildcards, whose certificates need no order now. */
+/** Host names, including wildcards, that already have a certificate. */
 export interface Certified {
   readonly uploaded: readonly string[];
-  /** Ordered from the current authority, and not yet due for renewal. */
+  /** Hosts whose certificate is from the configured CA and is not yet due for renewal. */
   readonly current: readonly string[];
 }
 
@@ -33,8 +36,9 @@ export function hostsNeedingCertificates(sites: readonly Site[]): ReadonlySet<st
 }
 
 /**
- * Returns the hosts whose challenges are routed like any other request, because the ingress orders nothing for them.
- * Where both the ingress and the backend need a certificate, the ingress takes the challenges only while its own order is due.
+ * Returns the hosts whose challenges are routed like any other request, because the ingress requests no
+ * certificate for them. If both the ingress and the backend need a certificate, the ingress handles the
+ * challenges only while its own certificate is missing or due for renewal.
  */
 export function hostsForwardingChallenges(sites: readonly Site[], certified: Certified): ReadonlySet<string> {
   const needed = hostsNeedingCertificates(sites);

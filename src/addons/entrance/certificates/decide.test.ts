@@ -22,7 +22,7 @@ const bad: Look = { hasAddress: true, obstacle: { message: "wrong" } };
 const looked = afterLook(undefined, good, 0);
 const ordered = { host, pem: "", notBeforeMs: 0, notAfterMs: 90, renewAtMs: 60, authority: "a" };
 
-/** The seconds at which a name is ordered whose every proof fails. */
+/** Returns the times, in seconds, at which a host is ordered if every validation fails. */
 function ordersOf(lookAt: (second: number) => Look, seconds: number): number[] {
   let name: NameFacts = { host };
   const orders: number[] = [];
@@ -49,18 +49,18 @@ function ordersOf(lookAt: (second: number) => Look, seconds: number): number[] {
 
 const minutes = (seconds: readonly number[]) => seconds.map((one) => Math.round(one / 60));
 
-test("pauses grow after failures, and faster for a name that does not seem to lead here", () => {
+test("the backoff grows after each failure, and faster for a host that fails the self-check", () => {
   expect(minutes(ordersOf(() => good, 10_000))).toEqual([0, 1, 6, 36, 156]);
   expect(minutes(ordersOf(() => bad, 30_000))).toEqual([1, 61, 421]);
   expect(minutes(ordersOf(() => ({ ...bad, hasAddress: false }), 4_000))).toEqual([60]);
 });
 
-test("a mended name is ordered within half a minute, whatever its blind orders have cost", () => {
+test("a host is ordered within 30 s of passing the self-check, regardless of earlier blind orders", () => {
   const [, , third = 0] = ordersOf((second) => (second < 5_000 ? bad : good), 5_100);
   expect(third).toBeWithin(5_000, 5_033);
 });
 
-test("however a name comes and goes, an hour has five failed proofs at most", () => {
+test("a flapping host has at most five failed validations per hour", () => {
   fc.assert(
     fc.property(
       fc.array(fc.boolean(), { minLength: 1, maxLength: 40 }),
@@ -77,13 +77,13 @@ test("however a name comes and goes, an hour has five failed proofs at most", ()
   );
 });
 
-test("a certificate rests until its time, or until another authority is named", () => {
+test("a certificate is renewed only when it is due or the CA changes", () => {
   expect(nextStep({ host, ordered, looked }, all)).toEqual({});
   expect(nextStep({ host, ordered, looked }, { ...all, nowMs: 60 })).toEqual({ action: "order" });
   expect(nextStep({ host, ordered, looked }, { ...all, authority: "b" })).toEqual({ action: "order" });
 });
 
-test("names queue for the window of orders, and blind ones leave half of it", () => {
+test("orders queue at the rate limit, and blind orders use at most half of it", () => {
   const placed = (count: number) => ({
     ...all,
     nowMs: 70_000,
@@ -99,7 +99,7 @@ test("names queue for the window of orders, and blind ones leave half of it", ()
   expect(nextStep(name(bad), placed(ordersMax / 2)).action).toBeUndefined();
 });
 
-test("a full store takes no new name, and still renews", () => {
+test("a full store blocks new hosts but not renewals", () => {
   const full = { message: "full" };
   expect(nextStep({ host, looked }, { ...all, full })).toEqual({ obstacle: full });
   expect(nextStep({ host, ordered, looked }, { ...all, nowMs: 60, full })).toEqual({ action: "order" });
@@ -113,7 +113,7 @@ test.each([
   "*.home.arpa",
   "wiki",
   "shop.example.org",
-])("%s costs neither a look nor an order at a public authority", (name) => {
+])("%s is neither checked nor ordered from a public CA", (name) => {
   const { action, obstacle } = nextStep({ host: name }, all);
   expect([action, obstacle?.message]).toEqual([
     undefined,
@@ -121,19 +121,19 @@ test.each([
   ]);
 });
 
-test("a private authority is asked for an internal name", () => {
+test("an internal name is ordered from a private CA", () => {
   expect(nextStep({ host: "wiki.internal", looked }, { ...all, isPublic: false })).toEqual({
     action: "order",
   });
 });
 
-test("renewal is drawn after two thirds of the life, and is never due at once", () => {
+test("renewal is at a random time after two thirds of the lifetime, and never immediate", () => {
   const life = { notBeforeMs: 0, notAfterMs: 90 * dayMs };
   expect([renewalMs(life, 0, 0), renewalMs(life, 0, 1)]).toEqual([60 * dayMs, 67.5 * dayMs]);
   for (const days of [80, 100]) expect(renewalMs(life, days * dayMs, 0)).toBeGreaterThan((days + 1) * dayMs);
 });
 
-test("a certificate outlasts its name by a week", () => {
+test("a certificate is kept for a week after its host is removed", () => {
   const marked = { ...ordered, unwantedSinceMs: 0 };
   expect([fateOf(ordered, true, all), fateOf(ordered, false, all), fateOf(marked, true, all)]).toEqual([
     undefined,
@@ -143,7 +143,7 @@ test("a certificate outlasts its name by a week", () => {
   expect([6, 7].map((days) => fateOf(marked, false, { nowMs: days * dayMs }))).toEqual([undefined, "remove"]);
 });
 
-test("Retry-After is seconds or a date, and a week at most", () => {
+test("Retry-After accepts seconds or a date, and is capped at a week", () => {
   const headers = ["120", "Thu, 01 Jan 1970 00:01:00 GMT", "99999999999", "soon", null];
   expect(headers.map((one) => retryAfterMs(one, 0))).toEqual([
     120_000,
@@ -173,16 +173,16 @@ test.each<[string, Omit<NameFacts, "host">, string]>([
   ["has failed HTTP-01", { looked: seen(good), attempt: failedBy("http-01") }, "dns"],
   ["the hook refuses", { looked: seen(bad), attempt: failedBy("dns-01", 0) }, "blind"],
   ["was last validated by DNS", { looked: seen(good), ordered: { ...ordered, challenge: "dns-01" } }, "dns"],
-])("with a hook, a name that %s is ordered at once by the right method", (_how, facts, action) => {
+])("with a DNS hook, a host that %s is ordered immediately with the right method", (_how, facts, action) => {
   expect<unknown>(nextStep({ host, ...facts }, hooked)).toEqual({ action });
 });
 
-test("a name that got its certificate behind a router is renewed without a delay or a complaint", () => {
+test("a host that got its certificate behind a router is renewed without delay or warning", () => {
   const name = { host, looked: seen(bad), ordered: { ...ordered, challenge: "http-01", isBlind: true } };
   expect(nextStep(name, { ...hooked, hasHook: false })).toEqual({ action: "blind" });
 });
 
-test("a failed check is expected until the authority has failed too, and then both causes are named", () => {
+test("a failed self-check becomes a problem only after validation fails too, and both causes are reported", () => {
   const name = { host, looked: seen(bad) };
   const now = { ...hooked, hasHook: false };
   expect(nextStep(name, now)).toEqual({ obstacle: { message: "wrong" }, isExpected: true });
@@ -191,7 +191,7 @@ test("a failed check is expected until the authority has failed too, and then bo
   });
 });
 
-test("a dead machine's address is named as the cause, and keeps the pauses short", () => {
+test("a dead node's address in DNS is reported as the cause, and keeps the backoff short", () => {
   expect(minutes(ordersOf(() => dead, 4_500))).toEqual([0, 1, 6, 26, 46, 66]);
   expect(nextStep({ host, looked, attempt: failedBy("http-01") }, all).obstacle?.message).toBe("failed");
   expect(nextStep({ host, looked: seen(dead, 0), attempt: failedBy("http-01") }, all).obstacle).toMatchObject(
@@ -202,7 +202,7 @@ test("a dead machine's address is named as the cause, and keeps the pauses short
   );
 });
 
-test("a wildcard covers its names unless it cannot be ordered, or its renewal is overdue", () => {
+test("a wildcard covers its subdomains unless it cannot be ordered or its renewal is overdue", () => {
   const wildcard = { host: "*.muster.dev" };
   const failing = { ...wildcard, attempt: failedBy("dns-01") };
   expect([coversNames(wildcard, false, hooked), coversNames(wildcard, false, all)]).toEqual([true, false]);

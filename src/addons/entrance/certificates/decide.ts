@@ -1,6 +1,8 @@
 /**
- * What to do next for a name, from what the store has and what a look has shown. The figures keep below Let's Encrypt's limits:
- * 300 new orders of an account in 3 hours, and 5 failed proofs of a name in an hour.
+ * Decides the next step for a host's certificate, from the stored state and the result of the self-check.
+ *
+ * The constants stay below Let's Encrypt's rate limits: 300 new orders per account in 3 hours, and 5 failed
+ * validations per host per hour.
  */
 import type { CertificateObstacle } from "../../../model/entrance/status.ts";
 import { dayMs, isOverdue, ownCommand } from "./served.ts";
@@ -11,29 +13,38 @@ const hourMs = 60 * minuteMs;
 export const ordersMax = 250;
 export const ordersWindowMs = 3 * hourMs;
 export const unwantedMs = 7 * dayMs;
-/** After the first failure, the second, and so on. */
+/** Backoff after the first failure, the second, and so on. */
 const pausesMs = [minuteMs, 5 * minuteMs, 30 * minuteMs, 2 * hourMs, 6 * hourMs];
-/** The same for a name that does not seem to lead here. */
+/** Backoff for a host that fails the self-check. */
 const blindPausesMs = [hourMs, 6 * hourMs, dayMs];
 const lookMaxMs = 30_000;
-/** A new name fails the check until all proxies know it, which is no reason to use DNS-01. */
+/**
+ * Grace period before falling back to DNS-01. A new host fails the self-check until every proxy has its
+ * route.
+ */
 const settleMs = 5_000;
-/** About a day of short pauses. Let's Encrypt suspends a name after too many failures in a row. */
+/**
+ * Limits the short backoff to about a day, because Let's Encrypt suspends a host after too many consecutive
+ * failures.
+ */
 const chanceFailuresMax = 72;
 
 export interface Look {
-  /** Absent: the name leads here. */
+  /** The reason why the self-check failed. Absent if the host points to this fleet. */
   readonly obstacle?: CertificateObstacle;
   readonly hasAddress: boolean;
-  /** The name passes the check, but one of its addresses is a dead machine's, so HTTP-01 fails by chance. */
+  /**
+   * Set if the host passes the self-check but one of its addresses belongs to a dead node, so HTTP-01 fails
+   * at random.
+   */
   readonly deadAddress?: CertificateObstacle;
 }
 
 export interface Looked extends Look {
   readonly atMs: number;
-  /** Since when the looks have been all good, or all bad. */
+  /** The time since which the self-check has had the same result. */
   readonly sinceMs: number;
-  /** A bad look came before the good ones. */
+  /** Whether the self-check failed before it started to pass. */
   readonly isMended: boolean;
 }
 
@@ -47,25 +58,30 @@ export interface NameFacts {
 export interface Circumstances {
   readonly nowMs: number;
   readonly authority: string;
-  /** Its HTTPS needs no root but the usual ones. */
+  /** Whether the CA is public, meaning that the system's root certificates verify its HTTPS endpoint. */
   readonly isPublic: boolean;
   readonly hasHook: boolean;
-  /** When the orders of the last window were placed, oldest first. */
+  /** Creation times of the orders in the current rate limit window, oldest first. */
   readonly placedMs: readonly number[];
-  /** What keeps every request from the authority. */
+  /** The reason why all requests to the CA are paused, if they are. */
   readonly pause?: CertificateObstacle | undefined;
-  /** The store has only the room that renewals need. */
+  /** Set if the store's remaining capacity is reserved for renewals. */
   readonly full?: CertificateObstacle | undefined;
 }
 
-/** `order`: by HTTP-01. `blind`: by HTTP-01, although the name fails the check. `dns`: by DNS-01. */
+/**
+ * The validation method:
+ * - `order`: HTTP-01
+ * - `blind`: HTTP-01, although the host fails the self-check
+ * - `dns`: DNS-01
+ */
 export type Method = "order" | "blind" | "dns";
 
 export interface Step {
-  /** A method also goes on with a pending order. */
+  /** `look` runs the self-check. A method starts an order or resumes the pending one. */
   readonly action?: "look" | Method;
   readonly obstacle?: CertificateObstacle;
-  /** The wait is a normal part of an order, and no problem. */
+  /** Set if the wait is a normal part of ordering and should not be reported as a problem. */
   readonly isExpected?: true;
 }
 
@@ -79,10 +95,11 @@ export function nextStep(facts: NameFacts, all: Circumstances): Step {
     return { obstacle: never };
   const name = { ...facts, attempt };
   const step = orderStep(name, all);
-  // Without a hook, a pending order has only one way to go on.
+  // The self-check is skipped if there is no choice of method: for a wildcard, or for a pending order without
+  // a DNS hook.
   if (host.startsWith("*.") || (attempt?.pending !== undefined && !all.hasHook)) return step;
   if (looked === undefined) return { action: "look" };
-  // The first looks come quickly: the proxies may be about to take the thumbprint.
+  // The first checks repeat quickly, because the proxies may not have the account thumbprint yet.
   const everyMs =
     looked.obstacle === undefined
       ? lookMaxMs
@@ -105,7 +122,10 @@ function orderStep(name: NameFacts, all: Circumstances): Step {
   return queue === undefined ? { action } : { obstacle: queue, isExpected: true };
 }
 
-/** With a hook, DNS-01 is used where HTTP-01 is unlikely to work. After a failure of one type, the other type is tried. */
+/**
+ * Returns the validation method. With a DNS hook, DNS-01 is used if HTTP-01 is unlikely to work. After one
+ * challenge type fails, the other is tried.
+ */
 function methodOf({ host, ordered, attempt, looked }: NameFacts, { hasHook }: Circumstances): Method {
   if (host.startsWith("*.")) return "dns";
   const http = looked?.obstacle === undefined ? "order" : "blind";
@@ -117,12 +137,18 @@ function methodOf({ host, ordered, attempt, looked }: NameFacts, { hasHook }: Ci
   return http === "blind" && ordered?.isBlind !== true ? "dns" : http;
 }
 
-/** A failed check says little about a name that DNS can validate, or that got its last certificate behind a CDN or a router. */
+/**
+ * Returns whether a failed self-check should be ignored: the host can use DNS-01, or it got its last
+ * certificate behind a CDN or router.
+ */
 function isCheckIgnored({ ordered, looked }: NameFacts, { hasHook }: Circumstances): boolean {
   return hasHook || (ordered?.isBlind === true && looked?.hasAddress === true);
 }
 
-/** Puts the result of the check before the step's own obstacle, because the name's owner can correct it. */
+/**
+ * Adds the self-check result to the step. It is reported before the step's own reason, because the domain's
+ * owner can fix it.
+ */
 function withCheck(step: Step, name: NameFacts, all: Circumstances): Step {
   const { obstacle: checked, deadAddress, hasAddress } = name.looked ?? {};
   const hasFailed = name.attempt?.failed?.challenge !== undefined;
@@ -131,7 +157,7 @@ function withCheck(step: Step, name: NameFacts, all: Circumstances): Step {
   const isIgnored = checked === undefined || isCheckIgnored(name, all);
   if (step.obstacle === undefined) {
     if (isIgnored) return step;
-    // The authority may reach an address that the machines cannot reach, so its verdict is awaited.
+    // The CA may reach an address that the nodes cannot, so this is not a problem until validation fails.
     const { action } = step;
     return {
       obstacle: found,
@@ -146,7 +172,10 @@ function withCheck(step: Step, name: NameFacts, all: Circumstances): Step {
   };
 }
 
-/** A machine behind a router may not reach its own public address, so a failed check delays an order and does not forbid it. */
+/**
+ * Returns the time at which the host's backoff ends. A failed self-check only delays an order, because a node
+ * behind a router may be unable to reach its own public address.
+ */
 function pauseEndMs(name: NameFacts, all: Circumstances): number {
   const { ordered, attempt, looked } = name;
   const { failures = 0, failed, isBlind = false } = attempt ?? {};
@@ -166,8 +195,8 @@ function pauseEndMs(name: NameFacts, all: Circumstances): number {
 }
 
 /**
- * Returns whether a wanted wildcard makes orders for the names below it needless: it has a certificate, or is about to get its first.
- * `isProblem` is the flag of the wildcard's note.
+ * Returns whether a wildcard makes orders for its subdomains unnecessary, because it has a certificate or is
+ * about to get its first. `isProblem` is the flag in the wildcard's note.
  */
 export function coversNames(
   { host, ordered, attempt }: NameFacts,
@@ -178,11 +207,14 @@ export function coversNames(
   return unsigned(host, all) === undefined && !(isProblem && attempt?.failed !== undefined);
 }
 
-/** Blind orders get half of the window at most, so that wrong names leave room for right ones. */
+/**
+ * Returns a reason to wait if the order rate limit is reached. Blind orders may use only half of the limit,
+ * so misconfigured hosts cannot starve the others.
+ */
 function queued(placedMs: readonly number[], isBlind: boolean): CertificateObstacle | undefined {
   const oldestMs = placedMs.at(isBlind ? -ordersMax / 2 : -ordersMax);
   if (oldestMs === undefined) return undefined;
-  const message = `it waits its turn: at most ${ordersMax} certificates are ordered in 3 hours`;
+  const message = `queued: at most ${ordersMax} certificates are requested in 3 hours`;
   return { message, retryAtMs: oldestMs + ordersWindowMs };
 }
 
@@ -190,24 +222,24 @@ const neverSigned = /(?:^|\.)(localhost|local)$/;
 const privatelySigned =
   /(?:^|\.)(internal|arpa|lan|home|corp|localdomain|test|example|invalid|onion|alt|example\.(?:com|net|org))$/;
 
-/** Returns why no order for the name can ever succeed with these settings. */
+/** Returns the reason why no order for the host can succeed with these settings, or undefined if one can. */
 export function unsigned(
   host: string,
   { isPublic, hasHook }: Pick<Circumstances, "isPublic" | "hasHook">,
 ): CertificateObstacle | undefined {
-  const own = `give a certificate of your own with ${ownCommand(host)} < FILE`;
+  const own = `upload a certificate with ${ownCommand(host)} < FILE`;
   const never = neverSigned.exec(host)?.[1];
   if (never !== undefined) return { message: `no public authority signs names in .${never}`, next: own };
   const ending = privatelySigned.exec(host)?.[1];
   if (isPublic && (ending !== undefined || !host.includes(".")))
     return {
       message: `no public authority signs names ${ending === undefined ? "without a dot" : `in .${ending}`}`,
-      next: `${own}, or name a private authority with muster add entrance authority=URL authority-ca=@FILE`,
+      next: `${own}, or use a private CA with muster add ingress authority=URL authority-ca=@FILE`,
     };
   if (!host.startsWith("*.") || hasHook) return undefined;
   return {
-    message: "a wildcard is proved by DNS, and the entrance has no hook that sets TXT records",
-    next: `name one with muster add entrance dns-hook=@FILE, or ${own}`,
+    message: "a wildcard requires DNS-01 validation, but the ingress has no DNS hook to set TXT records",
+    next: `set one with muster add ingress dns-hook=@FILE, or ${own}`,
   };
 }
 
@@ -222,7 +254,10 @@ export function afterLook(before: Looked | undefined, look: Look, atMs: number):
   return { ...look, atMs, sinceMs: atMs, isMended: isGood && before !== undefined };
 }
 
-/** `chance` is from 0 to 1. A clock that is far ahead must not make each new certificate due at once. */
+/**
+ * Returns the renewal time. `chance` is a random number from 0 to 1. The result is always in the future, so a
+ * clock that is far ahead does not cause a renewal loop.
+ */
 export function renewalMs(
   { notBeforeMs, notAfterMs }: { readonly notBeforeMs: number; readonly notAfterMs: number },
   nowMs: number,
@@ -233,7 +268,10 @@ export function renewalMs(
   return Math.round(Math.max(drawnMs, nowMs + (notAfterMs - nowMs) / 2));
 }
 
-/** A name that comes back within a week finds its certificate: an authority gives only a few for the same name. */
+/**
+ * Returns whether to mark a certificate as unused, unmark it or remove it. An unused certificate is kept for
+ * a week in case its host returns, because a CA limits duplicate certificates.
+ */
 export function fateOf(
   { unwantedSinceMs }: Stored["ordered"],
   isWanted: boolean,
@@ -244,7 +282,7 @@ export function fateOf(
   return nowMs - unwantedSinceMs >= (full === undefined ? unwantedMs : hourMs) ? "remove" : undefined;
 }
 
-/** Seconds or a date (RFC 9110), and a week at most. */
+/** Parses a Retry-After header, which holds seconds or a date (RFC 9110). The result is capped at a week. */
 export function retryAfterMs(header: string | null, nowMs: number): number | undefined {
   const ms = /^\d+$/.test(header ?? "") ? Number(header) * 1_000 : Date.parse(header ?? "") - nowMs;
   return ms > 0 ? Math.min(ms, 7 * dayMs) : undefined;

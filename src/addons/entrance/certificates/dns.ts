@@ -1,7 +1,13 @@
-/** Questions to DNS. A resolver remembers for long that a record was missing, so fresh answers come from the zone's own servers. */
+/**
+ * DNS lookups. Resolvers cache negative responses for a long time, so fresh results come from the zone's
+ * authoritative servers.
+ */
 import { Resolver } from "node:dns/promises";
 
-/** `failure` is the code of a question that got no answer. A name without such records is an answer. */
+/**
+ * The result of a lookup. `failure` is the error code if the query failed. NXDOMAIN and an empty response are
+ * not failures.
+ */
 export interface Found {
   readonly records: readonly string[];
   readonly failure?: string;
@@ -16,7 +22,9 @@ async function found(question: Promise<readonly string[]>): Promise<Found> {
   }
 }
 
-/** An error's message may repeat a URL with its password, or a stranger's words. */
+/**
+ * Returns only the error's code, because its message may contain a URL with a password, or untrusted text.
+ */
 export function codeOf(error: unknown): string {
   if (error instanceof Error && error.name === "TimeoutError") return "ETIMEDOUT";
   const code = error instanceof Error && "code" in error ? String(error.code) : "";
@@ -27,7 +35,7 @@ export class Dns {
   readonly #resolver = new Resolver({ timeout: 2_000, tries: 2 });
   readonly #isNamed: boolean;
 
-  /** Without a server, the machine's. A named one is the only one that is asked. */
+  /** Queries only `server` if it is given, and otherwise the system's resolver. */
   constructor(server?: string) {
     this.#isNamed = server !== undefined;
     if (server !== undefined) this.#resolver.setServers([server]);
@@ -42,7 +50,7 @@ export class Dns {
     return records.length > 0 ? { records } : { ...six, ...four };
   }
 
-  /** Where the CNAMEs of a name end. */
+  /** Follows the CNAME chain of a name and returns the last name. */
   async canonical(name: string): Promise<string> {
     let last = name;
     for (let hops = 0; hops < 8; hops += 1) {
@@ -53,7 +61,7 @@ export class Dns {
     return last;
   }
 
-  /** Some of the servers of the name's zone. */
+  /** Returns resolvers for up to six authoritative servers of the name's zone. */
   async zoneServers(name: string): Promise<readonly Dns[]> {
     if (this.#isNamed) return [];
     for (let zone = name; zone.includes("."); zone = zone.slice(zone.indexOf(".") + 1)) {
@@ -66,7 +74,10 @@ export class Dns {
     return [];
   }
 
-  /** The authority may ask any of the zone's servers, so each one that answers must have the text. */
+  /**
+   * Returns whether the TXT record has propagated. The CA may query any authoritative server, so every server
+   * that responds must have the value.
+   */
   async hasText(name: string, text: string): Promise<boolean> {
     const ask = (dns: Dns) =>
       found(dns.#resolver.resolveTxt(name).then((all) => all.map((one) => one.join(""))));

@@ -6,7 +6,7 @@ import { followCertificates } from "./follow.ts";
 import { certificateStatus, dayMs, nothingServed, pairFor } from "./served.ts";
 import { keyOf } from "./stored.ts";
 
-test("a feeder serves what the store has, and an own wildcard before an ordered name", async () => {
+test("the controller serves stored certificates, and prefers an uploaded wildcard to an ACME certificate", async () => {
   const node = await createMemoryNode();
   const client = new MusterClient(node.socketPath);
   const self = { namespace: "muster", name: "entrance" };
@@ -57,7 +57,7 @@ test("a feeder serves what the store has, and an own wildcard before an ordered 
   }
 });
 
-test("without a majority a new feeder still gets the certificates, and names the recovery", async () => {
+test("without quorum a new controller still loads the certificates, and suggests the recovery command", async () => {
   const node = await createMemoryNode({ nodes: 3 });
   const client = new MusterClient(node.socketPath);
   const self = { namespace: "muster", name: "entrance" };
@@ -66,7 +66,7 @@ test("without a majority a new feeder still gets the certificates, and names the
   let served = nothingServed;
   try {
     await client.stores.put(self, keyOf("own", own.host), JSON.stringify(own), { secret: true });
-    // The second write lets every member know that the first one counts.
+    // The second write tells every member that the first one is committed.
     await client.stores.put(self, "other", "1");
     await waitFor(
       "the store has three voters",

@@ -1,4 +1,7 @@
-/** What each feeder serves, from the store. Without a majority a member's copy will do, and what was served stays. */
+/**
+ * Keeps each ingress controller's certificates in sync with the store. Without quorum it reads a member's
+ * stale copy, and keeps serving the certificates that it has.
+ */
 import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/watch-fleet.ts";
 import type { StoreFault } from "../../../model/entrance/status.ts";
@@ -11,13 +14,14 @@ import { settingsOf } from "./parameters.ts";
 import { pairsOf, type Served } from "./served.ts";
 import { keyPrefix, thumbprintOf } from "./stored.ts";
 
-/** The watch tells changes. Only a listing tells that the majority is gone, or back. */
+/** Polling interval. The watch reports changes, but only a listing shows that quorum was lost or regained. */
 const listMs = 5_000;
 const lookMs = 100;
 
 /**
- * Calls `onServed` after the first reading and with each change, until the signal aborts.
- * While the store was never read, `Served` has a `fault` and no pairs: files of an earlier feeder are better than that.
+ * Calls `onServed` after the first read and after each change, until the signal aborts. Until the store has
+ * been read once, `Served` has a `fault` and no pairs, and the caller should keep the files of the previous
+ * controller.
  */
 export async function followCertificates(
   { client, self, values, signal }: Pick<Running, "client" | "self" | "values" | "signal">,
@@ -67,8 +71,8 @@ function withoutMajority(store: StoreKey): StoreFault {
   const name = storeName(store);
   return {
     code: "no-quorum",
-    message: `no certificate is ordered or renewed while the store ${name} has no majority`,
-    next: `bring its machines back, or make sure that they are off and run muster store recover ${name} --lost-are-off`,
+    message: `certificates cannot be issued or renewed while the store ${name} has no quorum`,
+    next: `restart its nodes, or make sure that they are powered off and run muster store recover ${name} --lost-are-off`,
   };
 }
 

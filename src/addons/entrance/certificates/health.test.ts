@@ -29,7 +29,7 @@ test.each<[string, Served, number]>([
   ["a six-day certificate", servedWith({ [host]: pair("ordered", 6) }), 4.5],
   ["an upload that replaces a failing order", servedWith({ [host]: pair("own") }, { [host]: failing }), 1],
   ["an expired certificate of a name that is gone", servedWith({ "old.muster.dev": pair("own") }), 100],
-])("%s is no problem", (_name, served, day) => {
+])("%s is not reported as a problem", (_name, served, day) => {
   expect(messages(served, day)).toEqual([]);
 });
 
@@ -39,17 +39,17 @@ test.each<[string, Served, number]>([
   ["expires on 1970-04-01 00:00 UTC, and has not been renewed", servedWith({ [host]: pair("ordered") }), 76],
   ["uploaded certificate of shop.muster.dev expires", servedWith({ [host]: pair("own") }), 70],
   ["uploaded certificate of *.muster.dev expired", servedWith({ "*.muster.dev": pair("own") }), 91],
-])("the problem says: %s", (text, served, day) => {
+])("the problem's message contains: %s", (text, served, day) => {
   expect(messages(served, day)).toEqual([expect.stringContaining(text)]);
 });
 
-test("a name that no authority signs is a problem unless it serves plain HTTP", () => {
+test("a host that no CA signs is a problem unless it serves plain HTTP", () => {
   const served = servedWith({}, { "nas.local": failing });
   expect(messages(served, 0, sitesOf("nas.local"))).toHaveLength(1);
   expect(messages(served, 0, sitesOf({ host: "nas.local", redirect: false }))).toEqual([]);
 });
 
-test("a store without a majority becomes a problem when it lasts", () => {
+test("a store without quorum becomes a problem after a delay", () => {
   const health = new CertificateHealth(settingsOf({}));
   const broken = { ...nothingServed, fault: { code: "no-quorum", message: "no majority" } };
   const counts = [broken, broken, nothingServed, broken].map(
@@ -58,7 +58,7 @@ test("a store without a majority becomes a problem when it lasts", () => {
   expect(counts).toEqual([0, 1, 0, 0]);
 });
 
-test("each certificate in use has its gauges once", () => {
+test("each certificate in use has one set of gauges", () => {
   const served = servedWith({ "*.muster.dev": pair("own", 1), "old.example.org": pair("ordered") });
   const labels = { host: "*.muster.dev", source: "uploaded" };
   expect(certificateGauges(served, sitesOf(host, "blog.muster.dev"))).toEqual([

@@ -24,7 +24,10 @@ export class CertificateHealth {
     this.#settings = settings;
   }
 
-  /** `sites` are those that the ingress serves. The texts have no ages, so they change only with their causes. */
+  /**
+   * Returns the certificate problems of `sites`, the sites that the ingress serves. Messages contain no
+   * relative times, so they change only when the cause changes.
+   */
   problems(served: Served, sites: readonly Site[], nowMs: number): readonly ProgramProblem[] {
     const { fault } = served;
     this.#storeFailsSinceMs = fault === undefined ? undefined : (this.#storeFailsSinceMs ?? nowMs);
@@ -43,7 +46,7 @@ export class CertificateHealth {
     });
     const ofStore =
       fault !== undefined && hasFailedLong ? [{ id: "certificate-store", ...textsOf(fault) }] : [];
-    // The names below a wildcard share its problem.
+    // All subdomains of a wildcard report the same problem, so duplicates are removed.
     return [...ofStore, ...new Map(ofHosts.map((problem) => [problem.id, problem])).values()];
   }
 }
@@ -89,9 +92,9 @@ function problemOf(served: Served, host: string, nowMs: number): ProgramProblem 
       : {
           id,
           message: `the uploaded certificate of ${name} ${expiry}`,
-          next: `upload a new one with ${ownCommand(name)} < FILE, or have one ordered with --remove`,
+          next: `upload a new one with ${ownCommand(name)} < FILE, or switch to ACME with --remove`,
         };
-  // The wildcard's own note says more.
+  // If the wildcard has a note, that note is reported instead, because it has more detail.
   if (!isOverdue(pair, nowMs) || served.notes.get(name)?.isProblem === true) return undefined;
   return {
     id,
@@ -100,7 +103,7 @@ function problemOf(served: Served, host: string, nowMs: number): ProgramProblem 
   };
 }
 
-/** Returns the validity of each certificate in use. */
+/** Returns gauges for the start and expiry times of each certificate in use. */
 export function certificateGauges(served: Served, sites: readonly Site[]): readonly Gauge[] {
   const used = [...hostsNeedingCertificates(sites)].flatMap((host) => servedFor(served, host) ?? []);
   return [...new Map(used.map((pair) => [pair.name, pair])).values()].flatMap((pair) => {

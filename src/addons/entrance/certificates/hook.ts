@@ -1,10 +1,16 @@
-/** Has a TXT record set or removed, in the default form of lego's provider `httpreq`, which servers for many DNS services take. */
+/**
+ * The DNS hook client, which sets and removes TXT records. It uses the default request format of lego's
+ * `httpreq` provider, for which servers exist for many DNS services.
+ */
 import { unescape } from "node:querystring";
 import { codeOf } from "./dns.ts";
 
 const answerMs = 60_000;
 
-/** Undefined: done. Otherwise the cause, without the URL or anything of the answer's body. */
+/**
+ * Calls the hook. Returns undefined on success, or an error message that contains neither the URL nor the
+ * response body.
+ */
 export async function tellHook(
   hook: string,
   verb: "present" | "cleanup",
@@ -22,12 +28,12 @@ export async function tellHook(
         ...(login === ":" ? {} : { authorization: `Basic ${Buffer.from(login).toString("base64")}` }),
       },
       body: JSON.stringify({ fqdn: `${record.name}.`, value: record.value }),
-      // A redirection would take the password elsewhere.
+      // Following a redirect could send the password to another server.
       redirect: "manual",
       signal: AbortSignal.any([signal, AbortSignal.timeout(answerMs)]),
     });
     await response.body?.cancel().catch(() => {});
-    return response.ok ? undefined : `the DNS hook answers ${response.status} to /${verb}`;
+    return response.ok ? undefined : `the DNS hook returned ${response.status} for /${verb}`;
   } catch (error) {
     return `the DNS hook cannot be reached (${codeOf(error)})`;
   }

@@ -1,4 +1,7 @@
-/** The feeder that holds the lock carries out what decide.ts says, several names at a time. The store has all that a successor needs. */
+/**
+ * The certificate manager. The ingress controller that holds the lock runs the steps that decide.ts chooses,
+ * for several hosts at a time. All state is in the store, so the next lock holder can resume.
+ */
 import { withLock, type HeldLock } from "../../../client/locks/with-lock.ts";
 import { sleep } from "../../../client/sleep.ts";
 import { httpsPort } from "../../../model/entrance/site.ts";
@@ -20,23 +23,32 @@ import { kinds, orderLock, thumbprintOf, type Stored } from "./stored.ts";
 import { recordOf, removeRecord } from "./validation.ts";
 
 export interface Keeping {
-  /** The hosts whose TLS the entrance ends. Undefined while they are not known yet: nothing is ordered or removed then. */
+  /**
+   * Returns the hosts whose TLS the ingress terminates. While it returns undefined (not known yet), nothing
+   * is ordered or removed.
+   */
   readonly wanted: () => Iterable<string> | undefined;
-  /** Told when this feeder gets the lock, and when it loses the lock. */
+  /** Called when this controller acquires or loses the lock. */
   readonly onOrdering?: (isOrdering: boolean) => void;
-  /** Where the authority asks for proofs; a test's authority has another port than 80. */
+  /** The port on which the CA validates HTTP-01 challenges. A test CA uses a port other than 80. */
   readonly proofPort?: number;
 }
 
 const tickMs = 250;
 const refreshMs = 3_000;
-/** After the directory had no `renewalInfo`, or could not be read. */
+/** Pause in renewal info polling after the directory had no `renewalInfo` or could not be read. */
 const pollsPauseMs = 15 * 60_000;
-/** How many run at once. Waits for DNS and for wrong names have places of their own, so they hold up no other name. */
+/**
+ * Concurrency limit for each kind of job. DNS-01 and blind orders are slow, so they have separate limits and
+ * do not block other hosts.
+ */
 const places = { look: 64, order: 4, blind: 2, dns: 4, poll: 1 };
 type Job = keyof typeof places;
 
-/** Runs until the signal aborts. The notes that it writes reach every feeder by `followCertificates`. */
+/**
+ * Orders and renews certificates until the signal aborts. Every controller reads the resulting notes through
+ * `followCertificates`.
+ */
 export async function keepCertificates(running: Running, keeping: Keeping): Promise<void> {
   const { client, self, signal, say } = running;
   for (let said = ""; !signal.aborted; await sleep(2_000, signal)) {
@@ -48,7 +60,7 @@ export async function keepCertificates(running: Running, keeping: Keeping): Prom
       });
     } catch (error) {
       if (!signal.aborted && said !== errorMessage(error))
-        say(`orders no certificates for now: ${errorMessage(error)}`);
+        say(`certificate management is paused: ${errorMessage(error)}`);
       said = errorMessage(error);
     }
   }
@@ -64,10 +76,11 @@ async function keepWhileHeld(running: Running, keeping: Keeping, lock: HeldLock)
   const account = mirror.get("account") ?? { key: newKey() };
   if (mirror.get("account") === undefined) {
     await mirror.put("account", account, held);
-    // Until the proxies have the thumbprint, a look would take them for strangers and say so.
+    // Wait for the proxies to get the thumbprint. Until then the self-check would report that they belong to
+    // another fleet.
     await sleep(refreshMs, held.signal);
   }
-  say(`orders the certificates, from ${settings.authority}`);
+  say(`managing certificates, with the CA ${settings.authority}`);
   const authority = new Authority(settings, account.key, held.signal);
   const ordering = { settings, authority, mirror, dns: new Dns(settings.resolver), held, say };
   const keeper = new Keeper(ordering, running, thumbprintOf(account.key), keeping.proofPort ?? 80);
@@ -75,7 +88,7 @@ async function keepWhileHeld(running: Running, keeping: Keeping, lock: HeldLock)
     for (let freshMs = -Infinity; !held.signal.aborted; await sleep(tickMs, held.signal)) {
       if (performance.now() - freshMs >= refreshMs) {
         await keeper.refresh();
-        // The store was deleted or restored: the proxies answer with another thumbprint.
+        // The store was deleted or restored, so the proxies respond with another thumbprint.
         if (mirror.get("account")?.key !== account.key) return;
         freshMs = performance.now();
       }
@@ -129,7 +142,7 @@ class Keeper {
     let all = this.#circumstances();
     const wanted = this.#toOrder(new Set(names), all);
     for (const host of this.#looks.keys()) if (!wanted.has(host)) this.#looks.delete(host);
-    // The name that has waited longest comes first.
+    // The host that has waited longest goes first.
     const lastMs = ({ looked, attempt }: NameFacts) =>
       Math.max(looked?.atMs ?? 0, attempt?.failed?.atMs ?? 0);
     const facts = [...wanted].map((host) => this.#factsOf(host)).toSorted((a, b) => lastMs(a) - lastMs(b));
@@ -154,7 +167,7 @@ class Keeper {
       this.#isRefused = false;
     } catch (error) {
       if (!this.#isRefused && !this.#ordering.held.signal.aborted)
-        this.#ordering.say(`the store takes no write: ${errorMessage(error)}`);
+        this.#ordering.say(`cannot write to the store: ${errorMessage(error)}`);
       this.#isRefused = true;
     }
   }
@@ -165,7 +178,7 @@ class Keeper {
     return { host, ordered, attempt, looked: this.#looks.get(host) };
   }
 
-  /** Leaves out the names that an uploaded certificate or an ordered wildcard covers. */
+  /** Returns the hosts that are not covered by an uploaded certificate or an ACME wildcard. */
   #toOrder(names: ReadonlySet<string>, all: Circumstances): ReadonlySet<string> {
     const isUploaded = (name: string) => this.#ordering.mirror.get("own", name) !== undefined;
     const covers = (wildcard: string) =>
@@ -183,8 +196,8 @@ class Keeper {
     const store = storeName(this.#running.self);
     const isFull = mirror.used.keys >= 0.95 * storeKeysMax || mirror.used.bytes >= 0.9 * storeBytesMax;
     const full = {
-      message: `the store ${store} is full: of its ${storeKeysMax} keys and ${storeBytesMax / 2 ** 20} MiB the rest is kept for renewals`,
-      next: `use a wildcard for many names, or remove names; muster store ls ${store} lists the values`,
+      message: `the store ${store} is full (limit: ${storeKeysMax} keys and ${storeBytesMax / 2 ** 20} MiB); the remaining space is reserved for renewals`,
+      next: `use a wildcard to cover many hosts, or remove hosts; muster store ls ${store} lists the values`,
     };
     return {
       nowMs,
@@ -199,7 +212,8 @@ class Keeper {
 
   #start(host: string, job: Job, work: () => Promise<void>): boolean {
     const alike = [...this.#jobs].filter(([, one]) => one.job === job);
-    // Many hooks keep one value for a record, or remove all its values at once.
+    // Orders that share a TXT record run one at a time, because many hooks keep only one value per record or
+    // remove all values together.
     const sharesRecord = job === "dns" && alike.some(([other]) => recordOf(other) === recordOf(host));
     if (this.#jobs.has(host) || alike.length >= places[job] || sharesRecord) return false;
     const done = work()
@@ -226,7 +240,10 @@ class Keeper {
     this.#looks.set(host, afterLook(before, seen, Date.now()));
   }
 
-  /** A failure here pauses no order: the certificate keeps its renewal time. */
+  /**
+   * Polls the CA's renewal info (RFC 9773). A failure does not pause orders, and the certificate keeps its
+   * renewal time.
+   */
   async #poll({ host, pem }: Stored["ordered"]): Promise<void> {
     const { authority, mirror, held, say } = this.#ordering;
     const url = await authority.renewalInfoUrl().catch(() => undefined);
@@ -234,14 +251,14 @@ class Keeper {
     const info = await fetchRenewalInfo(authority, url, pem);
     const change = (one: Stored["ordered"]) => withRenewalInfo(one, info, Date.now(), Math.random());
     await mirror.updateOrdered(host, change, held);
-    if ((info.window?.startMs ?? Infinity) <= Date.now()) say(`${host}: the authority asks for renewal`);
+    if ((info.window?.startMs ?? Infinity) <= Date.now()) say(`${host}: the CA requests renewal`);
   }
 
   async #order(host: string, method: Method): Promise<void> {
     const { mirror, settings, authority } = this.#ordering;
     const attempt = mirror.get("attempt", host);
     if (attempt?.pending === undefined || attempt.authority !== settings.authority) {
-      // Counted before the first wait, so that the next name of this tick sees it.
+      // Count the order before the first await, so that the next host in this tick sees it.
       const nowMs = Date.now();
       this.#placedMs = [...this.#placedMs, nowMs];
       await authority.client().catch((error: unknown) => {
@@ -254,7 +271,10 @@ class Keeper {
     this.#pausesInRow = 0;
   }
 
-  /** Only a pause that the authority has asked for binds a successor, which may have mended parameters. */
+  /**
+   * Pauses all orders with exponential backoff. The pause is saved immediately only if the CA requested it,
+   * because the next lock holder may have corrected parameters.
+   */
   async #pauseAll(error: unknown): Promise<void> {
     const { held, say } = this.#ordering;
     const refusal = error instanceof AuthorityError ? error : undefined;
@@ -263,7 +283,7 @@ class Keeper {
     const waitMs = Math.max(askedMs ?? 0, Math.min(2_000 * 2 ** this.#pausesInRow, 300_000));
     this.#pausesInRow += 1;
     this.#pause = { untilMs: Date.now() + waitMs, why: errorMessage(error), next: refusal?.next };
-    say(`${errorMessage(error)}; next try in ${Math.ceil(waitMs / 1_000)} s`);
+    say(`${errorMessage(error)}; retrying in ${Math.ceil(waitMs / 1_000)} s`);
     if (askedMs !== undefined) await this.#notePace().catch(() => {});
   }
 
@@ -276,7 +296,10 @@ class Keeper {
     );
   }
 
-  /** One write of each kind in a tick: a store takes only a few in a second. */
+  /**
+   * Cleans up unused certificates and finished attempts. Makes at most one write of each kind per tick,
+   * because a store accepts only a few writes per second.
+   */
   async #tidy(wanted: ReadonlySet<string>, all: Circumstances): Promise<void> {
     const { mirror, held } = this.#ordering;
     const fate = (one: Parameters<typeof fateOf>[0]) =>
@@ -288,7 +311,8 @@ class Keeper {
       const unwantedSinceMs = fate(ordered) === "mark" ? all.nowMs : undefined;
       await mirror.updateOrdered(ordered.host, (one) => ({ ...one, unwantedSinceMs }), held);
     }
-    // Failures outlast their name for a while, or removing and adding it would end any pause.
+    // Failures are kept for a while after the host is removed. Otherwise, removing and adding the host would
+    // reset its backoff.
     const over = mirror.all("attempt").find(({ host, failed }) => {
       if (this.#jobs.has(host)) return false;
       if (!wanted.has(host))

@@ -32,15 +32,15 @@ test.each<[Record<string, Answer>, string]>([
   [{ "192.0.2.2": "silent" }, "belongs to the dead machine n2"],
   [{ "192.0.2.9": "silent" }, "192.0.2.9:80 does not answer"],
   [{ "10.0.0.1": "unfit" }, "10.0.0.1 is no address that the authority can reach"],
-])("%j is told", (answers, expected) => {
+])("the results %j produce the expected message", (answers, expected) => {
   expect(words(answers)).toContain(expected);
 });
 
-test("beside a right address, neither a dead machine nor a family without a route holds an order up", () => {
+test("if one address works, a dead node or an unroutable address family does not delay the order", () => {
   expect(words({ "192.0.2.1": "ours", "192.0.2.2": "silent", "2001:db8::1": "unknown" })).toBeUndefined();
 });
 
-test("a silent address beside a working one is attributed to a dead machine", () => {
+test("an unresponsive address next to a working one is attributed to a dead node", () => {
   const cause = (address: string) =>
     judge(
       "shop.test",
@@ -54,7 +54,7 @@ test("a silent address beside a working one is attributed to a dead machine", ()
   expect(cause("198.51.100.2")).toContain("may belong to the dead machine n2");
 });
 
-test("link-local addresses are never asked, and private ones only for a private authority", () => {
+test("link-local addresses are never probed, and private addresses only for a private CA", () => {
   const addresses = ["169.254.1.1", "::ffff:169.254.1.1", "fe80::1", "0.0.0.0", "10.1.2.3", "192.0.2.1"];
   expect(addresses.filter((one) => isFit(one, false))).toEqual(["10.1.2.3", "192.0.2.1"]);
   expect(addresses.filter((one) => isFit(one, true))).toEqual(["192.0.2.1"]);

@@ -1,7 +1,11 @@
 /**
- * Does a name lead here? Every proxy answers any token with `TOKEN.THUMBPRINT`, so the feeder can ask as the authority would,
- * and spends none of the name's few proofs. Anybody can point a name anywhere, so no response is quoted, and the only redirect that is
- * followed is a CDN's to HTTPS: at the same address, with the same name and path.
+ * The self-check, which tests whether a host name points to this fleet.
+ *
+ * Every proxy responds to any challenge token with `TOKEN.THUMBPRINT`, so the controller can send the same
+ * request as the CA without using up the host's few allowed validations.
+ *
+ * Anyone can point a name at any address. Responses are therefore never quoted, and the only redirect
+ * followed is a CDN's redirect to HTTPS with the same address, host and path.
  */
 import { randomBytes } from "node:crypto";
 import { BlockList, connect, isIP, type Socket } from "node:net";
@@ -11,7 +15,10 @@ import { challengePath } from "./challenges.ts";
 import type { Look } from "./decide.ts";
 import { codeOf, type Dns, type Found } from "./dns.ts";
 
-/** `unknown`: this replica has no route there, as without IPv6. `unfit`: the authority cannot reach such an address. */
+/**
+ * The result of probing one address. `unknown` means that this replica has no route to it, for example
+ * without IPv6. `unfit` means that the CA cannot reach such an address.
+ */
 export type Answer = "ours" | "stranger" | "refused" | "silent" | "unknown" | "unfit";
 
 export interface Machine {
@@ -41,7 +48,7 @@ function networks(...subnets: readonly string[]): (address: string) => boolean {
   return (address) => list.check(address, family(address));
 }
 
-/** Link-local ones have the metadata services of clouds. */
+/** Addresses that are never probed. The link-local ranges include cloud metadata services. */
 const isNeverAsked = networks(
   "0.0.0.0/8",
   "169.254.0.0/16",
@@ -80,7 +87,7 @@ async function ask(address: string, host: string, looking: Looking): Promise<Ans
   if (!isFit(address, isPublic)) return "unfit";
   const plain = await request(connect({ host: address, port }), host, thumbprint);
   if (plain !== "redirected") return plain;
-  // The authority accepts any certificate here too.
+  // The CA does not verify the certificate here either.
   const socket = connectTls({ host: address, port: securePort, servername: host, rejectUnauthorized: false });
   return (await request(socket, host, thumbprint)) === "ours" ? "ours" : "stranger";
 }
@@ -129,18 +136,18 @@ export function judge(
   const fit = machines
     .flatMap(({ addresses, isUp }) => (isUp ? addresses : []))
     .filter((one) => isFit(one, isPublic));
-  const ours = fit.length > 0 ? few(fit) : "the public addresses of the machines";
+  const ours = fit.length > 0 ? few(fit) : "the public addresses of the nodes";
   if (answers.size === 0) {
     const obstacle =
       failure === undefined
         ? { message: `${host} has no address in DNS`, next: `add A or AAAA records for ${ours}` }
         : {
-            message: `DNS gives no answer for ${host} (${failure})`,
-            next: "check the name's zone, and the machines' resolver",
+            message: `the DNS lookup of ${host} failed (${failure})`,
+            next: "check the DNS zone and the nodes' resolver",
           };
     return { hasAddress: failure !== undefined, obstacle };
   }
-  // A machine that has died stays in DNS for a while, and certificates must be renewed meanwhile.
+  // A dead node's address stays in DNS for a while, and certificates must still be renewed during that time.
   const leadsHere = [...answers.values()].includes("ours");
   const failing = [...answers]
     .filter(([, answer]) => answer !== "ours" && !(leadsHere && answer === "unknown"))
@@ -159,28 +166,31 @@ export function judge(
   const isSix = isIP(address) === 6;
   const place = isSix ? `[${address}]:80` : `${address}:80`;
   const point = `${leadsHere ? "remove that" : "point the"} ${isSix ? "AAAA" : "A"} record${leadsHere ? "" : ` at ${ours}`}`;
-  const open = `the proof needs port 80 from the Internet: open it, or ${point}`;
+  const open = `HTTP-01 validation needs port 80 to be reachable from the Internet: open it, or ${point}`;
   const [what, next] = {
     stranger: [
-      `${address} answers for ${host}, but is not of this fleet`,
+      `${address} responds for ${host}, but is not part of this fleet`,
       `${point}${leadsHere ? "" : inFront}`,
     ],
     refused: [`${place} refuses connections`, open],
     unfit: [
-      `${address} is no address that the authority can reach`,
-      `${point}, or give a certificate of your own`,
+      `the certificate authority cannot reach the address ${address}`,
+      `${point}, or upload a certificate`,
     ],
-  }[answer as string] ?? [`${place} does not answer`, open];
-  const six = isSix && leadsHere ? ", and the authority tries IPv6 first" : "";
+  }[answer as string] ?? [`${place} does not respond`, open];
+  const six = isSix && leadsHere ? ", and the certificate authority tries IPv6 first" : "";
   return {
     hasAddress: true,
-    obstacle: { message: `${what}${six} (DNS answers ${few([...answers.keys()])})`, next: String(next) },
+    obstacle: { message: `${what}${six} (DNS returns ${few([...answers.keys()])})`, next: String(next) },
   };
 }
 
-const inFront = `. A CDN, tunnel or router in front of the fleet must pass ${challengePath} on`;
+const inFront = `. A CDN, tunnel or router in front of the fleet must forward ${challengePath}`;
 
-/** Behind NAT a machine does not know its public address. An unknown address that is silent beside working ones may be a dead machine's. */
+/**
+ * Returns a reason if the address may belong to a dead node. A node behind NAT does not know its public
+ * address, so an unknown, unresponsive address next to working ones also counts.
+ */
 function deadMachineAt(
   address: string,
   answer: Answer,
@@ -193,8 +203,8 @@ function deadMachineAt(
   if (dead === undefined) return undefined;
   const whose = mayBeHidden ? "does not respond and may belong" : "belongs";
   return {
-    message: `DNS lists ${address}, which ${whose} to the dead machine ${dead.name}, and validation fails whenever the authority picks that address`,
-    next: `bring ${dead.name} back, or remove ${address} from DNS`,
+    message: `DNS lists ${address}, which ${whose} to the dead node ${dead.name}, and validation fails whenever the certificate authority picks that address`,
+    next: `restart ${dead.name}, or remove ${address} from DNS`,
   };
 }
 

@@ -1,4 +1,7 @@
-/** A copy of the store's values about certificates. Reads and writes take turns, so a listing never undoes a later write. */
+/**
+ * An in-memory cache of the certificate values in the store. Reads and writes are serialized, so a listing
+ * never overwrites a later write.
+ */
 import { sleep } from "../../../client/sleep.ts";
 import type { StoreClient } from "../../../client/store-client.ts";
 import type { Holding } from "../../../model/lock.ts";
@@ -13,11 +16,11 @@ export class Mirror {
   readonly #store: StoreKey;
   readonly #known = new Map<string, { readonly version: number; readonly value: Stored[Kind] | undefined }>();
   #last: Promise<unknown> = Promise.resolve();
-  /** Grows with each change of the copy. */
+  /** A counter that increases whenever a refresh changes the cache. */
   changes = 0;
-  /** The last listing came from a member without a majority. */
+  /** Whether the last listing came from a member without quorum. */
   isStale = false;
-  /** Of the whole store, by the last listing. */
+  /** Usage of the whole store, as of the last listing. */
   used = { keys: 0, bytes: 0 };
 
   constructor(stores: Values, store: StoreKey) {
@@ -36,7 +39,10 @@ export class Mirror {
     );
   }
 
-  /** With `stale`, a member's word will do: the copy then only moves forward, and loses nothing. */
+  /**
+   * Reloads the values of the given kinds. With `stale`, a read from a member without quorum is accepted.
+   * Such a read only adds newer values and removes none.
+   */
   refresh(wanted: readonly Kind[], reading: { readonly stale?: boolean } = {}): Promise<void> {
     return this.#inTurn(async () => {
       const listing = await this.#stores.values(this.#store, reading).catch((error: unknown) => {
@@ -55,7 +61,8 @@ export class Mirror {
         this.#known.set(key, { version: read.version, value: readStored(key, read.bytes) });
         this.changes += 1;
       }
-      // Visitors must not lose their certificates because a store was deleted, or is not found.
+      // Keep the cached values, so that clients still get certificates if the store was deleted or cannot be
+      // found.
       if (this.isStale || (listing === undefined && reading.stale === true)) return;
       const keys = new Set(listed.map(({ key }) => key));
       for (const key of this.#known.keys()) if (!keys.has(key) && this.#known.delete(key)) this.changes += 1;
@@ -71,7 +78,10 @@ export class Mirror {
     });
   }
 
-  /** Changes a certificate's record, unless another writer such as `--renew` has changed it since the last refresh: then reads it. */
+  /**
+   * Updates a certificate's record. If another writer, such as `--renew`, has changed it since the last
+   * refresh, reloads the record instead.
+   */
   updateOrdered(
     host: string,
     change: (ordered: Stored["ordered"]) => Stored["ordered"],
@@ -109,7 +119,10 @@ export class Mirror {
   }
 }
 
-/** A queue of names passes the store's rate of writes now and then, and an order that is not written down is lost. */
+/**
+ * Retries `work` if the store rate-limits it. Many queued hosts can exceed the store's write rate, and an
+ * order that is not saved is lost.
+ */
 async function patiently(work: () => Promise<void>): Promise<void> {
   for (let tries = 1; ; tries += 1) {
     try {

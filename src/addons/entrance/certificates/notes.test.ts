@@ -4,7 +4,7 @@ import { Notes, problemAfterMs } from "./notes.ts";
 
 const obstacle = { message: "blocked" };
 
-/** Returns whether the name is a problem after each step. The steps are `problemAfterMs` apart. */
+/** Returns, for each step, whether the host is a problem after it. The steps are `problemAfterMs` apart. */
 function problemsAfter(steps: readonly Step[], notes = new Notes([], 0)): readonly boolean[] {
   return steps.map((step, index) => {
     notes.update(new Map([["a", step]]), index * problemAfterMs);
@@ -12,12 +12,12 @@ function problemsAfter(steps: readonly Step[], notes = new Notes([], 0)): readon
   });
 }
 
-test("a first order is no problem, also after a long expected wait", () => {
+test("a first order is not a problem, even after a long expected wait", () => {
   const waiting = { obstacle, isExpected: true } as const;
   expect(problemsAfter([{ action: "look" }, waiting, waiting, { action: "blind" }, {}])).not.toContain(true);
 });
 
-test("a lasting obstacle is a problem through all retries, until the certificate is there", () => {
+test("a lasting failure stays a problem through all retries, until the certificate is issued", () => {
   const steps: Step[] = [
     { obstacle },
     { obstacle },
@@ -29,7 +29,7 @@ test("a lasting obstacle is a problem through all retries, until the certificate
   expect(problemsAfter(steps)).toEqual([false, true, true, true, true, false]);
 });
 
-test("the next holder of the lock continues a problem", () => {
+test("a problem carries over to the next lock holder", () => {
   const notes = new Notes([["a", { ...obstacle, isProblem: true }]], 0);
   expect(problemsAfter([{ action: "look" }, { obstacle }], notes)).toEqual([true, true]);
 });

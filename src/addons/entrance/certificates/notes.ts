@@ -1,9 +1,15 @@
-/** The notes that the lock's holder publishes: why each name waits, and whether that wait has become a problem. */
+/**
+ * The notes that the lock holder publishes: why each host is waiting for a certificate, and whether that has
+ * become a problem.
+ */
 import { valueBytesMax } from "../../../model/store.ts";
 import type { Step } from "./decide.ts";
 import type { Note } from "./served.ts";
 
-/** An obstacle that passes sooner, such as one failed request, is no problem. */
+/**
+ * Time after which a failure is reported as a problem. A shorter one, such as a single failed request, is
+ * not.
+ */
 export const problemAfterMs = 30_000;
 
 type Entry = [host: string, note: Note];
@@ -11,7 +17,7 @@ type Entry = [host: string, note: Note];
 export class Notes {
   #byHost: ReadonlyMap<string, { readonly note: Note; readonly sinceMs: number }>;
 
-  /** `stored` are the notes of the previous holder, whose problems go on without a gap. */
+  /** `stored` holds the previous lock holder's notes, so that its problems continue without a gap. */
   constructor(stored: readonly Entry[], nowMs: number) {
     this.#byHost = new Map(stored.map(([host, note]) => [host, { note, sinceMs: nowMs }]));
   }
@@ -20,7 +26,10 @@ export class Notes {
     return this.#byHost.get(host)?.note.isProblem === true;
   }
 
-  /** Takes the next step of every wanted name. A note stays during retries, until the name has its certificate. */
+  /**
+   * Updates the notes from each host's next step. A note is kept during retries, until the host has its
+   * certificate.
+   */
   update(steps: ReadonlyMap<string, Step>, nowMs: number): void {
     this.#byHost = new Map(
       [...steps].flatMap(([host, { action, obstacle, isExpected }]) => {
@@ -36,7 +45,9 @@ export class Notes {
     );
   }
 
-  /** Returns the notes so that they fit in one value: the advice is dropped first, and then the last names. */
+  /**
+   * Returns the notes, shortened to fit in one store value. Hints are dropped first, and then the last hosts.
+   */
   fitted(): Entry[] {
     const fits = (some: readonly Entry[]) => Buffer.byteLength(JSON.stringify(some)) < valueBytesMax - 100;
     const all = [...this.#byHost]

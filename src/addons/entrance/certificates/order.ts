@@ -1,6 +1,8 @@
 /**
- * One order for one name, from wherever it stands. The order's URL and key are in the store before anything is validated, and each
- * further step follows from the order's status at the authority. So a successor just calls this again.
+ * Runs one ACME order for one host, starting from its current state.
+ *
+ * The order's URL and key are saved in the store before validation, and every later step follows from the
+ * order's status at the CA. The next lock holder can therefore resume by calling `order` again.
  */
 import { generateKeyPairSync } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
@@ -35,7 +37,7 @@ export interface Ordering {
 type Attempt = Stored["attempt"];
 type Pending = NonNullable<Attempt["pending"]>;
 
-/** The pause before an unfinished order goes on. */
+/** Delay before an unfinished order is resumed. */
 const againMs = 60_000;
 const methodNotes: Readonly<Record<Method, string>> = {
   order: "",
@@ -49,7 +51,10 @@ export function newKey(): string {
     .toString();
 }
 
-/** A failure of this name is noted in the store. Rejects with a failure that concerns all names: the authority's, or the store's. */
+/**
+ * Starts or resumes the host's order. A failure that affects only this host is recorded in the store. Rejects
+ * if a failure of the CA or the store affects all hosts.
+ */
 export async function order(host: string, method: Method, ordering: Ordering): Promise<void> {
   const { settings, mirror, held, say } = ordering;
   const isBlind = method === "blind";
@@ -64,18 +69,18 @@ export async function order(host: string, method: Method, ordering: Ordering): P
   };
   try {
     const client = await ordering.authority.client();
-    // A store that takes no write, or a lock that is lost, must cost no order.
+    // Write to the store first, so that no order is wasted if the store is unwritable or the lock is lost.
     if (attempt.pending === undefined) await note({ isBlind });
     const pending = attempt.pending ?? (await place(host, client, ordering));
     if (attempt.pending === undefined) {
       await note({ pending });
-      say(`${host}: ordered${methodNotes[method]}`);
+      say(`${host}: certificate requested${methodNotes[method]}`);
     }
     const saveRecord = (record: string) => note({ pending: { ...pending, record } });
     const validating = { host, type, placedAtMs: pending.placedAtMs ?? 0, saveRecord } as const;
     const pair = readPair(`${pending.key}\n${await complete(validating, pending, client, ordering)}`, host);
     if ("fault" in pair)
-      throw new OrderFailure(`the authority's certificate is of no use: ${pair.fault}`, { isOver: true });
+      throw new OrderFailure(`the issued certificate is unusable: ${pair.fault}`, { isOver: true });
     await removeRecord(attempt, ordering);
     const nowMs = Date.now();
     const ordered: Stored["ordered"] = {
@@ -89,7 +94,7 @@ export async function order(host: string, method: Method, ordering: Ordering): P
       isBlind: isBlind || attempt.isBlind,
     };
     await mirror.put("ordered", ordered, held);
-    say(`${host}: has its certificate`);
+    say(`${host}: certificate issued`);
   } catch (error) {
     held.signal.throwIfAborted();
     if (!(error instanceof Error) || (error instanceof AuthorityError && error.isOfAll)) throw error;
@@ -101,14 +106,14 @@ export async function order(host: string, method: Method, ordering: Ordering): P
   await mirror.remove("attempt", host, held);
 }
 
-/** Returns the attempt with the failure recorded, and without its order if that order is over. */
+/** Returns the attempt with the failure recorded. The pending order is dropped if it cannot continue. */
 export function afterFailure(attempt: Attempt, error: Error, atMs: number): Attempt {
   const { host, pending, failed } = attempt;
   const refusal = error instanceof AuthorityError ? error : undefined;
   const details = error instanceof OrderFailure ? error.details : undefined;
-  // An order that the authority does not find gets a second turn.
+  // An order that the CA cannot find is retried once.
   const isMissing = refusal?.status === 404 && pending !== undefined && pending.isMissing !== true;
-  // A rate limit, or a failure of the authority or of the hook, leaves the order as it is.
+  // The order stays pending after a rate limit, a server error of the CA or a failure of the DNS hook.
   const isRefused = refusal !== undefined && refusal.status < 500 && refusal.status !== 429 && !isMissing;
   const isOver = details?.isOver === true || isRefused;
   const canUseHttp = details?.challenge === "dns-01" && failed === undefined && !host.startsWith("*.");
@@ -128,7 +133,7 @@ export function afterFailure(attempt: Attempt, error: Error, atMs: number): Atte
   };
 }
 
-/** Places a new order. A renewal names the certificate that it replaces, if the authority supports RFC 9773. */
+/** Creates an order. A renewal identifies the certificate that it replaces, if the CA supports RFC 9773. */
 async function place(
   host: string,
   client: Client,
@@ -142,19 +147,23 @@ async function place(
   const replaces = old?.authority === settings.authority ? certificateId(old.pem) : undefined;
   if (replaces === undefined || (await authority.renewalInfoUrl()) === undefined) return create({});
   return create({ replaces }).catch((error: unknown) => {
-    // The old certificate is `alreadyReplaced` by an order that was lost, is another account's, or is unknown to the authority.
+    // Retry without `replaces`. A lost order may have `alreadyReplaced` the old certificate, or the
+    // certificate may belong to another account or be unknown to the CA.
     const isRefused = error instanceof AuthorityError && !error.isOfAll && error.status !== 429;
     if (!isRefused) throw error;
     return create({});
   });
 }
 
-/** A replica of the authority's database may lag: it does not find a new object yet, or shows an earlier status. */
+/**
+ * Returns whether the error may come from replication lag at the CA, which can miss a new object or show an
+ * outdated status.
+ */
 const isLag = (error: unknown): error is AuthorityError =>
   error instanceof AuthorityError &&
   (error.status === 404 || error.status === 409 || error.type === "orderNotReady");
 
-/** Drives the order to its end, and returns the chain. */
+/** Completes the order and returns the certificate chain. */
 async function complete(
   validating: Validating,
   { url, key }: Pending,
@@ -163,7 +172,8 @@ async function complete(
 ): Promise<string> {
   const { host } = validating;
   const endMs = performance.now() + turnMs;
-  // Some authorities call a challenge pending while they check it, and begin another check for each response.
+  // Respond to the challenge only once. Some CAs report it as pending while they validate it, and start
+  // another validation for each response.
   let hasResponded = false;
   let lag: AuthorityError | undefined;
   for (let pauseMs = 250; performance.now() < endMs; pauseMs = Math.min(2 * pauseMs, 5_000)) {
@@ -194,8 +204,8 @@ async function complete(
       [lag, waitMs] = [error, error.waitMs];
     }
     if ((waitMs ?? 0) > turnMs)
-      throw new AuthorityError("the authority is at work on the order", 429, "", waitMs);
+      throw new AuthorityError("the certificate authority is still processing the order", 429, "", waitMs);
     await delay(Math.max(pauseMs, waitMs ?? 0), undefined, { signal: ordering.held.signal });
   }
-  throw lag?.status === 404 ? lag : new Error("the authority is at work on the order");
+  throw lag?.status === 404 ? lag : new Error("the certificate authority is still processing the order");
 }

@@ -9,13 +9,13 @@ test.each([
   ["dns-hook", "http://ann:secret@dns.example.org/acme", "dns.example.org"],
   ["resolver", "[2001:db8::1]:5353", "192.0.2.1:0"],
   ["resolver", "2001:db8::1", "dns.example.org"],
-])("%s takes %j, and refuses %j", (name, right, wrong) => {
+])("%s accepts %j and rejects %j", (name, right, wrong) => {
   const fault = certificateParameters.find((one) => one.name === name)?.fault;
   expect(fault?.(right)).toBeUndefined();
   expect(fault?.(wrong)).toStartWith("expected ");
 });
 
-test("short names are Let's Encrypt's, which needs no root", () => {
+test("the short authority names refer to Let's Encrypt, which needs no authority-ca", () => {
   expect(settingsOf({ authority: "staging" }).authority).toContain("acme-staging-v02");
   expect(certificateFault({ values: { "authority-ca": "x" } })).toContain("private authority");
   expect(certificateFault({ values: {} })).toBeUndefined();

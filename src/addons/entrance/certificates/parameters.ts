@@ -1,12 +1,12 @@
-/** The parameters of `muster add entrance` that concern certificates. docs/guides/certificates.md is their manual. */
+/** The certificate parameters of `muster add ingress`, documented in docs/guides/certificates.md. */
 import { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import type { Declaring, Parameter, Values } from "../../shipped.ts";
 
 export interface Settings {
-  /** The URL of its directory. */
+  /** The URL of the CA's ACME directory. */
   readonly authority: string;
-  /** The roots of a private authority's own HTTPS. */
+  /** The root certificates that verify a private CA's HTTPS endpoint. */
   readonly authorityCa: string | undefined;
   readonly mail: string | undefined;
   readonly binding: { readonly kid: string; readonly hmacKey: string } | undefined;
@@ -39,7 +39,7 @@ function isServer(text: string): boolean {
 export const certificateParameters: readonly Parameter[] = [
   {
     name: "mail",
-    help: "the address at which the certificate authority may write to you",
+    help: "contact email address for the certificate authority",
     fault: (text) =>
       unless(
         /^[\w.+'=-]+@[a-z\d-]+(\.[a-z\d-]+)+$/i.test(text.trim()),
@@ -48,7 +48,7 @@ export const certificateParameters: readonly Parameter[] = [
   },
   {
     name: "authority",
-    help: "letsencrypt, staging, or the URL of an ACME directory; you agree to its terms",
+    help: "letsencrypt, staging, or the URL of an ACME directory; using it accepts its terms of service",
     default: "letsencrypt",
     fault(text) {
       const url = URL.parse(directoryOf(text));
@@ -58,22 +58,22 @@ export const certificateParameters: readonly Parameter[] = [
   },
   {
     name: "authority-ca",
-    help: "the root certificate of a private authority's own HTTPS, as @FILE",
+    help: "root certificate that verifies a private CA's HTTPS endpoint, as @FILE",
     fault: (text) =>
       text.includes("PRIVATE KEY")
-        ? "expected certificates alone, but it has a private key"
+        ? "expected only certificates, but found a private key"
         : unless(rootsIn(text) !== undefined, "certificates in PEM, such as authority-ca=@root.pem"),
   },
   {
     name: "authority-account",
-    help: "KEY-ID:HMAC-KEY, for an authority that wants an external account binding",
+    help: "KEY-ID:HMAC-KEY, for a CA that requires external account binding",
     secret: true,
     fault: (text) =>
-      unless(/^[!-~]+:[\w+/-]{16,}=*$/.test(text.trim()), "KEY-ID:HMAC-KEY, the key in base64"),
+      unless(/^[!-~]+:[\w+/-]{16,}=*$/.test(text.trim()), "KEY-ID:HMAC-KEY, with the key in base64"),
   },
   {
     name: "dns-hook",
-    help: "for wildcards and unreachable names: a URL that sets TXT records as lego's httpreq asks, with USER:PASSWORD@ if needed",
+    help: "URL that sets TXT records in lego's httpreq format, with USER:PASSWORD@ if needed; for wildcards and unreachable hosts",
     secret: true,
     fault: (text) =>
       unless(
@@ -83,16 +83,16 @@ export const certificateParameters: readonly Parameter[] = [
   },
   {
     name: "resolver",
-    help: "the DNS server that is asked where names lead, in place of the machine's",
+    help: "DNS server to use for looking up hosts, instead of the node's resolver",
     fault: (text) => unless(isServer(text.trim()), "an address such as 192.0.2.53 or 192.0.2.53:5353"),
   },
 ];
 
-/** For `Shipped.fault`. */
+/** Returns a validation error if the parameters conflict. Used as `Shipped.fault`. */
 export function certificateFault({ values }: Pick<Declaring, "values">): string | undefined {
   const isPublic = [...authorities.values()].includes(settingsOf(values).authority);
   return isPublic && values["authority-ca"] !== undefined
-    ? "authority-ca is for a private authority: give its URL as authority, or take it back with authority-ca="
+    ? "authority-ca applies only to a private CA: set authority to its URL, or unset it with authority-ca="
     : undefined;
 }
 

@@ -1,10 +1,12 @@
-/** A key and its chain out of PEM as people have it, in the one form that the proxy takes. */
+/**
+ * Parses a user's PEM file into a key and certificate chain, normalized to the format that HAProxy accepts.
+ */
 import { createPrivateKey, X509Certificate, type KeyObject } from "node:crypto";
 import { harmless } from "../../../model/unseen.ts";
 import { namesCovering, timeWords } from "./served.ts";
 
 export interface ReadPair {
-  /** The key as PKCS#8, the name's certificate, and then each issuer. */
+  /** The key in PKCS#8, followed by the host's certificate and then each issuer. */
   readonly pem: string;
   readonly notBeforeMs: number;
   readonly notAfterMs: number;
@@ -15,18 +17,24 @@ export interface PairFault {
   readonly next?: string;
 }
 
-/** HAProxy takes a certificate at run time within one buffer of 16 KiB, with the command. */
+/**
+ * Size limit of a key and its chain. HAProxy's runtime API must fit them and the command into one 16 KiB
+ * buffer.
+ */
 export const pairBytesMax = 15 * 1024;
 const certificatesMax = 200;
-const both = "give the key and the chain together: cat privkey.pem fullchain.pem";
+const both = "provide both the key and the chain: cat privkey.pem fullchain.pem";
 
-/** With `nowMs`, a certificate that is not valid then is a fault. */
+/**
+ * Returns the normalized key and chain, or a validation error. If `nowMs` is given, the certificate must be
+ * valid at that time.
+ */
 export function readPair(text: string, host: string, nowMs?: number): ReadPair | PairFault {
   const parts = partsOf(text);
   if ("fault" in parts) return parts;
   const { keys, certificates } = parts;
-  if (keys.length === 0) return { fault: "it has no private key", next: both };
-  if (certificates.length === 0) return { fault: "it has no certificate", next: both };
+  if (keys.length === 0) return { fault: "the input has no private key", next: both };
+  if (certificates.length === 0) return { fault: "the input has no certificate", next: both };
   const keyOf = (one: X509Certificate) => keys.find((key) => one.checkPrivateKey(key));
   const fitting = certificates.filter((one) => keyOf(one) !== undefined);
   const [leaf] = fitting
@@ -34,16 +42,16 @@ export function readPair(text: string, host: string, nowMs?: number): ReadPair |
     .toSorted((a, b) => Date.parse(b.validTo) - Date.parse(a.validTo));
   if (fitting[0] === undefined)
     return {
-      fault: "the key belongs to none of the certificates",
-      next: "give the key with which the certificate was requested",
+      fault: "the key does not match any of the certificates",
+      next: "provide the key that was used to request the certificate",
     };
   const key = leaf && keyOf(leaf);
   if (leaf === undefined || key === undefined) {
     const names = namesOf(fitting[0]);
     if (names.length === 0)
       return {
-        fault: "the certificate has no subjectAltName, and browsers read no other name",
-        next: `make it with -addext subjectAltName=DNS:${host}`,
+        fault: "the certificate has no subjectAltName, which browsers require",
+        next: `create it with -addext subjectAltName=DNS:${host}`,
       };
     const more = names.length > 5 ? ` and ${names.length - 5} more` : "";
     return {
@@ -55,8 +63,8 @@ export function readPair(text: string, host: string, nowMs?: number): ReadPair |
     return { fault: weakness, next: "use RSA with 2048 bits or more, or EC with P-256 or P-384" };
   const [notBeforeMs, notAfterMs] = [Date.parse(leaf.validFrom), Date.parse(leaf.validTo)];
   if (nowMs !== undefined && notAfterMs <= nowMs)
-    return { fault: `the certificate has expired on ${timeWords(notAfterMs)}` };
-  // The clock of the machine that made it may be a little ahead.
+    return { fault: `the certificate expired on ${timeWords(notAfterMs)}` };
+  // Allow five minutes of clock skew on the machine that issued the certificate.
   if (nowMs !== undefined && notBeforeMs > nowMs + 300_000)
     return { fault: `the certificate is not valid before ${timeWords(notBeforeMs)}` };
   const chain = new Set([leaf]);
@@ -72,13 +80,13 @@ export function readPair(text: string, host: string, nowMs?: number): ReadPair |
     .join("");
   if (pem.length > pairBytesMax)
     return {
-      fault: `key and chain are larger than ${pairBytesMax / 1024} KiB`,
-      next: "leave out the root certificate",
+      fault: `the key and chain are larger than ${pairBytesMax / 1024} KiB`,
+      next: "omit the root certificate",
     };
   return { pem, notBeforeMs, notAfterMs };
 }
 
-/** The name's certificate is alone, and not signed by itself. */
+/** Returns whether the chain has only the host's certificate, and that certificate is not self-signed. */
 export function lacksIssuer({ pem }: ReadPair): boolean {
   const [leaf = "", ...issuers] = pem.split(/(?=-----BEGIN CERTIFICATE)/).slice(1);
   const { subject, issuer } = new X509Certificate(leaf);
@@ -103,7 +111,7 @@ function weaknessOf({
   if (type === "rsa") return modulusLength >= 2048 ? undefined : `the key has only ${modulusLength} bits`;
   return /^(prime256v1|secp384r1|secp521r1)$/.test(namedCurve)
     ? undefined
-    : `browsers take no key of the kind ${namedCurve || type}`;
+    : `browsers do not accept keys of type ${namedCurve || type}`;
 }
 
 function partsOf(
@@ -112,16 +120,16 @@ function partsOf(
   const blocks = text.split("-----BEGIN ").slice(1);
   if (blocks.length === 0)
     return {
-      fault: text.trim() === "" ? "it is empty" : "it is not PEM",
+      fault: text.trim() === "" ? "the input is empty" : "the input is not PEM",
       next: `${both}; openssl pkcs12 -nodes -in FILE converts a .pfx or .p12`,
     };
   if (blocks.length > certificatesMax)
-    return { fault: `it has more than ${certificatesMax} keys and certificates`, next: both };
+    return { fault: `the input has more than ${certificatesMax} keys and certificates`, next: both };
   const parts = { keys: [] as KeyObject[], certificates: [] as X509Certificate[] };
   for (const [index, block] of blocks.entries()) {
     const [, label = ""] = /^([A-Z\d ]{1,40})-----/.exec(block) ?? [];
     const end = block.indexOf(`-----END ${label}-----`);
-    const damaged = { fault: `its part ${index + 1}${label && ` (${label})`} is damaged or cut off` };
+    const damaged = { fault: `PEM block ${index + 1}${label && ` (${label})`} is corrupt or truncated` };
     if (end < 0) return damaged;
     const body = block.slice(label.length + 5, end);
     if (label === "ENCRYPTED PRIVATE KEY" || body.includes("Proc-Type:"))

@@ -14,7 +14,7 @@ const ordered = {
 };
 const days = (start: number, end: number) => ({ window: { startMs: start * dayMs, endMs: end * dayMs } });
 
-test("the certificate ID has the authority's key ID and the serial with its sign byte", () => {
+test("the certificate ID consists of the authority key ID and the serial with its sign byte", () => {
   const words =
     "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -subj /CN=a -set_serial 0x87654321 " +
     "-addext subjectKeyIdentifier=fbff01 -addext authorityKeyIdentifier=keyid:always";
@@ -24,7 +24,7 @@ test("the certificate ID has the authority's key ID and the serial with its sign
   expect([certificateId(selfSigned("no key ID")), certificateId("no PEM")]).toEqual([undefined, undefined]);
 });
 
-test("the renewal time is drawn once for each window, and leaves a quarter of the lifetime", () => {
+test("the renewal time is picked once per window, and leaves a quarter of the lifetime", () => {
   const first = withRenewalInfo(ordered, days(40, 42), 0, 0.5);
   expect(first.renewAtMs).toBe(41 * dayMs);
   expect(withRenewalInfo(first, days(40, 42), 0, 0).renewAtMs).toBe(41 * dayMs);
@@ -46,7 +46,7 @@ test("Retry-After sets the next poll, between a minute and a day", () => {
   expect(isPollDue(polled, "another", dayMs)).toBe(false);
 });
 
-test("an authority that rejects each new certificate at once gets one order a day", () => {
+test("a CA that requests immediate renewal of every certificate gets one order per day", () => {
   const rejected = withRenewalInfo(ordered, days(-2, -1), 0, 0);
   const successor = { ...ordered, earliestRenewalMs: earliestRenewalMs(rejected, 0) };
   expect(withRenewalInfo(successor, days(-2, -1), 0, 0).renewAtMs).toBe(dayMs);

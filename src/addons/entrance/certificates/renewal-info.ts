@@ -1,4 +1,7 @@
-/** ACME Renewal Information (ARI, RFC 9773): the authority suggests when to renew, for example before it revokes a certificate. */
+/**
+ * ACME Renewal Information (ARI, RFC 9773). The CA suggests when to renew, for example before it revokes a
+ * certificate.
+ */
 import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
 import { AuthorityError, type Authority } from "./authority.ts";
@@ -8,7 +11,7 @@ import type { Stored } from "./stored.ts";
 type Ordered = Stored["ordered"];
 
 export interface RenewalInfo {
-  /** Absent: the request failed, or the response was invalid. */
+  /** The suggested renewal window. Absent if the request failed or the response was invalid. */
   readonly window?: { readonly startMs: number; readonly endMs: number } | undefined;
   /** How long to wait before the next request. */
   readonly waitMs?: number | undefined;
@@ -17,7 +20,10 @@ export interface RenewalInfo {
 const pollMs = { min: 60_000, usual: 6 * 3_600_000, max: dayMs, afterOutage: 15 * 60_000 };
 const responseSchema = v.object({ suggestedWindow: v.object({ start: v.string(), end: v.string() }) });
 
-/** The certificate is from this authority, is in use, and is not being renewed already. */
+/**
+ * Returns whether to poll renewal info now. Only unexpired certificates from this CA that are not already due
+ * for renewal are polled.
+ */
 export function isPollDue(ordered: Ordered, authority: string, nowMs: number): boolean {
   return (
     ordered.authority === authority &&
@@ -39,15 +45,16 @@ export async function fetchRenewalInfo(authority: Authority, url: string, pem: s
     return startMs < endMs ? { window: { startMs, endMs }, waitMs } : {};
   } catch (error) {
     if (!(error instanceof AuthorityError)) throw error;
-    // A lagging replica does not know a new certificate yet.
+    // A 404 is temporary, because a lagging CA replica may not know a new certificate yet.
     const isTemporary = error.status === 0 || error.status === 404 || error.status >= 500;
     return { waitMs: error.waitMs ?? (isTemporary ? pollMs.afterOutage : undefined) };
   }
 }
 
 /**
- * Returns the certificate with its next poll time, and with a new renewal time if the window has changed. `chance` is from 0 to 1.
- * A quarter of the lifetime is always left for retries, whatever the authority suggests.
+ * Returns the certificate with its next poll time, and with a new renewal time if the window has changed.
+ * `chance` is a random number from 0 to 1. A quarter of the lifetime is always left for retries, regardless
+ * of the suggested window.
  */
 export function withRenewalInfo(
   ordered: Ordered,
@@ -67,7 +74,10 @@ export function withRenewalInfo(
   return { ...ordered, renewAtMs, renewalInfo: { pollAtMs, window } };
 }
 
-/** Returns a lower bound for the successor's renewal, so that an authority that always says "now" causes no loop of orders. */
+/**
+ * Returns the earliest renewal time for the new certificate. This prevents an order loop if the CA always
+ * requests immediate renewal.
+ */
 export function earliestRenewalMs(replaced: Ordered | undefined, nowMs: number): number | undefined {
   if (replaced?.renewalInfo?.window === undefined || replaced.renewalInfo.window.startMs > nowMs)
     return undefined;
@@ -76,7 +86,7 @@ export function earliestRenewalMs(replaced: Ordered | undefined, nowMs: number):
 }
 
 const tags = { integer: 0x02, extensions: 0xa3, keyIdentifier: 0x80 };
-/** 2.5.29.35. */
+/** OID 2.5.29.35, authorityKeyIdentifier. */
 const authorityKeyOid = Buffer.from([0x55, 0x1d, 0x23]);
 
 /** Returns `AUTHORITY-KEY-ID.SERIAL` of the first certificate in `pem`, or undefined if it has no such key identifier. */

@@ -1,10 +1,10 @@
-/** Which certificate answers for a name, and what is to be said of it. */
+/** Selects the certificate to serve for each host, and describes its status. */
 import type { CertificateObstacle, CertificateStatus, StoreFault } from "../../../model/entrance/status.ts";
 import type { Certified } from "./challenges.ts";
 import type { Stored } from "./stored.ts";
 
 export interface Pair {
-  /** The key and then the chain, without empty lines. */
+  /** The key followed by the chain, without empty lines. */
   readonly pem: string;
   readonly source: "own" | "ordered";
   readonly notBeforeMs: number;
@@ -12,19 +12,22 @@ export interface Pair {
 }
 
 export interface Note extends CertificateObstacle {
-  /** The obstacle has lasted, and is no normal part of an order. */
+  /** Set if the failure has persisted and is not a normal part of ordering. */
   readonly isProblem?: boolean;
 }
 
 export interface Served {
-  /** Absent until the first holder of the lock has made the account's key. */
+  /** The ACME account thumbprint. Absent until the first lock holder has created the account key. */
   readonly thumbprint?: string;
-  /** By the name that each is for, which may begin with `*.`. A certificate may have more names: serve it for this one alone. */
+  /**
+   * Certificates by host, which may begin with `*.`. A certificate may list more names, but must be served
+   * only for this host.
+   */
   readonly pairs: ReadonlyMap<string, Pair>;
   readonly certified: Certified;
-  /** By name: why it has no certificate yet, or is not renewed. */
+  /** The reason, by host, why a certificate has not been issued or renewed. */
   readonly notes: ReadonlyMap<string, Note>;
-  /** What keeps all certificates from being ordered and renewed, with the command that helps. */
+  /** A store error that blocks all orders and renewals, with a suggested command. */
   readonly fault?: StoreFault;
 }
 
@@ -34,15 +37,18 @@ export const nothingServed: Served = {
   notes: new Map(),
 };
 export const dayMs = 86_400_000;
-/** So long before its end, a certificate that nothing renews is spoken of. */
+/** How long before its expiry an uploaded certificate triggers a warning. */
 export const ownWarningMs = 21 * dayMs;
 
-/** The name itself, and the wildcard that covers it. */
+/** Returns the host and the wildcard that covers it. */
 export function namesCovering(host: string): readonly string[] {
   return [host, host.replace(/^[^.]+\./, "*.")];
 }
 
-/** Renewal is due with a quarter of the lifetime left at the latest, so with a sixth it is long overdue. */
+/**
+ * Returns whether less than a sixth of the lifetime is left. Renewal is due at the latest when a quarter is
+ * left.
+ */
 export function isOverdue(
   { notBeforeMs, notAfterMs }: Pick<Pair, "notBeforeMs" | "notAfterMs">,
   nowMs: number,
@@ -50,7 +56,10 @@ export function isOverdue(
   return notAfterMs - nowMs < (notAfterMs - notBeforeMs) / 6;
 }
 
-/** A proxy prefers an exact name to a wildcard, so a certificate that a wildcard has superseded is left out. */
+/**
+ * Returns the certificates to serve. A certificate that a wildcard has superseded is omitted, because HAProxy
+ * would prefer the exact name.
+ */
 export function pairsOf(
   own: readonly Stored["own"][],
   ordered: readonly Stored["ordered"][],
@@ -74,7 +83,7 @@ export function pairFor({ pairs }: Served, host: string): Pair | undefined {
   return namesCovering(host).flatMap((name) => pairs.get(name) ?? [])[0];
 }
 
-/** For `FeederStatus.certificates`. */
+/** Returns the host's entry for `FeederStatus.certificates`. */
 export function certificateStatus(served: Served, host: string, nowMs: number): CertificateStatus {
   const pair = pairFor(served, host);
   const obstacle = pair?.source === "own" ? comingEnd(served, host, pair, nowMs) : served.notes.get(host);
@@ -88,16 +97,16 @@ function comingEnd({ pairs }: Served, host: string, { notAfterMs }: Pair, nowMs:
   if (notAfterMs - nowMs > ownWarningMs) return undefined;
   const command = ownCommand(namesCovering(host).find((name) => pairs.has(name)) ?? host);
   return {
-    message: `your own certificate ${notAfterMs <= nowMs ? "has ended" : "ends"} on ${timeWords(notAfterMs)}, and nothing renews it`,
-    next: `give a new one with ${command} < FILE, or have one ordered with ${command} --remove`,
+    message: `the uploaded certificate ${notAfterMs <= nowMs ? "expired" : "expires"} on ${timeWords(notAfterMs)}, and is not renewed automatically`,
+    next: `upload a new one with ${command} < FILE, or switch to ACME with ${command} --remove`,
   };
 }
 
 export function ownCommand(host: string): string {
-  return `muster entrance certificate ${host.startsWith("*") ? `'${host}'` : host}`;
+  return `muster ingress certificate ${host.startsWith("*") ? `'${host}'` : host}`;
 }
 
-/** `2027-01-31 14:05 UTC`. */
+/** Formats a time as `2027-01-31 14:05 UTC`. */
 export function timeWords(ms: number): string {
   return `${new Date(ms).toISOString().slice(0, 16).replace("T", " ")} UTC`;
 }

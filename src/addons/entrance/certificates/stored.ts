@@ -1,9 +1,12 @@
-/** What the entrance's store has of certificates. Later releases read these keys and values, so fields are only added. */
+/**
+ * The schemas of the certificate values in the ingress's store. Later releases read these keys and values, so
+ * fields may only be added.
+ */
 import { createHash, createPublicKey } from "node:crypto";
 import * as v from "valibot";
 import { valueKeyLengthMax } from "../../../model/store.ts";
 
-/** Its holder alone speaks to the authority. */
+/** The lock whose holder is the only controller that contacts the CA. */
 export const orderLock = "order";
 
 const obstacle = v.object({
@@ -13,24 +16,24 @@ const obstacle = v.object({
   isProblem: v.exactOptional(v.boolean()),
 });
 
-/** Read as any text, so that a later release can add types. */
+/** A challenge type. Any string is accepted, so that a later release can add types. */
 const challenge = v.optional(v.string());
 export type ChallengeType = "http-01" | "dns-01";
 
 const schemas = {
-  /** Secret. One key for all authorities, so the thumbprint never changes. */
+  /** The ACME account key (secret). All CAs share one key, so the thumbprint never changes. */
   account: v.object({ key: v.string() }),
-  /** When the last orders were placed, and until when the authority wants none. */
+  /** Rate limit state: the times of recent orders, and the end of any pause. */
   pace: v.object({
     authority: v.string(),
     placedMs: v.array(v.number()),
     pause: v.optional(v.object({ untilMs: v.number(), why: v.string(), next: v.optional(v.string()) })),
   }),
-  /** Why a name waits, from the holder of the lock for all feeders. */
+  /** The reason why each host is waiting. The lock holder writes this, and all controllers read it. */
   notes: v.object({ byHost: v.array(v.tuple([v.string(), obstacle])) }),
-  /** Secret. `pem` is the key and then the chain, without empty lines. */
+  /** An uploaded certificate (secret). `pem` is the key followed by the chain, without empty lines. */
   own: v.object({ host: v.string(), pem: v.string(), notBeforeMs: v.number(), notAfterMs: v.number() }),
-  /** Secret. */
+  /** A certificate issued through ACME (secret). */
   ordered: v.object({
     host: v.string(),
     pem: v.string(),
@@ -40,20 +43,23 @@ const schemas = {
     authority: v.string(),
     unwantedSinceMs: v.optional(v.number()),
     obtainedAtMs: v.optional(v.number()),
-    /** How the name was validated, and whether that succeeded although the name failed the check. The renewal goes the same way. */
+    /**
+     * The challenge type that succeeded, and whether the host had failed the self-check. Renewal uses the
+     * same method.
+     */
     challenge,
     isBlind: v.optional(v.boolean()),
-    /** The last window that the authority has suggested (RFC 9773), and when to request it again. */
+    /** The last renewal window that the CA suggested (RFC 9773), and the next poll time. */
     renewalInfo: v.optional(
       v.object({
         pollAtMs: v.number(),
         window: v.optional(v.object({ startMs: v.number(), endMs: v.number() })),
       }),
     ),
-    /** No suggested window moves `renewAtMs` before this time. */
+    /** A suggested window never moves `renewAtMs` before this time. */
     earliestRenewalMs: v.optional(v.number()),
   }),
-  /** Secret. An order under way with its new key, and the failures since the last certificate. */
+  /** The pending order with its new key, and the failures since the last certificate (secret). */
   attempt: v.object({
     host: v.string(),
     authority: v.string(),
@@ -63,11 +69,11 @@ const schemas = {
         key: v.string(),
         record: v.optional(v.string()),
         placedAtMs: v.optional(v.number()),
-        /** The authority has responded with 404 throughout the last turn. */
+        /** Set if the CA responded with 404 throughout the last try. */
         isMissing: v.optional(v.boolean()),
       }),
     ),
-    /** The order was placed although the name did not seem to lead here. */
+    /** Whether the order was created although the host failed the self-check. */
     isBlind: v.boolean(),
     failures: v.number(),
     failed: v.optional(
@@ -76,7 +82,7 @@ const schemas = {
         why: v.string(),
         next: v.optional(v.string()),
         retryAtMs: v.optional(v.number()),
-        /** The challenge type that has failed last, and the last reason for which DNS-01 has failed. */
+        /** The challenge type that failed last, and the last DNS-01 error. */
         challenge,
         dnsFailure: v.optional(v.string()),
       }),
@@ -89,7 +95,10 @@ export type Stored = { readonly [K in Kind]: Readonly<v.InferOutput<(typeof sche
 export const kinds = Object.keys(schemas) as readonly Kind[];
 export const keyPrefix = "tls.";
 
-/** `tls.account`, `tls.own:shop.example.org`. A key has no `*`, and no host name has a `_`. */
+/**
+ * Returns the store key, such as `tls.account` or `tls.own:shop.example.org`. Keys cannot contain `*`, so it
+ * becomes `_`, which no host name contains.
+ */
 export function keyOf(kind: Kind, host?: string): string {
   if (host === undefined) return `${keyPrefix}${kind}`;
   const key = `${keyPrefix}${kind}:${host.replace("*", "_")}`;
@@ -101,7 +110,7 @@ export function kindOf(key: string): Kind | undefined {
   return kinds.find((kind) => key === keyOf(kind) || key.startsWith(`${keyOf(kind)}:`));
 }
 
-/** Undefined: somebody has put something else there. */
+/** Parses a stored value. Returns undefined if it is invalid, for example because a user overwrote it. */
 export function readStored(key: string, bytes: Uint8Array): Stored[Kind] | undefined {
   const kind = kindOf(key);
   if (kind === undefined) return undefined;
@@ -115,7 +124,10 @@ export function readStored(key: string, bytes: Uint8Array): Stored[Kind] | undef
   }
 }
 
-/** The second half of each answer to an HTTP-01 challenge (RFC 7638), of an EC key. It is public. */
+/**
+ * Returns the JWK thumbprint (RFC 7638) of an EC account key. It is public, and forms the second half of
+ * every HTTP-01 response.
+ */
 export function thumbprintOf(accountKey: string): string {
   const { crv, kty, x, y } = createPublicKey(accountKey).export({ format: "jwk" });
   return createHash("sha256").update(JSON.stringify({ crv, kty, x, y })).digest("base64url");

@@ -1,4 +1,6 @@
-/** The validation of one name: by HTTP-01, which the proxies answer, or by DNS-01, whose TXT record the hook sets. */
+/**
+ * ACME validation of one host, by HTTP-01 (the proxies respond) or DNS-01 (the DNS hook sets a TXT record).
+ */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Authorization, Client, Order } from "acme-client";
 import { AuthorityError, problemOf } from "./authority.ts";
@@ -7,14 +9,14 @@ import { tellHook } from "./hook.ts";
 import type { Ordering } from "./order.ts";
 import type { ChallengeType, Stored } from "./stored.ts";
 
-/** An order that takes longer gives its place to another name, and goes on later. */
+/** Time slice of an order. A slower order yields to another host and resumes later. */
 export const turnMs = 120_000;
 
 interface FailureDetails {
-  /** The order has ended, and has cost a validation or a certificate. */
+  /** Whether the order has ended, having used up a validation or a certificate. */
   readonly isOver: boolean;
   readonly next?: string;
-  /** The challenge type that does not work. */
+  /** The challenge type that failed. */
   readonly challenge?: ChallengeType;
 }
 
@@ -31,17 +33,19 @@ export class OrderFailure extends Error {
 export interface Validating {
   readonly host: string;
   readonly type: ChallengeType;
-  /** When the order was placed. */
+  /** The time at which the order was created. */
   readonly placedAtMs: number;
   /** Stores the value of the TXT record before the record is set. */
   readonly saveRecord: (value: string) => Promise<void>;
 }
 
-/** After this time a TXT record that DNS does not show is taken as lost, and no longer as slow. */
+/**
+ * Time after which a TXT record that is missing from DNS counts as a failure rather than slow propagation.
+ */
 const propagationMs = 15 * 60_000;
-const checkHook = "check dns-hook, and the hook's own log";
+const checkHook = "check dns-hook and the hook's log";
 
-/** Prepares the challenge and asks the authority to validate it, unless a validation has begun already. */
+/** Prepares the challenge and requests its validation, unless validation has already begun. */
 export async function startValidation(
   validating: Validating,
   { challenges }: Authorization,
@@ -52,13 +56,14 @@ export async function startValidation(
   if (challenges.some(({ status }) => status !== "pending")) return;
   const challenge = challenges.find((one) => one.type === type);
   if (challenge === undefined)
-    throw new OrderFailure(`the authority offers no ${type} challenge for this name`, {
+    throw new OrderFailure(`the certificate authority offers no ${type} challenge for this name`, {
       isOver: true,
       challenge: type,
     });
   if (type === "dns-01")
     await setRecord(validating, await client.getChallengeKeyAuthorization(challenge), ordering);
-  // A predecessor may have responded. Pebble calls a second response malformed, and Let's Encrypt a conflict.
+  // The previous lock holder may already have responded. Pebble rejects a second response as malformed, and
+  // Let's Encrypt as a conflict.
   await client.completeChallenge(challenge).catch((error: unknown) => {
     const isRepeated =
       error instanceof AuthorityError &&
@@ -67,7 +72,7 @@ export async function startValidation(
   });
 }
 
-/** A name and its wildcard have the same record. */
+/** Returns the name of the host's TXT record. A domain and its wildcard share the same record. */
 export const recordOf = (host: string): string => `_acme-challenge.${host.replace("*.", "")}`;
 const recordName = (host: string, dns: Dns): Promise<string> => dns.canonical(recordOf(host));
 
@@ -79,13 +84,14 @@ async function setRecord(
   await saveRecord(value);
   const name = await recordName(host, dns);
   const fault = await tellHook(settings.hook ?? "", "present", { name, value }, held.signal);
-  // A hook may refuse the record that it has set for a predecessor.
+  // Check DNS even if the hook failed, because it may reject a record that it already set for the previous
+  // lock holder.
   for (const endMs = performance.now() + turnMs; !(await dns.hasText(name, value));) {
     if (fault !== undefined)
       throw new OrderFailure(fault, { isOver: false, next: checkHook, challenge: "dns-01" });
     if (performance.now() > endMs)
       throw new OrderFailure(
-        `the DNS hook has accepted the TXT record ${name}, but DNS does not show it yet`,
+        `the DNS hook accepted the TXT record ${name}, but the record is not visible in DNS yet`,
         {
           isOver: false,
           next: checkHook,
@@ -96,7 +102,7 @@ async function setRecord(
   }
 }
 
-/** A record that stays does no harm, so a failure is only logged. */
+/** Removes the attempt's TXT record. A leftover record is harmless, so a failure is only logged. */
 export async function removeRecord(
   { host, pending }: Stored["attempt"],
   { settings, dns, held, say }: Ordering,
@@ -104,10 +110,10 @@ export async function removeRecord(
   if (pending?.record === undefined || settings.hook === undefined) return;
   const name = await recordName(host, dns);
   const fault = await tellHook(settings.hook, "cleanup", { name, value: pending.record }, held.signal);
-  if (fault !== undefined) say(`${host}: the TXT record ${name} stays: ${fault}`);
+  if (fault !== undefined) say(`${host}: cannot remove the TXT record ${name}: ${fault}`);
 }
 
-/** Explains why the authority has ended an order. */
+/** Returns an error that explains why the CA failed the order. */
 export function failureOf(
   host: string,
   state: Order,
@@ -118,26 +124,28 @@ export function failureOf(
   if (type === "caa")
     return new OrderFailure(`a CAA record forbids the certificate: ${detail}`, {
       isOver: true,
-      next: "add a CAA record for the authority to the name's zone, or correct the existing record",
+      next: "add a CAA record for the certificate authority to the DNS zone, or correct the existing record",
     });
   const challenge = failed?.type === "dns-01" ? "dns-01" : "http-01";
   const details: FailureDetails = failed === undefined ? { isOver: true } : { isOver: true, challenge };
-  // The details of these two types repeat a foreign server's response.
+  // The details of these two error types quote an untrusted server's response, so they are not shown.
   if (type !== "unauthorized" && type !== "incorrectResponse")
     return new OrderFailure(
-      detail === "" ? "the authority has ended the order" : `validation failed: ${detail}`,
+      detail === ""
+        ? "the certificate authority marked the order as invalid"
+        : `validation failed: ${detail}`,
       details,
     );
   if (challenge === "http-01")
     return new OrderFailure(
-      "validation failed: the authority got another response than this fleet's, so from outside the name leads elsewhere",
+      "validation failed: the certificate authority received a response that is not from this fleet, so the name points elsewhere on the Internet",
       details,
     );
   return new OrderFailure(
-    `validation failed: the authority did not find the expected TXT record at ${recordOf(host)}`,
+    `validation failed: the certificate authority did not find the expected TXT record at ${recordOf(host)}`,
     {
       ...details,
-      next: "check that dns-hook changes the public zone, that all its name servers get the change, and that resolver shows the public zone",
+      next: "check that dns-hook updates the public zone, that all its name servers get the update, and that resolver returns the public zone",
     },
   );
 }

@@ -1,4 +1,4 @@
-/** The access log: one line of JSON for each request, on the proxy's standard output. */
+/** The access log, which writes one JSON line per request to the proxy's standard output. */
 import type { Parameter, Values } from "../../shipped.ts";
 import { when } from "./syntax.ts";
 
@@ -7,7 +7,7 @@ export type AccessLog = (typeof modes)[number];
 
 export const accessLogParameter: Parameter = {
   name: "access-log",
-  help: "on logs each request; queries also logs query strings, which may hold secrets",
+  help: "on logs each request; queries also logs query strings, which may contain secrets",
   default: "off",
   fault: (text) => (modes.some((mode) => mode === text) ? undefined : "expected off, on or queries"),
 };
@@ -15,10 +15,13 @@ export const accessLogParameter: Parameter = {
 export const accessLogOf = (values: Values): AccessLog =>
   modes.find((mode) => mode === values[accessLogParameter.name]) ?? "off";
 
-/** HAProxy truncates a longer line. The texts below fit also if each of their bytes is escaped. */
+/** HAProxy truncates lines above this length. The fields below fit even if every byte is escaped. */
 const target = "log stdout len 16384 format raw local0";
 
-/** A client's text is truncated to `bytesMax`, and has to be saved before the request is forwarded. */
+/**
+ * Fields that come from the client. Each is truncated to `bytesMax`, and must be captured before the request
+ * is forwarded.
+ */
 const requestTexts = [
   { name: "method", sample: "method", bytesMax: 32 },
   { name: "host", sample: "req.fhdr(host)", bytesMax: 260 },
@@ -27,7 +30,7 @@ const requestTexts = [
   { name: "userAgent", sample: "req.fhdr(user-agent)", bytesMax: 256 },
 ] as const;
 
-/** The converter `json` also escapes slashes, which would hide paths from grep. */
+/** The `json` converter also escapes slashes. This undoes that, so that grep finds paths. */
 const escaped = 'json,regsub("\\x5c/","/",g)';
 
 function formatOf(fields: readonly string[]): string {
@@ -36,10 +39,10 @@ function formatOf(fields: readonly string[]): string {
 }
 
 const outcome = ['"bytes":%B', '"replica":"%si"', '"termination":"%ts"'];
-/** For a connection that fails before it has a request, as in its TLS handshake. */
+/** Log format for a connection that fails before its first request, for example in the TLS handshake. */
 const errorFormat = `error-log-format ${formatOf(['"connection":"%[fc_err_str,json]"', '"termination":"%ts"'])}`;
 
-/** For the HTTP frontend, before any rule that responds. */
+/** Returns the log rules for the HTTP frontend. They must precede any rule that responds. */
 export function requestLogRules(mode: AccessLog): readonly string[] {
   const texts = requestTexts.filter(({ name }) => name !== "query" || mode === "queries");
   const fields = texts.map(({ name }) => `"${name}":"%[var(txn.log_${name}),${escaped}]"`);
@@ -56,7 +59,10 @@ export function requestLogRules(mode: AccessLog): readonly string[] {
   );
 }
 
-/** For a frontend that passes TLS through, after it has set `sess.to`. `inner` is the backend that leads to the HTTP frontend. */
+/**
+ * Returns the log rules for a TLS passthrough frontend. They must follow the rule that sets `sess.to`.
+ * `inner` is the backend that forwards to the HTTP frontend.
+ */
 export function connectionLogRules(mode: AccessLog, inner: string): readonly string[] {
   return when(
     mode !== "off",

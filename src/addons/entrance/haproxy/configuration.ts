@@ -1,6 +1,8 @@
 /**
- * The words of HAProxy's configuration, for 2.6 and later. Users' texts have the small alphabets of site-values.ts, but for the
- * values of headers, which are quoted here.
+ * Generates the configuration for HAProxy 2.6 and later.
+ *
+ * User input needs no escaping, because site-values.ts restricts its characters. The exception is header
+ * values, which are quoted here.
  */
 import { httpsPort } from "../../../model/entrance/site.ts";
 import type { Header, RedirectSite, Site, WebSite } from "../../../model/entrance/site.ts";
@@ -15,7 +17,7 @@ import { checkSettings, connectingOptions } from "./servers.ts";
 import type { ProxySettings } from "./settings.ts";
 import { aclOf, answer, section, when } from "./syntax.ts";
 
-/** In the directory that proxy and feeder share. */
+/** Files in the directory that the proxy and the controller share. */
 export const fileNames = {
   configuration: "haproxy.cfg",
   map: "routes.map",
@@ -33,20 +35,21 @@ export const fixed = {
   refusing: "refusing",
 } as const;
 
-/** The entry of the map that tells a worker that a newer one listens. */
+/** The map key that tells an old worker that a newer worker is listening. */
 export const replacedKey = "!replaced";
 
 export const spares = Array.from({ length: 32 }, (_, index) => `spare-${index}`);
 
 /**
- * The proxy starts with this and the directory, which may be empty yet. It then listens on no port, and so is not ready, until the
- * feeder has written all and reloads. HAProxy does not start without a socket.
+ * Returns the bootstrap configuration. The proxy starts with it and the shared directory, which may still be
+ * empty. It listens on no port, and so is not ready, until the controller has written all files and reloaded
+ * it. The stats socket is there because HAProxy does not start without a socket.
  */
 export function startOf(directory: string): string {
   return section("global", [
     `stats socket ${directory}/worker.sock mode 600 level user`,
     "fd-hard-limit 200000",
-    // Old workers stay for their WebSockets.
+    // Old workers keep running to serve their WebSockets.
     "hard-stop-after 24h",
     "mworker-max-reloads 100",
     "ssl-default-bind-options ssl-min-ver TLSv1.2",
@@ -59,18 +62,20 @@ export function argumentsOf(directory: string, startFile: string): readonly stri
 
 export const plainRules: readonly string[] = [toHttps];
 
-/** Takes back the defaults that need HTTP. */
+/** Overrides the defaults that require HTTP mode. */
 const tcpBackend = ["mode tcp", "retry-on conn-failure", `no ${closeSilently}`];
 
 export interface Framing {
   readonly directory: string;
   readonly listening: Listening;
   readonly settings: ProxySettings;
-  /** Some name on the port of HTTPS is passed on. Only then do the others pay for a hop. */
+  /**
+   * Whether any host uses TLS passthrough on the HTTPS port. Only then do the other hosts need an extra hop.
+   */
   readonly passesHttps: boolean;
-  /** The longest timeout of any site: a visitor's timeout cannot be set in a backend. */
+  /** The longest timeout of any site. HAProxy cannot set the client timeout per backend. */
   readonly silenceMs: number;
-  /** The most bytes of headers that any site adds to a message. */
+  /** The maximum number of header bytes that any site adds to a message. */
   readonly addedBytes: number;
 }
 
@@ -79,7 +84,8 @@ export function frameOf(framing: Framing): string {
   const { accessLog, pages } = framing.settings;
   const { http, https, further, balancers } = listening;
   const lookUp = `map_beg(${directory}/${fileNames.map})`;
-  // With one bind for both families, IPv4 clients would be called ::ffff:192.0.2.7.
+  // Bind each address family separately. With a dual-stack bind, IPv4 clients would appear as
+  // ::ffff:192.0.2.7.
   const binds = (port: number, options = "") => [
     `bind 0.0.0.0:${port} ${options}`,
     `bind :::${port} v6only ${options}`,
@@ -120,9 +126,9 @@ export function frameOf(framing: Framing): string {
       ...connectingOptions,
       ...bufferOptions,
       ...errorPageSettings(directory, pages),
-      // A replica learns that its client has left, also before the response has begun.
+      // Tells a replica that its client has disconnected, even before the response has begun.
       "option abortonclose",
-      // Without it each reload resets the connections that are kept alive.
+      // Without this option, each reload resets the keep-alive connections.
       "option idle-close-on-response",
       closeSilently,
     ]),
@@ -149,9 +155,10 @@ export function frameOf(framing: Framing): string {
       pageOrText(directory, pages, 404, "no site has this host and path"),
     ]),
     section(`backend ${fixed.closed}`, [pageOrText(directory, pages, 503, "this site is closed")]),
-    // An old worker takes no change of a server, and each connection that is kept alive brings it one more request.
+    // An old worker accepts no server changes, but gets one more request on each keep-alive connection. It
+    // forwards those requests to the new worker.
     section(`backend ${fixed.successor}`, [
-      // The successor logs the request.
+      // The new worker logs the request.
       "http-request set-log-level silent",
       "timeout server 24h",
       "timeout tunnel 24h",
@@ -159,8 +166,8 @@ export function frameOf(framing: Framing): string {
       `server http ${innerPlain} send-proxy-v2 weight 0`,
       `server https ${inner} send-proxy-v2 ssl verify none alpn h2,http/1.1`,
     ]),
-    // A browser may use one connection for all names of a certificate. 421 makes it open another.
-    section(`backend ${fixed.passed}`, [toHttps, answer(421, "this host needs a connection of its own")]),
+    // A browser may reuse one connection for all names of a certificate. Status 421 makes it open a new one.
+    section(`backend ${fixed.passed}`, [toHttps, answer(421, "this host requires a separate connection")]),
     section(`backend ${fixed.ending}`, [
       ...tcpBackend,
       "timeout tunnel 24h",
@@ -172,7 +179,11 @@ export function frameOf(framing: Framing): string {
   ].join("");
 }
 
-/** `passed`: the host's sites serve plain HTTP only. `forward`: the host's ACME challenges are its backend's. */
+/**
+ * Per-host flags in the map:
+ * - `passed`: TLS is passed through, so the host's sites serve only plain HTTP.
+ * - `forward`: the host's ACME challenges are forwarded to its backend.
+ */
 type HostFlag = "passed" | "forward";
 
 /** Returns the key of the map entry that sets a flag for a host. */
@@ -182,8 +193,8 @@ const isFlagged = (flag: HostFlag, lookUp: string): string =>
   `{ str(!${flag}:),concat(,txn.host,/),${lookUp} -m found }`;
 
 /**
- * The response to an HTTP-01 challenge is computed, so each machine gives it for each order.
- * A CDN in front may turn the authority's request into HTTPS.
+ * Returns the rules that respond to HTTP-01 challenges. The response is computed from the token, so any node
+ * can respond for any order. The rules also apply to HTTPS, because a CDN may redirect the CA's request.
  */
 function challengeRules(lookUp: string): readonly string[] {
   const thumbprint = `str(!thumbprint),${lookUp}`;
@@ -194,8 +205,11 @@ function challengeRules(lookUp: string): readonly string[] {
 }
 
 /**
- * An entry is `BACKEND` or `BACKEND+MARK`. The replica gets the path as it came, and may read `//admin` or `/%61dmin` as `/admin`.
- * So on a host with paths, the path as the most lenient server reads it has to have the same mark, and no dot segment.
+ * Returns the rules that select a backend by host and path. A map entry is `BACKEND` or `BACKEND+MARK`.
+ *
+ * The replica receives the path unchanged, and may interpret `//admin` or `/%61dmin` as `/admin`. On a host
+ * with path routes, the path is therefore also normalized as the most lenient server would. The result must
+ * have the same mark and no dot segments.
  */
 function routingRules(lookUp: string): readonly string[] {
   const find = `http-request set-var(txn.to) var(txn.host),concat(,txn.path,/),${lookUp}`;
@@ -208,8 +222,8 @@ function routingRules(lookUp: string): readonly string[] {
     'regsub("//+","/",g)',
   ];
   return [
-    // With a slash in it, a host would choose the path's entry.
-    `${answer(400, "the header Host has no name")} unless { req.fhdr(host) -m reg '^([\\w.-]+|\\[[\\w:.]+\\])(:\\d*)?$' }`,
+    // A Host header that contains a slash could select the entry of another path.
+    `${answer(400, "the Host header is not a valid host name")} unless { req.fhdr(host) -m reg '^([\\w.-]+|\\[[\\w:.]+\\])(:\\d*)?$' }`,
     "http-request set-var(txn.host) req.fhdr(host),field(1,:),lower,rtrim(.)",
     "http-request set-var(txn.path) path",
     find,
@@ -223,11 +237,14 @@ function routingRules(lookUp: string): readonly string[] {
     "acl decoded var(txn.lenient) -m beg /",
     "acl tricky var(txn.lenient) -m reg '/[.][.]?([/?#]|$)'",
     "acl tricky path -m reg %(25)*00",
-    `${answer(400, "this path can be read in two ways")} if marked !clear or marked !decoded or marked tricky`,
+    `${answer(400, "the request path is ambiguous")} if marked !clear or marked !decoded or marked tricky`,
   ];
 }
 
-/** `id` is the same for the site on all machines, and stays when its options change. */
+/**
+ * Returns the rules of a site's backend. `id` identifies the site on all nodes, and does not change with its
+ * options.
+ */
 export function backendRules(site: Site, id: string): readonly string[] {
   switch (site.kind) {
     case "closed":
@@ -247,7 +264,10 @@ export function backendRules(site: Site, id: string): readonly string[] {
   }
 }
 
-/** The limit comes before the password, which is dear to check. No password is asked for before the redirect to HTTPS. */
+/**
+ * Returns a site's access rules and response headers. The rate limit precedes the password check, which is
+ * expensive. The HTTPS redirect also precedes it, so no password is requested over plain HTTP.
+ */
 function doorRules({
   addresses,
   redirect,
@@ -258,13 +278,13 @@ function doorRules({
 }: WebSite | RedirectSite): readonly string[] {
   return [
     ...aclOf("allowed", addresses),
-    ...when(addresses.length > 0, `${answer(403, "your address is not let in")} unless allowed`),
+    ...when(addresses.length > 0, `${answer(403, "your address is not allowed")} unless allowed`),
     ...when(redirect, toHttps),
     ...(rateLimit === undefined
       ? []
       : [
           `stick-table type ipv6 size 100k expire ${2 * rateLimit.periodMs} store http_req_rate(${rateLimit.periodMs})`,
-          // One visitor has a whole /64.
+          // An IPv6 client usually has a whole /64, so it is counted as one address.
           "http-request track-sc0 src,ipmask(32,64)",
           `${answer(429, "too many requests")} hdr Retry-After ${rateLimit.periodMs / 1000} if { sc_http_req_rate(0) gt ${rateLimit.requests} }`,
         ]),
@@ -273,12 +293,12 @@ function doorRules({
   ];
 }
 
-/** HAProxy holds back a buffer of a body at most. */
+/** Bytes of a body to buffer before forwarding. HAProxy can hold at most one buffer. */
 const heldBytes = 8192;
 
 function leadingRules(site: WebSite, id: string): readonly string[] {
   const { path, maxBodyBytes = 0, timeoutMs } = site;
-  const tooLarge = answer(413, `the body may have ${maxBodyBytes} bytes at most`);
+  const tooLarge = answer(413, `the request body exceeds the limit of ${maxBodyBytes} bytes`);
   const isUnsized = "!{ req.hdr(content-length) -m found } !{ req.hdr(upgrade) -m found }";
   return [
     ...when(timeoutMs !== 60_000, `timeout server ${timeoutMs}`),
@@ -290,12 +310,13 @@ function leadingRules(site: WebSite, id: string): readonly string[] {
     ),
     // `req.hdr_val` would truncate the length to 32 bits.
     ...when(maxBodyBytes > 0, `${tooLarge} if { req.hdr(content-length) -m int gt ${maxBodyBytes} }`),
-    // HAProxy cannot count a body while it passes. The streams of gRPC never tell their length.
+    // HAProxy cannot measure a body while streaming it, so a body of unknown length is buffered. gRPC streams
+    // never declare a length, so h2c is exempt.
     ...when(
       maxBodyBytes > 0 && site.protocol !== "h2c",
       `http-request wait-for-body time ${timeoutMs} at-least ${heldBytes} if ${isUnsized}`,
       `${tooLarge} if { req.body_len gt ${maxBodyBytes} }`,
-      `${answer(411, "a large body needs Content-Length here")} if !{ req.hdr(content-length) -m found } { req.body_len ge ${heldBytes} }`,
+      `${answer(411, "a large request body requires Content-Length")} if !{ req.hdr(content-length) -m found } { req.body_len ge ${heldBytes} }`,
     ),
     ...when(
       site.stripPath,
@@ -306,7 +327,10 @@ function leadingRules(site: WebSite, id: string): readonly string[] {
   ];
 }
 
-/** Between single quotes nothing is special but the quote, and then `%` to the reader of formats. */
+/**
+ * Returns the rule that sets or deletes a header. Inside single quotes only the quote needs escaping, plus
+ * `%` for the log-format parser.
+ */
 function headerRule(side: string, { name, value }: Header): string {
   if (value === "") return `${side} del-header ${name}`;
   return `${side} set-header ${name} '${value.replaceAll("%", "%%").replaceAll("'", `'"'"'`)}'`;

@@ -1,7 +1,10 @@
 import { expect, test } from "bun:test";
 import { Draining, drainMs } from "./draining.ts";
 
-/** Each look at the proxy takes one session from the server `a`; `b` has a WebSocket. */
+/**
+ * Creates a fake proxy. Each poll removes one session from server `a`. Server `b` has a WebSocket that stays
+ * open.
+ */
 function proxyWith(sessions: number) {
   const proxy = { looks: 0 };
   const draining = new Draining(async () => {
@@ -14,13 +17,13 @@ function proxyWith(sessions: number) {
   return { proxy, draining };
 }
 
-test("without a server that leaves service, the proxy is not asked", async () => {
+test("the proxy is not polled if no server is draining", async () => {
   const { proxy, draining } = proxyWith(3);
   await draining.done();
   expect(proxy.looks).toBe(0);
 });
 
-test("the wait ends with the server's last session, whatever leaves service later", async () => {
+test("the wait ends with the server's last session, and ignores servers that start draining later", async () => {
   const { proxy, draining } = proxyWith(2);
   draining.begin(["shop/a"]);
   const done = draining.done();
@@ -29,8 +32,8 @@ test("the wait ends with the server's last session, whatever leaves service late
   expect(proxy.looks).toBe(2);
 });
 
-// These two wait for the real limit, and do so at the same time.
-test.concurrent("a session that stays is waited for until the limit, also by the next answer", async () => {
+// These two tests wait for the real timeout, so they run concurrently.
+test.concurrent("a session that stays open delays this ack and the next one until the timeout", async () => {
   const { draining } = proxyWith(0);
   const beganMs = performance.now();
   draining.begin(["shop/b"]);
@@ -39,7 +42,7 @@ test.concurrent("a session that stays is waited for until the limit, also by the
   expect(performance.now() - beganMs).toBeGreaterThanOrEqual(drainMs);
 });
 
-test.concurrent("a proxy that does not answer is waited for until the limit", async () => {
+test.concurrent("an unresponsive proxy is awaited until the timeout", async () => {
   const draining = new Draining(() => Promise.reject(new Error("it has no worker")));
   const beganMs = performance.now();
   draining.begin(["shop/a"]);

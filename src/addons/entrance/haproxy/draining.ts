@@ -1,17 +1,22 @@
 /**
- * The requests that are under way to a replica when it leaves service. A busy program may not have accepted their connections yet,
- * and its stop would reset them. So the stop waits until the proxy has no session with the replica.
+ * Connection draining for a replica that leaves service.
+ *
+ * A busy replica may not have accepted all connections yet, and stopping it would reset them. The stop is
+ * therefore delayed until the proxy has no sessions with the replica.
  */
 import { sleep } from "../../../client/sleep.ts";
 import type { ServerState } from "./master.ts";
 
-/** A WebSocket ends only at the stop. Well below `tookMs`, within which the change has to come into force too. */
+/**
+ * Drain timeout, which is needed because a WebSocket ends only when the replica stops. It is well below
+ * `tookMs`, which must also cover applying the change.
+ */
 export const drainMs = 3_000;
 const lookMs = 25;
 
 export class Draining {
   readonly #readServers: () => Promise<readonly ServerState[]>;
-  /** By `backend/server`: until when its sessions are waited for. */
+  /** The drain deadline of each server, keyed by `backend/server`. */
   readonly #untilMs = new Map<string, number>();
   #last = Promise.resolve();
 
@@ -23,7 +28,10 @@ export class Draining {
     for (const server of servers) this.#untilMs.set(server, performance.now() + drainMs);
   }
 
-  /** Of the servers that have begun until now; later ones hold nobody up. Resolves in the order of the calls, and never rejects. */
+  /**
+   * Resolves when the servers that are draining now have drained; servers added later do not delay it. Calls
+   * resolve in order and never reject.
+   */
   done(): Promise<void> {
     const untilMs = new Map(this.#untilMs);
     this.#untilMs.clear();

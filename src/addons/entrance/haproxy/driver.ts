@@ -1,4 +1,6 @@
-/** Brings HAProxy to what is wanted: by its socket where that will do, and else by a reload. */
+/**
+ * Reconciles HAProxy with the desired state, through its runtime API if possible and otherwise with a reload.
+ */
 import { readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { sleep } from "../../../client/sleep.ts";
 import type { FeederStatus } from "../../../model/entrance/status.ts";
@@ -19,17 +21,20 @@ import {
 import type { Ask, Processes, ServerState } from "./master.ts";
 import { hasEnded, lingerMs, stepsFor, type Steps } from "./steps.ts";
 
-/** How long a reload waits for more changes, and the least pause between two. */
+/** The debounce delay of a reload, and the minimum interval between two reloads. */
 const gatherMs = 100;
 const pauseMs = 1_000;
 const reloadMs = 60_000;
-/** Until a reload is tried again that has failed for no site's fault, and until a refused site or certificate is. */
+/**
+ * Retry delays: `retryMs` after a failed reload that no site caused, and `refusedMs` for a rejected site or
+ * certificate.
+ */
 const retryMs = 10_000;
 const refusedMs = 300_000;
-/** What fits into the buffer of a command. */
+/** The largest payload that fits into HAProxy's command buffer. */
 const payloadMax = 15_000;
 
-/** Nobody reads half a file, or anybody's but the proxy's user. */
+/** Writes a file atomically, readable only by the proxy's user. */
 export function writeWhole(directory: string, name: string, text: string): void {
   writeFileSync(`${directory}/.new`, text, { mode: 0o600 });
   renameSync(`${directory}/.new`, `${directory}/${name}`);
@@ -39,22 +44,25 @@ export class Driver {
   readonly #directory: string;
   readonly #master: Ask;
   readonly #written = new Map<string, string>();
-  /** Backends and files of certificates that a reload has failed for, with the time. */
+  /** The backends and certificate files that caused a reload to fail, with the time of the failure. */
   readonly #refused = new Map<string, number>();
-  /** So many new backends and certificates go into the next reload. Each failure halves it, until the bad one is found. */
+  /**
+   * The number of new backends and certificates to include in the next reload. Each failure halves it, to
+   * bisect for the bad one.
+   */
   #trialSize = Infinity;
   #isBroken = false;
   #dueMs: number | undefined;
   #earliestMs = 0;
   #loaded: readonly Certificate[] = [];
-  /** By server of an old worker: when its replica was first seen to have ended. */
+  /** For each server of an old worker, the time at which its replica was first seen to be gone. */
   #endedMs = new Map<string, number>();
   #leftOut: ReadonlySet<string> = new Set();
   readonly #draining = new Draining(() => readServers(this.ask));
   fault: FeederStatus["proxyFault"];
-  /** By the name of a wanted backend: the current worker's that serves it. */
+  /** Maps the name of each desired backend to the backend that serves it in the current worker. */
   homes: ReadonlyMap<string, string> = new Map();
-  /** The current worker's, at the last comparison. Empty while the proxy does not respond. */
+  /** The current worker's servers, as of the last reconcile. Empty while the proxy is unresponsive. */
   servers: readonly ServerState[] = [];
 
   constructor(directory: string) {
@@ -62,33 +70,37 @@ export class Driver {
     this.#master = askAt(`${directory}/${fileNames.master}`);
   }
 
-  /** Asks the current worker, which after a failed reload is not always `@1`. */
+  /** Sends a command to the current worker, which is not always `@1` after a failed reload. */
   readonly ask: Ask = async (command) => {
     const { current } = await readProcesses(this.#master);
-    if (current === undefined) throw new Error("it has no worker");
+    if (current === undefined) throw new Error("no worker process is running");
     return this.#askOf(current)(command);
   };
 
-  /** By the name of a backend, or the file of a certificate. */
+  /** Returns whether HAProxy rejected the backend or certificate file with this name. */
   hasRefused(name: string): boolean {
     return this.#refused.has(name);
   }
 
-  /** Resolves when the replicas that have left service until now may stop. Never rejects. */
+  /** Resolves when the replicas that have left service so far are safe to stop. Never rejects. */
   drained(): Promise<void> {
     return this.#draining.done();
   }
 
-  /** True: all is in force that HAProxy takes. False: call again soon, with what is wanted then. Never rejects. */
+  /**
+   * Applies the desired state. Returns true if everything that HAProxy accepts is in effect, and false if the
+   * caller should call again soon with the latest state. Never rejects.
+   */
   async bring(wanted: Wanted): Promise<boolean> {
     try {
       const isInForce = await this.#bring(wanted);
-      const message = "HAProxy refuses the new configuration and serves the one before; its log says why";
+      const message =
+        "HAProxy rejected the new configuration and still serves the previous one; see its log for the reason";
       this.fault = this.#isBroken ? { kind: "reload", message } : undefined;
       return isInForce;
     } catch (error) {
       this.servers = [];
-      this.fault = { kind: "silent", message: `HAProxy takes no changes: ${errorMessage(error)}` };
+      this.fault = { kind: "silent", message: `HAProxy is not accepting changes: ${errorMessage(error)}` };
       return false;
     }
   }
@@ -97,7 +109,7 @@ export class Driver {
     for (const [name, atMs] of this.#refused)
       if (performance.now() - atMs > refusedMs) this.#refused.delete(name);
     const before = await readProcesses(this.#master).catch((error: unknown) => {
-      // For the proxy's next start.
+      // Write the files anyway, for the proxy's next start.
       this.#write(wanted);
       throw error;
     });
@@ -119,27 +131,31 @@ export class Driver {
     this.#earliestMs = performance.now() + (this.#isBroken ? retryMs : after.hasFailed ? 0 : pauseMs);
     this.#dueMs = undefined;
     if (after.hasFailed) {
-      // Else the proxy's next start would fail too.
+      // Remove the suspects from the files, or the proxy's next start would fail too.
       this.#leftOut = new Set([...this.#leftOut, ...trial]);
       this.#write(wanted);
     }
     return !(await this.#compare(wanted, after)).needsReload || this.#isBroken;
   }
 
-  /** `news`: the backends and certificates that a reload would read for the first time. */
+  /**
+   * Applies all changes that need no reload. In the result, `news` lists the backends and certificates that a
+   * reload would load for the first time.
+   */
   async #compare(wanted: Wanted, { current, old }: Processes) {
-    if (current === undefined) throw new Error("it has no worker");
+    if (current === undefined) throw new Error("no worker process is running");
     const ask = this.#askOf(current);
     const worker = await readWorker(ask, this.#path("map"));
     this.servers = worker.servers;
     const isComing = ({ name }: Backend): boolean => !this.#isBroken && !this.#refused.has(name);
     const steps = stepsFor(wanted, worker, isComing);
-    // The worker of a proxy that has started before the feeder has nothing to change.
+    // A worker that started before the controller has only the bootstrap configuration, so nothing can be
+    // changed in it.
     const isEmpty = worker.entries.size === 0;
     const unloaded = isEmpty ? wanted.certificates.slice(1) : await this.#load(ask, wanted);
     if (!isEmpty) await this.#take(ask, steps);
     this.homes = new Map([...steps.homes].map(([{ name }, home]) => [name, home]));
-    // An old worker may end at any moment.
+    // An old worker may exit at any time.
     this.#endedMs = new Map(
       [...this.#endedMs].filter(([, atMs]) => performance.now() - atMs < 10 * lingerMs),
     );
@@ -155,7 +171,10 @@ export class Driver {
     };
   }
 
-  /** An old worker refuses each command about a server. It hands new requests on, and its sessions are cut one by one. */
+  /**
+   * Makes an old worker forward new requests to the current one, and closes its sessions with replicas that
+   * are gone. Sessions are closed individually, because an old worker rejects all server commands.
+   */
   async #tendOld(ask: Ask, wanted: Wanted): Promise<void> {
     const map = this.#path("map");
     if ((await ask(`get map ${map} ${replacedKey}`)).includes("found=no"))
@@ -174,7 +193,7 @@ export class Driver {
       if (due.has(server)) await ask(`shutdown session ${id}`);
   }
 
-  /** One server that HAProxy refuses holds up no other step. */
+  /** Runs the steps. If HAProxy rejects a new server, the other steps still run. */
   async #take(ask: Ask, { adding, entries, retiring, draining }: Steps): Promise<void> {
     const errors: unknown[] = [];
     const keep = (error: unknown) => void errors.push(error);
@@ -185,7 +204,10 @@ export class Driver {
     if (errors.length > 0) throw errors[0];
   }
 
-  /** A host's older certificate is served until it is deleted. Resolves with those that the socket does not take. */
+  /**
+   * Loads certificates through the runtime API, and returns those that failed. A host's old certificate is
+   * served until the new one is loaded.
+   */
   async #load(ask: Ask, { certificates }: Wanted): Promise<readonly Certificate[]> {
     const list = this.#path("certificates");
     const listed = await readCertificates(ask, list);
@@ -209,7 +231,7 @@ export class Driver {
           /Success/,
         );
       } catch {
-        // There is one transaction at a time.
+        // HAProxy allows only one certificate transaction at a time.
         await ask(`abort ssl cert ${path}`);
         unloaded.push(certificate);
       }
@@ -229,7 +251,10 @@ export class Driver {
     return unloaded;
   }
 
-  /** In 2.6 the answer comes before the work, and the socket refuses connections meanwhile. */
+  /**
+   * Reloads HAProxy and polls for the result. HAProxy 2.6 responds before it reloads, and its socket refuses
+   * connections during the reload.
+   */
   async #reload(before: Processes): Promise<Processes> {
     await this.#master("reload").catch(() => {});
     for (const endMs = performance.now() + reloadMs; performance.now() < endMs; await sleep(10)) {
@@ -238,7 +263,7 @@ export class Driver {
       if (after.hasFailed || (after.current !== undefined && !after.old.includes(after.current)))
         return after;
     }
-    throw new Error(`a reload has not ended within ${reloadMs / 1000} s`);
+    throw new Error(`the reload did not finish within ${reloadMs / 1000} s`);
   }
 
   #write(wanted: Wanted): void {

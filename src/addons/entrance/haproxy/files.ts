@@ -1,4 +1,4 @@
-/** The files from which a proxy that starts or reloads does what is wanted. */
+/** Renders the desired state as the files that HAProxy reads on a start or reload. */
 import type { Backend, Certificate, Entry, Wanted } from "../wanted.ts";
 import { fileNames, fixed } from "./configuration.ts";
 import { pageFile } from "./error-pages.ts";
@@ -12,7 +12,10 @@ export function valueOf({ to, mark }: Entry, backendFor: (backend: Backend) => s
 
 export const closedFor = ({ site }: Backend): string => (site.kind === "tls" ? fixed.refusing : fixed.closed);
 
-/** A certificate answers for its host alone, whichever names it has. The first one answers for all other hosts. */
+/**
+ * Returns a crt-list line. A certificate is served only for its host, even if it lists other names. The first
+ * certificate is the default for all other hosts.
+ */
 export function listLine(directory: string, { file, host }: Certificate): string {
   return `${directory}/${file} ${host ?? "!*"}`;
 }
@@ -20,8 +23,10 @@ export function listLine(directory: string, { file, host }: Certificate): string
 export const hostOfFile = (file: string): string => file.split("-")[0] ?? "";
 
 /**
- * By name, each after those that it names. `leftOut` has names of backends and files of certificates: such a site is closed, and
- * such a host keeps the certificate that it has among `loaded`.
+ * Returns the file contents by name, ordered so that each file follows the files that it references.
+ *
+ * `leftOut` lists backends and certificate files to omit. An omitted site is closed, and a host whose
+ * certificate is omitted keeps the one in `loaded`.
  */
 export function filesOf(
   directory: string,
@@ -40,7 +45,7 @@ export function filesOf(
     ...certificates.map(({ file, pem }) => [file, `${pem.trim()}\n`] as const),
     [fileNames.certificates, certificates.map((one) => `${listLine(directory, one)}\n`).join("")],
     [fileNames.map, entries.join("")],
-    // An empty backend, by whose name a worker tells which frame it has.
+    // The empty backend's name identifies the base configuration that a worker has loaded.
     [
       fileNames.configuration,
       [wanted.frame.text, section(`backend ${wanted.frame.name}`, []), ...backends].join(""),

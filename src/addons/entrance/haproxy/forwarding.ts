@@ -1,17 +1,26 @@
-/** Rules that find a request's client and scheme, also behind trusted proxies, and pass both on to the replica. */
+/**
+ * Rules that determine a request's client address and scheme, including behind trusted proxies, and forward
+ * both to the replica.
+ */
 import { httpsPort } from "../../../model/entrance/site.ts";
 import type { Listening } from "../listening.ts";
 import { aclOf, answer, when } from "./syntax.ts";
 
-/** A condition: the client uses HTTPS, to this proxy or to a trusted one in front. */
+/**
+ * HAProxy condition that is true if the client uses HTTPS, either to this proxy or to a trusted proxy in
+ * front of it.
+ */
 export const isHttps = "{ var(txn.https) -m bool }";
 
 export const toHttps = `http-request redirect location https://%[var(txn.secure)]%[pathq] code 308 unless ${isHttps}`;
 
-/** So many addresses of `X-Forwarded-For` are read, from its end. */
+/** Maximum number of addresses to read from the end of `X-Forwarded-For`. */
 const hopsMax = 8;
 
-/** For the frontend, before any rule that reads `src`. They set `src` for this request only, and `txn.https`. */
+/**
+ * Returns frontend rules that set `txn.https`, and `src` for this request only. They must precede any rule
+ * that reads `src`.
+ */
 export function clientRules({ trustedProxies = [] }: Listening): readonly string[] {
   const proto = "req.hdr(x-forwarded-proto,1)";
   return [
@@ -25,14 +34,17 @@ export function clientRules({ trustedProxies = [] }: Listening): readonly string
       `http-request set-var(txn.https) bool(false) if proxied { ${proto} -m str -i http ws }`,
       // HAProxy does not split at a comma between quotes, so a client's quote would hide the address that the proxy appends.
       `${answer(400, "X-Forwarded-For must not contain quotes")} if proxied { req.fhdr(x-forwarded-for) -m sub '"' }`,
-      // As IPv6 addresses, all these clients would share one /64 and so one rate limit.
+      // Convert IPv4-mapped addresses. As IPv6 addresses they would all share one /64, and so one rate limit.
       "http-request replace-value X-Forwarded-For '^::[fF]{4}:([0-9.]+)$' '\\1' if proxied",
       ...Array.from({ length: hopsMax }, (_, index) => hopRules(index + 1)).flat(),
     ),
   ];
 }
 
-/** Each trusted proxy vouches for one more address. The search ends at the first address that is untrusted or malformed. */
+/**
+ * Returns the rules for one hop. Each trusted proxy vouches for one more address. The search ends at the
+ * first untrusted or malformed address.
+ */
 function hopRules(hop: number): readonly string[] {
   const address = `req.hdr_ip(x-forwarded-for,-${hop})`;
   return [
@@ -41,7 +53,10 @@ function hopRules(hop: number): readonly string[] {
   ];
 }
 
-/** For the frontend, after `Host` has been validated. */
+/**
+ * Returns frontend rules that set the redirect target and the forwarding headers. They must follow the
+ * validation of `Host`.
+ */
 export function forwardingRules({
   https,
   publicHttps,
@@ -51,12 +66,13 @@ export function forwardingRules({
   const redirectTo = (port: number): string =>
     `http-request set-var(txn.secure) req.fhdr(host),field(1,:)${port === httpsPort ? "" : `,concat(:${port},,)`}`;
   const hostPort = "req.fhdr(host),field(2,:)";
-  // A balancer or a trusted proxy has the usual port itself.
+  // A load balancer or trusted proxy listens on the standard port, unless another is configured.
   const frontPort = publicHttps ?? httpsPort;
   return [
     `${redirectTo(publicHttps ?? (balancers.length > 0 ? frontPort : https))} unless ${isHttps}`,
     ...when(trustedProxies.length > 0, `${redirectTo(frontPort)} if proxied !${isHttps}`),
-    // Some servers read `_` in a header's name as `-`. A CDN passes on a client's X-Forwarded-Host and -Port, so neither is kept.
+    // Some servers treat `_` in a header name as `-`. X-Forwarded-Host and -Port are dropped too, because a
+    // CDN forwards the client's values.
     "http-request del-header '^(x[-_](forwarded|real[-_]ip$)|forwarded$)' -m reg",
     "http-request add-header X-Forwarded-For %[src]",
     "http-request add-header X-Real-IP %[src]",

@@ -11,7 +11,7 @@ const listing = (failed: number, fresh: string, former: string) =>
   );
 const worker = (pid: number, reloads: number) => `${pid} worker ${reloads} 0d00h00m00s 3.4.0\n`;
 
-test("the worker that serves is found after a failed reload, wherever it is listed", async () => {
+test("the current worker is found after a failed reload, wherever it is listed", async () => {
   const serving = { reloads: 3, hasFailed: true, current: 8, old: [7] };
   expect(await listing(1, worker(8, 1), worker(7, 2))).toEqual(serving);
   expect(await listing(1, "", worker(7, 2) + worker(8, 1))).toEqual(serving);

@@ -1,4 +1,7 @@
-/** HAProxy's master socket, which leads to each worker. Its commands are those of the management guide. */
+/**
+ * A client for HAProxy's master socket, which relays commands to each worker. The commands are described in
+ * HAProxy's management guide.
+ */
 import { connect } from "node:net";
 import type { BackendStatus } from "../../../model/entrance/status.ts";
 
@@ -7,9 +10,9 @@ export type Ask = (command: string) => Promise<string>;
 export interface Processes {
   readonly reloads: number;
   readonly hasFailed: boolean;
-  /** Takes new connections. */
+  /** The PID of the worker that accepts new connections. */
   readonly current: number | undefined;
-  /** They end with their last connection. */
+  /** The PIDs of old workers, which exit when their last connection closes. */
   readonly old: readonly number[];
 }
 
@@ -17,15 +20,15 @@ export interface ServerState {
   readonly backend: string;
   readonly name: string;
   readonly sessions: number;
-  /** For how long it has been out of service by a command; undefined while it serves. */
+  /** How long the server has been in maintenance mode. Undefined while it is in service. */
   readonly retiredMs: number | undefined;
-  /** Absent before the first check has ended, and for a server without checks. */
+  /** The health check result. Absent before the first check finishes, and for a server without checks. */
   readonly check?: Pick<BackendStatus, "state" | "reason">;
 }
 
-/** What a worker has. */
+/** The runtime state of a worker. */
 export interface Worker {
-  /** Of HAProxy, such as `2.6.12`. */
+  /** The HAProxy version, such as `2.6.12`. */
   readonly version: string;
   readonly backends: ReadonlySet<string>;
   readonly servers: readonly ServerState[];
@@ -40,10 +43,11 @@ export function askAt(socket: string): Ask {
       let answer = "";
       const connection = connect(socket).setEncoding("utf8");
       connection
-        .setTimeout(answerMs, () => connection.destroy(new Error(`no answer within ${answerMs / 1000} s`)))
+        .setTimeout(answerMs, () => connection.destroy(new Error(`no response within ${answerMs / 1000} s`)))
         .on("data", (text: string) => {
           answer += text;
-          // Of a worker that has just ended, or has not begun. HAProxy 3.4 leaves the connection open then.
+          // The worker has just exited or has not started. HAProxy 3.4 leaves the connection open in that
+          // case.
           if (answer.startsWith("Can't find the target PID")) connection.destroy(new Error(answer.trim()));
         })
         .on("error", reject)
@@ -64,13 +68,14 @@ export async function readProcesses(ask: Ask): Promise<Processes> {
         .map(([, pid]) => Number(pid)),
     );
   const hasFailed = failed !== "0";
-  // After a failed reload HAProxy 3.4 lists the worker that serves on among the old ones. It has seen the fewest reloads.
+  // After a failed reload, HAProxy 3.4 lists the current worker among the old ones. It is the one with the
+  // fewest reloads.
   const current = fresh[0] ?? (hasFailed ? former[0] : undefined);
   return { reloads: Number(reloads), hasFailed, current, old: former.filter((pid) => pid !== current) };
 }
 
 export async function readServers(ask: Ask): Promise<readonly ServerState[]> {
-  // Of all proxies, the rows of the servers.
+  // `-1 4 -1` selects the server rows of all proxies.
   const [head = "", ...rows] = (await ask("show stat -1 4 -1")).split("\n");
   if (!head.startsWith("# pxname,svname,")) throw new Error(`show stat: ${head}`);
   const [sessions = 0, status = 0, age = 0, check = 0] = ["scur", "status", "lastchg", "check_status"].map(
@@ -87,7 +92,7 @@ export async function readServers(ask: Ask): Promise<readonly ServerState[]> {
     }));
 }
 
-/** By the values of the column `check_status`. */
+/** Descriptions of the values in the `check_status` column. */
 const reasons: Readonly<Record<string, string>> = {
   L4CON: "connection refused, or no route",
   L4TOUT: "connection timed out",
@@ -97,7 +102,7 @@ const reasons: Readonly<Record<string, string>> = {
 };
 
 function checkOf(status: string, checkStatus: string): Pick<ServerState, "check"> {
-  // A star marks a check that is under way, before the result of the last one.
+  // An asterisk before the last result means that a check is in progress.
   const result = checkStatus.replace("* ", "");
   if (status.startsWith("DOWN"))
     return { check: { state: "down", reason: reasons[result] ?? "check failed" } };
@@ -114,22 +119,25 @@ export async function readWorker(ask: Ask, map: string): Promise<Worker> {
   };
 }
 
-/** The names of the files in a list of certificates. */
+/** Returns the file names in a crt-list. */
 export async function readCertificates(ask: Ask, list: string): Promise<ReadonlySet<string>> {
   const listed = await ask(`show ssl crt-list ${list}`);
   return new Set([...listed.matchAll(/\/(\w+-\w+\.pem)\b/g)].map(([, file = ""]) => file));
 }
 
-/** Most commands succeed in silence. */
+/**
+ * Sends a command, and throws unless the response matches `expected`. Most commands return nothing on
+ * success.
+ */
 export async function must(ask: Ask, command: string, expected = /^$/): Promise<string> {
   const answer = await ask(command);
-  // A payload may be a key.
+  // Report only the command's first line, because its payload may be a private key.
   if (!expected.test(answer))
     throw new Error(`${command.split("\n")[0] ?? ""}: ${answer.replaceAll("\n", " ")}`);
   return answer;
 }
 
-/** In one step for all requests, so none sees `/` of a new host without its guarded `/admin`. */
+/** Replaces the map atomically, so that no request sees a new host's `/` without its protected `/admin`. */
 export async function replaceMap(ask: Ask, map: string, entries: ReadonlyMap<string, string>): Promise<void> {
   const version = (await must(ask, `prepare map ${map}`, /^New version created: \d+$/)).replace(/\D/g, "");
   // A command has to fit into a buffer of 16 KiB.

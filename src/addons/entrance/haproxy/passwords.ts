@@ -1,28 +1,33 @@
 /**
- * A thread of the proxy serves nobody while it checks a password, so a visitor who guesses without a bound would hold up all sites.
- * Wrong passwords are counted by address and site, and past the bound none is checked.
+ * Basic authentication with brute-force protection.
+ *
+ * A proxy thread is blocked while it checks a password, so unlimited guessing would stall all sites. Wrong
+ * passwords are counted per address and site, and above the limit no password is checked.
  */
 
-/** Stands for the name of the backend, which is that of its list of users too. */
+/** Placeholder for the backend's name, which is also the name of its userlist. */
 export const ownName = "@backend";
 
 export const guessesMax = 20;
 const periodS = 10;
 
-/** The backend that has the counts, and its lines. A key is an address and the site's entry in the map. */
+/**
+ * The name and rules of the backend whose stick table holds the counts. A key is the client address plus the
+ * site's map entry.
+ */
 export const guesses = "guesses";
 export const guessesRules: readonly string[] = [
   `stick-table type string len 96 size 100k expire ${2 * periodS}s store gpc0,gpc0_rate(${periodS}s)`,
 ];
 
-/** The one rule that has `ownName` begins so. */
+/** Prefix of the only rule that contains `ownName`. */
 export const checkingRule = "http-request set-var(txn.known) ";
 
 export function passwordRules(realm: string): readonly string[] {
   const isKnown = "{ var(txn.known) -m bool }";
   const refusal = 'status 429 content-type text/plain string "too many wrong passwords\\n"';
   return [
-    // A browser asks without a password first, which costs nothing.
+    // A browser's first request has no password. That costs nothing to check, so it is not counted.
     `http-request track-sc1 src,ipmask(32,64),concat(/,txn.to,) table ${guesses} if { req.fhdr(authorization) -m found }`,
     `http-request return ${refusal} hdr Retry-After ${periodS} if { sc_gpc0_rate(1) ge ${guessesMax} }`,
     `${checkingRule}http_auth(${ownName})`,

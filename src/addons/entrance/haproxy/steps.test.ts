@@ -31,7 +31,7 @@ function wantedFor(route: Route | undefined): Wanted {
 const web = (sites: Json, ready = [1], draining: number[] = []) =>
   wantedFor(routeOf(sites, 80, ready, draining));
 
-/** Just after a reload. */
+/** Returns the state of a worker right after a reload. */
 function workerOf({ backends, entries }: Wanted, sessions = 1, retiredMs?: number): Worker {
   return {
     version: "2.6.12",
@@ -51,7 +51,7 @@ function commands(wanted: Wanted, worker: Worker): readonly string[] {
     .map(({ text }) => text.replace(/\S+_(i-\d)_\w+/, "$1").replace(/ pool-max-conn .*/, ""));
 }
 
-test("a replica is added before another is retired, and cut only when it has ended", () => {
+test("a new replica is added before the old one is retired, and sessions are closed only after it has exited", () => {
   const one = web(["x.test"]);
   const retire = "set server i-1 state maint";
   const cut = "shutdown sessions server i-1";
@@ -81,7 +81,7 @@ test("a replica's backup server has no check, and is added and retired with it",
   ]);
 });
 
-test("another address is another server", () => {
+test("a changed address creates a new server", () => {
   const route = routeOf(["x.test"], 80, [1]);
   const six = wantedFor({
     ...route,
@@ -91,7 +91,7 @@ test("another address is another server", () => {
   expect([steps[0], steps.at(-1)]).toEqual(["add server i-1 [::1]:80", "set server i-1 state maint"]);
 });
 
-test("a guarded path is closed until its backend is there", () => {
+test("a protected path is closed until its backend exists", () => {
   const both = web(["x.test", { host: "x.test", path: "/admin", ...guarded }]);
   const { entries, lacking } = stepsFor(both, workerOf(web([])), () => true);
   expect([entries?.get("x.test/"), entries?.get("x.test/admin/")].map((to) => to?.split("+")[0])).toEqual([
@@ -101,7 +101,7 @@ test("a guarded path is closed until its backend is there", () => {
   expect(lacking.map(({ key }) => key)).toEqual(["x.test/admin/"]);
 });
 
-test("a site whose new options are refused serves on, unless they guard it", () => {
+test("a site whose new options are rejected keeps serving, unless they restrict access", () => {
   const worker = workerOf(web(["x.test"]));
   const entryOf = (options: object, isComing: boolean) =>
     stepsFor(web([{ host: "x.test", ...options }]), worker, () => isComing).entries?.get("x.test/") ??
@@ -113,7 +113,7 @@ test("a site whose new options are refused serves on, unless they guard it", () 
   ]);
 });
 
-test("only a name that is passed on at 443 puts a hop before the others", () => {
+test("an extra hop is added only if a host uses TLS passthrough on port 443", () => {
   const hasHop = (site: Json) => web([site]).frame.text.includes("frontend tls-443");
   const passed = { host: "x.test", protocol: "tls" };
   expect(["x.test", { ...passed, listen: 993 }, passed].map(hasHop)).toEqual([false, false, true]);
@@ -123,7 +123,7 @@ test("only a name that is passed on at 443 puts a hop before the others", () => 
   expect(listeningFault(listeningOf({ "tls-ports": "993, 80" }))).toContain("80 is named twice");
 });
 
-test("a pool is named by the keyword that the worker's version has", () => {
+test("the pool keyword matches the worker's HAProxy version", () => {
   const added = (version: string) =>
     stepsFor(web(["x.test"], [2]), { ...workerOf(web(["x.test"])), version }, () => true).adding[0]?.text;
   expect(added("2.8.15-a9aef56")).toContain(" sni var(txn.pool) ");

@@ -1,4 +1,7 @@
-/** The difference between a worker and what is wanted, as commands. Pure: the worker is asked each time, so nothing is remembered. */
+/**
+ * Computes the runtime API commands that bring a worker to the desired state. The functions are pure, and the
+ * worker's state is read again each time.
+ */
 import { guardsOf, type Backend, type Wanted } from "../wanted.ts";
 import { fixed, spares } from "./configuration.ts";
 import { closedFor, valueOf } from "./files.ts";
@@ -8,31 +11,32 @@ import { withBackup } from "./servers.ts";
 
 export interface Command {
   readonly text: string;
-  /** Default: an empty answer. */
+  /** The expected response. The default is an empty one. */
   readonly expected?: RegExp;
 }
 
-/** In this order, so that a site always has a server. */
+/** The steps run in the order of these fields, so that a site always has a server. */
 export interface Steps {
   readonly adding: readonly Command[];
-  /** Absent: the map is right. */
+  /** The new map entries. Absent if the map is up to date. */
   readonly entries?: ReadonlyMap<string, string>;
   readonly retiring: readonly Command[];
-  /** The servers that `retiring` takes out of service while their replicas run, as `backend/server`. */
+  /** The servers that `retiring` takes out of service while their replicas still run, as `backend/server`. */
   readonly draining: readonly string[];
-  /** Only a reload brings these. */
+  /** Backends that require a reload. */
   readonly lacking: readonly Backend[];
-  /** The worker's backend that serves each wanted one. */
+  /** Maps each desired backend to the worker's backend that serves it. */
   readonly homes: ReadonlyMap<Backend, string>;
 }
 
 /**
- * For so long the sessions of a replica that has ended are left alone. After a stop in good order the end of an answer may be in the
- * buffers. After a machine's death the network resets them, and HAProxy takes the requests to other replicas; a cut would fail them.
+ * Grace period before the sessions of an exited replica are closed. After a graceful stop, the end of a
+ * response may still be buffered. After a node failure, the network resets the sessions and HAProxy retries
+ * the requests on other replicas; closing the sessions would fail them.
  */
 export const lingerMs = 5_000;
 
-/** `isComing` is false for a backend that no reload is about to bring. */
+/** Returns the steps for a worker. `isComing` returns whether an upcoming reload will add the backend. */
 export function stepsFor(wanted: Wanted, worker: Worker, isComing: (backend: Backend) => boolean): Steps {
   const routed = (key: string): string | undefined => worker.entries.get(key)?.split("+")[0];
   const homes = homesOf(wanted, worker, routed);
@@ -40,7 +44,8 @@ export function stepsFor(wanted: Wanted, worker: Worker, isComing: (backend: Bac
     const home = homes.get(one);
     return home !== one.name && !(one.isPlain && home !== undefined && spares.includes(home));
   });
-  // A site that gets a new password serves on with the old one, for the moment until the reload.
+  // Until the reload, a changed site keeps its old backend. For example, the old password stays valid for
+  // that moment.
   const taken = new Set(homes.values());
   const waiting = new Map(
     lacking.flatMap((one) => {
@@ -69,7 +74,7 @@ export function stepsFor(wanted: Wanted, worker: Worker, isComing: (backend: Bac
           text: `add server ${path} ${optionsFor(worker.version, options)}`,
           expected: /registered/,
         })),
-      // Else a new server's cookie is empty.
+      // Without this command, a new server's cookie is empty.
       ...(isSticky && coming.length > 0 ? [{ text: `enable dynamic-cookie backend ${home}` }] : []),
       ...coming.flatMap(({ path, isChecked }) => [
         ...(isChecked ? [{ text: `enable health ${path}` }] : []),
@@ -114,17 +119,23 @@ function homesOf(
   return homes;
 }
 
-/** The replicas of a route that is gone stop by themselves, or run on. */
+/**
+ * Returns whether the server's replica has exited. False if the whole route is gone, because its replicas
+ * then stop on their own or keep running.
+ */
 export function hasEnded(server: string, { running }: Wanted): boolean {
   const [deployment = "", instance = ""] = server.split("_");
   return running.get(deployment)?.has(instance) === false;
 }
 
-/** `maint` and not `drain`, which goes on taking the visitors of a sticky cookie. Neither ends a session. */
+/**
+ * Returns the next commands for removing a server. Uses `maint` because `drain` still accepts clients with a
+ * sticky cookie. Neither state closes sessions.
+ */
 function retire(path: string, { name, sessions, retiredMs }: ServerState, wanted: Wanted): readonly string[] {
   const cut = hasEnded(name, wanted) ? [`shutdown sessions server ${path}`] : [];
   if (retiredMs === undefined) return [`set server ${path} state maint`];
   if (retiredMs < lingerMs) return [];
-  // Refused while a connection is still ending, and tried again at the next comparison.
+  // `del server` fails while a connection is still closing, and is retried in the next reconcile.
   return sessions > 0 ? cut : [`del server ${path}`];
 }

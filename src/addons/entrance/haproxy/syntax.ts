@@ -7,10 +7,10 @@ export function section(head: string, lines: readonly string[]): string {
 export const when = (isWanted: boolean, ...lines: readonly string[]): readonly string[] =>
   isWanted ? lines : [];
 
-/** Returns a rule by which the proxy itself responds. */
+/** Returns a rule that makes the proxy respond with a status and plain text. */
 export const answer = (status: number, text: string): string =>
   `http-request return status ${status} content-type text/plain string "${text}\\n"`;
 
-/** Returns one line for each network, because a line has 64 words at most. */
+/** Returns one ACL line per network, because HAProxy allows at most 64 words per line. */
 export const aclOf = (name: string, networks: readonly string[]): readonly string[] =>
   networks.map((one) => `acl ${name} src ${one}`);

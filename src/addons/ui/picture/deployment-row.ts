@@ -1,4 +1,7 @@
-/** One deployment as both views show it. All texts are harmless; `name` and `key` are for requests, and `label` is for people. */
+/**
+ * The view model of one deployment, shared by both dashboards. All texts are sanitized. `name` and `key` are
+ * for API requests, and `label` is for display.
+ */
 import { formatAge } from "../../../format/duration.ts";
 import type { NameRow } from "../../../client/entrance/overview.ts";
 import type { EntranceTrouble } from "../../../client/entrance/troubles.ts";
@@ -22,7 +25,7 @@ import { jobRow, type JobRow } from "./job-row.ts";
 import type { Picture } from "./picture.ts";
 import { formatReason } from "../../../format/event-cause.ts";
 
-/** Undefined: not known. */
+/** Resource usage. Undefined means unknown. */
 export interface Use {
   /** Thousandths of a core. */
   readonly cpuMillis: number | undefined;
@@ -32,58 +35,58 @@ export interface Use {
 export interface DeploymentRow extends Use {
   readonly name: DeploymentName;
   readonly key: { readonly namespace: string; readonly name: string };
-  /** `web`, `shop/mailer`. */
+  /** The display name, such as `web` or `shop/mailer`. */
   readonly label: string;
-  /** Undefined where no member of its cohort has ever answered. */
+  /** The deployment's state. Undefined if no member of its cohort has ever responded. */
   readonly is: WatchedDeployment | undefined;
-  /** All else in the row is the last that was heard. */
+  /** Whether no leader has confirmed the state, so the row shows the last known values. */
   readonly isUnsure: boolean;
-  /** It has a trouble that is more than work under way. */
+  /** Whether the deployment has a problem, as opposed to a change in progress. */
   readonly needsYou: boolean;
-  /** Of its gravest trouble. */
+  /** The action that its most severe problem needs. */
   readonly needs: Need | undefined;
-  /** `2/3`, or `job` between the runs of a job. */
+  /** Running and desired replicas, such as `2/3`, or `job` between the runs of a job. */
   readonly runs: string;
   readonly job: JobRow | undefined;
-  /** The STATUS of `muster ps`, in plainer words. */
+  /** The STATUS column of `muster ps`, in simpler wording. */
   readonly status: string;
-  /** The first of each kind, and each reported problem; the gravest first. */
+  /** The first problem of each kind and every reported problem, with the most severe first. */
   readonly troubles: readonly TroubleRow[];
   readonly images: readonly string[];
-  /** The PORTS of `muster ps`. */
+  /** The PORTS column of `muster ps`. */
   readonly ports: readonly string[];
-  /** At the entrance. */
+  /** The deployment's ingress hosts. */
   readonly names: readonly NameRow[];
-  /** `tier=web`. */
+  /** Labels such as `tier=web`. */
   readonly labels: readonly string[];
-  /** Names of the machines with a replica that is not lost. */
+  /** The names of the nodes that have a replica that is not lost. */
   readonly on: readonly string[];
   readonly leader: string | undefined;
   readonly voters: readonly string[];
-  /** `n1 leads it, n1 n2 n3 vote; changes go on without one of them`. */
+  /** A description of the cohort, such as `leader n1, voters n1 n2 n3; tolerates the loss of one of them`. */
   readonly leadWords: string;
-  /** Which machines it cannot do without, because they have its data. Undefined without data. */
+  /** A description of the nodes that hold the deployment's data. Undefined if it has no data. */
   readonly dataWords: string | undefined;
   readonly replicas: readonly ReplicaRow[];
-  /** One for each of the sight's `machines`, in their order. */
+  /** One cell for each entry of the view model's `machines`, in the same order. */
   readonly cells: readonly Cell[];
 }
 
 export interface TroubleRow {
   readonly kind: Trouble["kind"] | `entrance-${EntranceTrouble["kind"]}`;
-  /** Of a problem that a program reports. */
+  /** The ID of a problem that a program reports. */
   readonly id?: string;
   readonly needs: Need;
   readonly what: string;
-  /** What helps; empty where there is nothing to do. */
+  /** A hint on how to fix the problem. Empty if there is nothing to do. */
   readonly next: string;
-  /** The same as data, for keys and buttons. */
+  /** The same hint as structured data, for key bindings and buttons. */
   readonly helps: readonly Help[];
-  /** The entrance's troubles have no `helps`: this is the command within `next`. */
+  /** The command inside `next`. Set for ingress problems, which have no `helps`. */
   readonly command?: string;
 }
 
-/** A replica, which is a machine's promise. */
+/** One replica, which corresponds to one node's promise. */
 export interface ReplicaRow extends Use {
   readonly deployment: DeploymentName;
   readonly label: string;
@@ -91,37 +94,37 @@ export interface ReplicaRow extends Use {
   readonly promise: PromiseId;
   readonly node: NodeId;
   readonly nodeName: string;
-  /** How it is drawn. */
+  /** The symbol to draw. */
   readonly mark: "runs" | "starts" | "fails" | "ends";
-  /** `running`, `not ready`, `restarting`, `lost`. */
+  /** The phase, such as `running`, `not ready`, `restarting` or `lost`. */
   readonly phase: string;
-  /** As `muster promises` has it. */
+  /** The promise's state, as in `muster promises`. */
   readonly assessment: "kept" | "late" | "broken";
-  /** How long it has been in that phase: `6m`. */
+  /** The time spent in that phase, such as `6m`. */
   readonly age: string;
   readonly restarts: number;
-  /** What its machine says; may be empty. */
+  /** The status message from the replica's node. May be empty. */
   readonly message: string;
-  /** Names, init containers first. */
+  /** The container names, with init containers first. */
   readonly containers: readonly string[];
 }
 
-/** A deployment on a machine. */
+/** One cell of the matrix: a deployment's replicas and roles on one node. */
 export interface Cell {
   readonly nodeName: string;
   readonly replicas: readonly ReplicaRow[];
   readonly votes: boolean;
   readonly leads: boolean;
-  /** Replicas wait for data that is on this machine. */
+  /** Whether replicas are waiting for data that is on this node. */
   readonly hasAwaitedData: boolean;
-  /** All of that, for a screen reader: `replica 0 running, leads`. Empty where there is nothing. */
+  /** The cell as text for a screen reader, such as `replica 0 running, leader`. Empty for an empty cell. */
   readonly words: string;
 }
 
 export interface Surroundings extends Circumstances {
   readonly picture: Picture;
   readonly machines: readonly NodeView[];
-  /** Of this deployment. */
+  /** The usage rates of this deployment's containers. */
   readonly rates: readonly ContainerRate[];
 }
 
@@ -189,7 +192,10 @@ export function deploymentRow(name: DeploymentName, around: Surroundings): Deplo
   };
 }
 
-/** `n2` before `n10`. A collator would add its tables to the program. */
+/**
+ * Compares names in natural order, so `n2` sorts before `n10`. `Intl.Collator` would add its tables to the
+ * executable.
+ */
 export function byName(a: string, b: string): number {
   const [first = "", second = ""] = [a, b].map((name) =>
     name.replace(/\d+/g, (digits) => digits.padStart(20, "0")),
@@ -203,15 +209,15 @@ function leadWords(
   tolerates: number | undefined,
   away: readonly string[],
 ): string {
-  const leads = `${leader ?? "nobody"} leads it`;
+  const leads = `${leader === undefined ? "no leader" : `leader ${leader}`}`;
   if (voters.length === 0) return leads;
-  const who = `${leads}, ${voters.join(" ")} ${voters.length === 1 ? "votes" : "vote"}`;
+  const who = `${leads}, ${voters.length === 1 ? "voter" : "voters"} ${voters.join(" ")}`;
   const dead = away.length === 0 ? "" : `${joined(away)} ${away.length === 1 ? "is" : "are"} dead`;
   if (leader === undefined || tolerates === undefined) return dead === "" ? who : `${who}; ${dead}`;
   const count = ["one", "two"][tolerates - 1] ?? tolerates;
   if (dead === "")
-    return `${who}; ${tolerates > 0 ? `changes go on without ${count} of them` : `changes pause without ${voters.length === 1 ? leader : "one of them"}`}`;
-  return `${who}; ${dead}, and ${tolerates > 0 ? `changes go on without ${count} more` : "one more loss pauses changes"}`;
+    return `${who}; ${tolerates > 0 ? `tolerates the loss of ${count} of them` : `changes pause if ${voters.length === 1 ? leader : "one of them"} is lost`}`;
+  return `${who}; ${dead}, and ${tolerates > 0 ? `${count} more can be lost` : "one more loss pauses changes"}`;
 }
 
 function formatRuns(is: WatchedDeployment | undefined): string {
@@ -220,14 +226,14 @@ function formatRuns(is: WatchedDeployment | undefined): string {
 }
 
 function formatData({ homes = [], replicas }: WatchedDeployment): string | undefined {
-  // A slot keeps its data after a scaling down, and nothing depends on that data.
+  // Ignore unused slots. A slot keeps its data after a scale-down, but nothing depends on that data.
   const used = homes.filter((home) => replicas.some(({ replica }) => replica === home.replica));
   const names = (used.length > 0 ? used : homes).map(({ nodeName }) => harmless(nodeName));
   const [first, ...others] = [...new Set(names)].toSorted(byName);
   if (first === undefined) return undefined;
   return others.length === 0
     ? `its data is only on ${first}, so it cannot run without ${first}`
-    : `its replicas have their data on ${joined([first, ...others])}, and each replica is down while its machine is`;
+    : `its replicas keep their data on ${joined([first, ...others])}, so each replica is down while its node is down`;
 }
 
 const failures: ReadonlySet<Trouble["kind"]> = new Set(["cannot-start", "failed", "backoff"]);
@@ -239,7 +245,7 @@ function replicaRow(
   { picture, rates, nowMs }: Surroundings,
 ): ReplicaRow {
   const { replica, promise, node, nodeName, ready, restarts } = view;
-  // A deployment without a steward has nobody to say so.
+  // Also check the node's status, because a deployment without a leader cannot mark its replicas as lost.
   const isLost = view.phase === "broken" || picture.nodes.get(nodeName)?.status === "dead";
   const isEnding = ["releasing", "stopping", "stopped", "completed"].includes(view.phase);
   const hasFailed = troubles.some(
@@ -285,12 +291,12 @@ function cellOf(
       (one) => (one.kind === "data-away" || one.kind === "data-refused") && one.nodeName === name,
     ) === true;
   const cell = { nodeName: harmless(name), replicas, votes, leads, hasAwaitedData, words: "" };
-  // Nearly all cells of a large fleet.
+  // Fast path: nearly all cells of a large fleet are empty.
   if (replicas.length === 0 && !votes && !leads && !hasAwaitedData) return cell;
   const words = [
     ...replicas.map(({ replica, phase }) => `replica ${replica} ${phase}`),
     ...(hasAwaitedData ? ["has the data"] : []),
-    ...(leads ? ["leads"] : votes ? ["votes"] : []),
+    ...(leads ? ["leader"] : votes ? ["voter"] : []),
   ];
   return { ...cell, words: words.join(", ") };
 }

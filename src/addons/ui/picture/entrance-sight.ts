@@ -1,4 +1,7 @@
-/** The entrance as both views show it. Its troubles become those of the deployments whose owners have to act. */
+/**
+ * The view model of the ingress, shared by both dashboards. Each ingress problem is shown on the deployment
+ * whose owner has to fix it.
+ */
 import {
   declarerOf,
   nameRows,
@@ -18,10 +21,12 @@ export interface EntranceSight {
   readonly troubles: readonly EntranceTrouble[];
 }
 
-/** A state is read once, however often it is drawn. */
+/** Caches the parsed hosts of each deployment state across redraws. */
 const read = new WeakMap<WatchedDeployment, Declarer | undefined>();
 
-/** Undefined: neither the entrance nor a name is in sight. */
+/**
+ * Returns the ingress view model, or undefined if neither the ingress nor a deployment with hosts is visible.
+ */
 export function entranceSight({ deployments, entrance }: Picture, nowMs: number): EntranceSight | undefined {
   const declarers: Declarer[] = [];
   for (const is of deployments.values()) {
@@ -35,7 +40,7 @@ export function entranceSight({ deployments, entrance }: Picture, nowMs: number)
   return { names, notes: notesOf(entrance), troubles: entranceTroubles(declarers, names, entrance, nowMs) };
 }
 
-/** A row tells of missing replicas itself, and knows whether they only start. */
+/** Problems to skip. A row already reports missing replicas, and knows whether they are only starting. */
 const toldAnyway: ReadonlySet<EntranceTrouble["kind"]> = new Set(["no-replica", "no-feeder"]);
 
 export function withEntrance(
@@ -60,7 +65,7 @@ export function withEntrance(
   });
 }
 
-/** The first of each kind stands for the others. */
+/** Returns one row per kind of problem, which shows the first problem and counts the others. */
 function troubleRows(troubles: readonly EntranceTrouble[]): readonly TroubleRow[] {
   return [...Map.groupBy(troubles, ({ kind }) => kind).values()].flatMap(([first, ...alike]) => {
     if (first === undefined) return [];

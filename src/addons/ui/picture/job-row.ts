@@ -1,4 +1,4 @@
-/** A job as both dashboards show it. All texts are harmless. */
+/** The view model of a job, shared by both dashboards. All texts are sanitized. */
 import { formatAge } from "../../../format/duration.ts";
 import { resultWords } from "../../../format/run-words.ts";
 import { hasFailed } from "../../../model/jobs/job-trouble.ts";
@@ -6,28 +6,28 @@ import type { JobView, RunView } from "../../../model/jobs/job.ts";
 import { harmless } from "../../../model/unseen.ts";
 
 export interface JobRow {
-  /** Follows the job's name: `runs on a schedule`, `is stopped`. */
+  /** A phrase that follows the job's name, such as `runs on a schedule` or `is stopped`. */
   readonly state: string;
-  /** `30 2 * * * (Europe/Berlin)`. Undefined without a schedule. */
+  /** The schedule, such as `30 2 * * * (Europe/Berlin)`. Undefined if there is none. */
   readonly schedule: string | undefined;
-  /** `in 3h`. Undefined when no run is planned. */
+  /** The time until the next run, such as `in 3h`. Undefined if no run is planned. */
   readonly next: string | undefined;
-  /** The open runs and the latest results, the newest first. */
+  /** The unfinished runs and the latest results, newest first. */
   readonly runs: readonly RunRow[];
 }
 
 export interface RunRow {
   readonly number: number;
-  /** When it was due: `3h ago`. */
+  /** When the run was due, such as `3h ago`. */
   readonly due: string;
-  /** `ok`, `failed: exited with 7`. */
+  /** The result, such as `ok` or `failed: exited with 7`. */
   readonly result: string;
   readonly isBad: boolean;
 }
 
 export function jobRow(job: JobView, nowMs: number): JobRow {
   const { schedule, timeZone = "UTC", nextDueMs, waiting, working, last } = job;
-  // A leader of 0.2.0 sends only the last run.
+  // A leader that runs 0.2.0 sends only the last run.
   const runs = [waiting, working, ...(job.recent ?? [last])].filter((run) => run !== undefined);
   return {
     state: stateOf(job),
@@ -39,10 +39,10 @@ export function jobRow(job: JobView, nowMs: number): JobRow {
 
 function stateOf({ isStopped, working, schedule, nextDueMs, last }: JobView): string {
   if (isStopped === true) return "is stopped";
-  if (working !== undefined) return `is in run ${working.number}`;
+  if (working !== undefined) return `is running (run ${working.number})`;
   if ((schedule ?? nextDueMs) !== undefined) return "runs on a schedule";
   if (last === undefined) return "has not run yet";
-  return last.result === "ok" ? "has completed" : "has not completed";
+  return last.result === "ok" ? "has completed" : "did not complete";
 }
 
 function runRow(run: RunView, nowMs: number): RunRow {

@@ -1,4 +1,7 @@
-/** What a reader knows of a fleet: the lines of a watch, reduced. No I/O and no clock; `sightOf` makes it fit to be drawn. */
+/**
+ * The dashboards' copy of the fleet's state, reduced from watch events. It uses no I/O and no clock.
+ * `sightOf` turns it into a view model.
+ */
 import type { EntranceReading } from "../../../client/entrance/overview.ts";
 import type { HistoryEvent } from "../../../model/event.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../../model/ids.ts";
@@ -16,19 +19,22 @@ import type {
   WatchLine,
 } from "../../../model/watch.ts";
 
-/** The watch does not tell of the network. While `needsNetwork`, a view asks for the fleet's every `networkEveryMs`, and hands it in. */
+/**
+ * The network status, which the watch does not include. While `needsNetwork` is true, a dashboard polls it
+ * every `networkEveryMs` and passes it in as this event.
+ */
 export interface NetworkLine {
   readonly network: NetworkView | undefined;
 }
 
 export const networkEveryMs = 15_000;
 
-/** Nor does it tell what the feeders of the entrance know. Null takes the last reading back. */
+/** The ingress controllers' status, which the watch does not include either. Null clears the last reading. */
 export interface EntranceLine {
   readonly entrance: EntranceReading | null;
 }
 
-/** Of each deployment; a good `tail` for the watch, too. */
+/** Maximum number of events to keep per deployment. Also a suitable `tail` for the watch. */
 export const eventsKeptMax = 500;
 
 interface History {
@@ -52,7 +58,10 @@ export class Picture {
   #network: NetworkView | undefined;
   #entrance: EntranceReading | undefined;
 
-  /** Lines of one stream after those of another are fine, if the reader has resumed by `have`. Unknown lines are passed over. */
+  /**
+   * Applies an event, ignoring unknown kinds. Events may come from successive streams if the watch was
+   * resumed with `have`.
+   */
   take(line: WatchLine | NetworkLine | EntranceLine): void {
     if ("deployment" in line) this.#takeDeployment(line);
     else if ("node" in line) this.#takeNode(line);
@@ -68,27 +77,27 @@ export class Picture {
     return this.#deployments;
   }
 
-  /** By name. */
+  /** The nodes by name. */
   get nodes(): ReadonlyMap<string, NodeView> {
     return this.#nodes;
   }
 
-  /** No steward speaks for these; some may have no state. */
+  /** The deployments whose state no leader has confirmed. Some may have no state at all. */
   get unsure(): ReadonlySet<DeploymentName> {
     return this.#unsure;
   }
 
-  /** Everything has been told once. */
+  /** Whether the initial sync is complete. */
   get isSynced(): boolean {
     return this.#isSynced;
   }
 
-  /** The name of the machine whose lines came last. */
+  /** The name of the node that sent the latest events. */
   get answering(): string | undefined {
     return this.#answering;
   }
 
-  /** That machine's clock at its last beat. */
+  /** That node's clock at its last heartbeat. */
   get beatMs(): number | undefined {
     return this.#beatMs;
   }
@@ -97,12 +106,15 @@ export class Picture {
     return this.#rates;
   }
 
-  /** Names of the machines with two readings in a row: of the others, `rates` does not know the processor time. */
+  /** The names of the nodes with two consecutive usage readings. `rates` has no CPU usage for the others. */
   get measured(): ReadonlySet<string> {
     return this.#measured;
   }
 
-  /** Every machine is asked for the network, so it is asked for only while its answer can show a trouble. */
+  /**
+   * Whether the network status could reveal a problem. It is polled only then, because the query goes to
+   * every node.
+   */
   get needsNetwork(): boolean {
     const ports = [...this.#deployments.values()].flatMap((one) => one.ports);
     return (
@@ -119,17 +131,17 @@ export class Picture {
     return this.#entrance;
   }
 
-  /** Also of a machine that is gone since. */
+  /** Returns a node's name, even if the node has since been removed. */
   readonly nodeName = (node: NodeId): string => this.#names.get(node) ?? shortId(node);
 
-  /** Newest first; the same array until something happens. */
+  /** Returns a deployment's timeline, newest first. The same array is returned until the history changes. */
   story(deployment: DeploymentName): readonly Episode[] {
     const history = this.#histories.get(deployment);
     if (history === undefined) return [];
     return (history.story ??= episodesOf(history.events, this.nodeName).toReversed());
   }
 
-  /** Events were lost while the reader was away, so the story lacks them. */
+  /** Returns whether the timeline lacks events that were missed during a disconnect. */
   hasGap(deployment: DeploymentName): boolean {
     return this.#histories.get(deployment)?.hasGap === true;
   }

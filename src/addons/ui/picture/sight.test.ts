@@ -10,7 +10,7 @@ import { troublesOf } from "../../../model/trouble.ts";
 import { eventsKeptMax, Picture } from "./picture.ts";
 import { sightOf, type Sight } from "./sight.ts";
 
-test("nothing is called well before all has been told, and a name without a state needs somebody", () => {
+test("the fleet is not called healthy before the initial sync, and a deployment without state needs attention", () => {
   const picture = new Picture();
   expect(sightOf(picture, 0).headline).toBe("Asking the fleet…");
   picture.take({ synced: true, unsure: [] });
@@ -22,7 +22,7 @@ test("nothing is called well before all has been told, and a name without a stat
   });
 });
 
-test("figures", () => {
+test("memory and CPU usage are formatted, and unknown values are empty", () => {
   expect([undefined, 0, 839_680, 1_363_149, 2 ** 30].map(bytesWords)).toEqual([
     "",
     "0 B",
@@ -33,7 +33,7 @@ test("figures", () => {
   expect([undefined, 4, 1300].map(cpuWords)).toEqual(["", "0.4 %", "130 %"]);
 });
 
-test("a fleet that loses a machine is seen with the judgement of ps, and without its secrets", async () => {
+test("after a node is lost, the view model agrees with ps and contains no secrets", async () => {
   const node = await createMemoryNode({ nodes: 3 });
   const client = new MusterClient(node.socketPath);
   const picture = new Picture();
@@ -105,7 +105,7 @@ test("a fleet that loses a machine is seen with the judgement of ps, and without
   }
 });
 
-test("a history is bounded, and ends with its deployment", () => {
+test("a history is bounded, and is removed with its deployment", () => {
   const picture = new Picture();
   const event = "default/web";
   for (let index = 0; index < eventsKeptMax + 9; index++) {
@@ -128,7 +128,7 @@ test("a history is bounded, and ends with its deployment", () => {
   expect(picture.story(event)).toEqual([]);
 });
 
-test("processor time is unknown until a machine has two readings, and again after its reboot", () => {
+test("CPU usage is unknown until a node has two readings, and again after it reboots", () => {
   const picture = new Picture();
   const measured = [1_000, 3_000, 500].map((atMs) => {
     const machine = { cpuMicros: atMs * 250, cpuCount: 1, memoryBytes: 1, memoryTotalBytes: 2 };

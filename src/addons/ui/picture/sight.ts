@@ -1,4 +1,7 @@
-/** A picture made fit to be drawn: the terminal and the page show the same rows in the same words. All texts are harmless. */
+/**
+ * The view model of the fleet, from which the terminal and web dashboards draw the same rows and texts. All
+ * texts are sanitized.
+ */
 import { formatAge } from "../../../format/duration.ts";
 import { counted, joined } from "../../../format/counting.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -11,47 +14,50 @@ import type { Picture } from "./picture.ts";
 
 export interface Sight {
   readonly isSynced: boolean;
-  /** The name of the machine that answers. */
+  /** The name of the node that the dashboard is connected to. */
   readonly answering: string | undefined;
-  /** By that machine's clock. */
+  /** The current time on that node's clock. */
   readonly nowMs: number;
-  /** `Three of seven deployments need you.` */
+  /** A summary such as `Three of seven deployments need attention.` */
   readonly headline: string;
-  /** `11 replicas run on 2 machines` */
+  /** A summary such as `11 replicas run on 2 nodes`. */
   readonly runWords: string;
-  /** `n3 does not answer`; empty while all do. */
+  /** A summary such as `n3 is not responding`. Empty while all nodes respond. */
   readonly awayWords: string;
-  /** Those that need somebody first, each part by label. */
+  /** The deployments that need attention, followed by the others. Both groups are sorted by label. */
   readonly rows: readonly DeploymentRow[];
-  /** How many of the first rows need somebody. */
+  /** The number of leading rows that need attention. */
   readonly needing: number;
-  /** By name, without those that have left. */
+  /** The nodes sorted by name, without those that have left. */
   readonly machines: readonly MachineRow[];
-  /** Of all deployments; broken and late ones first. */
+  /** The replicas of all deployments, with broken and late promises first. */
   readonly promises: readonly ReplicaRow[];
-  /** Undefined: neither the entrance nor a name is in sight. */
+  /** Undefined if neither the ingress nor a deployment with hosts is visible. */
   readonly entrance: EntranceSight | undefined;
 }
 
-/** `cpuMillis` and `memoryBytes` are what the whole machine uses. */
+/** The view model of a node. `cpuMillis` and `memoryBytes` are the usage of the whole machine. */
 export interface MachineRow extends Use {
   readonly id: NodeId;
   readonly name: string;
   readonly is: NodeView;
   readonly isAway: boolean;
-  /** `alive`, `suspect`, `dead`, `leaving`, `stalled`, `lost`. */
+  /** One of `alive`, `suspect`, `dead`, `leaving`, `stalled` and `lost`. */
   readonly status: string;
-  /** `last heard 3m ago`, or empty. */
+  /** A note such as `last seen 3m ago`, or empty. */
   readonly note: string;
   readonly zone: string;
   readonly version: string;
   readonly labels: readonly string[];
   readonly capacity: Resources;
   readonly promised: Resources;
-  /** From 0 to 1, for bars. */
+  /** Fractions from 0 to 1, for the usage bars. */
   readonly cpuShare: Share;
   readonly memoryShare: Share;
-  /** Of the deployments in sight: replicas that are not lost, cohorts that it votes in, and those that it leads. */
+  /**
+   * Counts over the visible deployments: the node's replicas that are not lost, the cohorts in which it
+   * votes, and the cohorts that it leads.
+   */
   readonly replicas: number;
   readonly votes: number;
   readonly leads: number;
@@ -62,7 +68,10 @@ export interface Share {
   readonly promised: number;
 }
 
-/** `ownNowMs` is the reader's clock, which counts only until the first beat: a laptop's may be wrong. */
+/**
+ * Returns the view model. `ownNowMs` is the local clock, which is used only until the first heartbeat because
+ * it may be wrong.
+ */
 export function sightOf(picture: Picture, ownNowMs: number): Sight {
   const { isSynced, answering } = picture;
   const network = picture.needsNetwork ? picture.network : undefined;
@@ -87,16 +96,16 @@ export function sightOf(picture: Picture, ownNowMs: number): Sight {
   const hosts = new Set(running.map(({ node }) => node)).size;
   const away = machines.filter(({ isAway }) => isAway).map(({ name }) => name);
   const awayWords =
-    away.length === 0 ? "" : `${joined(away)} ${away.length === 1 ? "does" : "do"} not answer`;
+    away.length === 0 ? "" : `${joined(away)} ${away.length === 1 ? "is" : "are"} not responding`;
   return {
     isSynced,
     answering: answering === undefined ? undefined : harmless(answering),
     nowMs,
-    headline: isSynced ? headlineOf(rows, awayWords) : "Asking the fleet…",
+    headline: isSynced ? headlineOf(rows, awayWords) : "Connecting to the fleet…",
     runWords:
       running.length === 0
-        ? `No replica runs on ${counted(machines.length, "machine")}`
-        : `${counted(running.length, "replica")} ${running.length === 1 ? "runs" : "run"} on ${counted(hosts, "machine")}`,
+        ? `No replicas run on ${counted(machines.length, "node")}`
+        : `${counted(running.length, "replica")} ${running.length === 1 ? "runs" : "run"} on ${counted(hosts, "node")}`,
     awayWords,
     rows,
     needing: rows.filter(({ needsYou }) => needsYou).length,
@@ -116,11 +125,13 @@ function headlineOf(rows: readonly DeploymentRow[], awayWords: string): string {
       (rows.length > numerals.length ? undefined : numerals[count - 1]) ?? `${count}`;
     const who =
       rows.length === 1 ? "one deployment" : `${numeral(needing)} of ${numeral(rows.length)} deployments`;
-    return `${who.charAt(0).toUpperCase()}${who.slice(1)} ${needing === 1 ? "needs" : "need"} you.`;
+    return `${who.charAt(0).toUpperCase()}${who.slice(1)} ${needing === 1 ? "needs" : "need"} attention.`;
   }
   const changing = `${counted(busy, "deployment")} ${busy === 1 ? "is" : "are"} changing`;
   if (awayWords !== "")
-    return rows.length === 0 ? `${awayWords}.` : `${awayWords}; ${busy > 0 ? changing : "everything runs"}.`;
+    return rows.length === 0
+      ? `${awayWords}.`
+      : `${awayWords}; ${busy > 0 ? changing : "all deployments are running"}.`;
   if (rows.length === 0) return "Nothing is deployed yet.";
   return busy > 0 ? `All is well; ${changing}.` : "All is well.";
 }
@@ -147,7 +158,7 @@ function machineRow(
     is,
     isAway,
     status: harmless(is.condition ?? status),
-    note: status === "dead" && heardMs !== undefined ? `last heard ${formatAge(nowMs - heardMs)} ago` : "",
+    note: status === "dead" && heardMs !== undefined ? `last seen ${formatAge(nowMs - heardMs)} ago` : "",
     zone: harmless(is.zone ?? ""),
     version: harmless(is.version),
     labels: Object.entries(is.labels).map((pair) => pair.map(harmless).join("=")),

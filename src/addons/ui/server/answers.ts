@@ -1,11 +1,14 @@
-/** The plain HTTP answers of both servers, each with the guards. */
+/** The HTTP responses of both dashboard servers. Every response has the security headers. */
 import type { Problem, ProblemCode } from "../../../model/problem.ts";
 import { guardHeaders } from "./admission.ts";
 import type { PageFiles } from "./page-files.ts";
 
 export type FileAnswers = (request: Request) => Response | undefined;
 
-/** Anybody may ask for the files, so each is unpacked once. The function gives undefined for any other request. */
+/**
+ * Returns a handler for the static files, which returns undefined for any other request. Each file is
+ * decompressed only once, because requests for them are unauthenticated.
+ */
 export function fileAnswers(files: PageFiles): FileAnswers {
   const byPath = new Map(
     Object.entries(files).map(([path, { type, gzip }]) => {
@@ -28,7 +31,7 @@ export function json(value: unknown, status = 200): Response {
   return Response.json(value, { status, headers: guardHeaders });
 }
 
-/** The page goes by the problem's code. Whatever else the fleet refuses is a bad gateway's answer. */
+/** HTTP statuses by problem code; any other problem is a 502. The page uses the code and not the status. */
 const statuses: Partial<Record<ProblemCode, number>> = {
   "invalid-request": 400,
   unauthorized: 401,
@@ -39,7 +42,7 @@ const statuses: Partial<Record<ProblemCode, number>> = {
 
 export function refusal(problem: Problem, status = statuses[problem.code] ?? 502): Response {
   const answer = json({ problem }, status);
-  // RFC 9110, 11.6.1.
+  // A 401 response requires this header (RFC 9110, section 11.6.1).
   if (status === 401) answer.headers.set("www-authenticate", "Bearer");
   return answer;
 }

@@ -1,14 +1,16 @@
-/** The lines of a watch that still count: what a reader who comes now has to be told. */
+/**
+ * A cache of the watch events that are still current, from which a newly connected page gets its snapshot.
+ */
 import type { FleetLine } from "../page-messages.ts";
 
-/** Of each deployment. */
+/** Number of history events to keep per deployment. */
 export const eventsKept = 100;
 
 export class KeptLines {
-  /** As JSON, by subject. */
+  /** The events as JSON, by subject. */
   readonly #lines = new Map<string, readonly string[]>();
 
-  /** Returns the line as JSON. */
+  /** Records an event and returns it as JSON. */
   note(line: FleetLine): string {
     const text = JSON.stringify(line);
     const [subject, count] = subjectOf(line);
@@ -17,26 +19,26 @@ export class KeptLines {
     return text;
   }
 
-  /** They were of the agent that is lost. */
+  /** Drops the usage readings and the heartbeat, which came from the disconnected agent. */
   forgetReadings(): void {
     this.#lines.delete("usage");
     this.#lines.delete("beat");
   }
 
-  /** `synced` is the last. */
+  /** Returns all cached events, with `synced` last. */
   all(): readonly string[] {
     const others = [...this.#lines].flatMap(([subject, lines]) => (subject === "synced" ? [] : lines));
     return [...others, ...(this.#lines.get("synced") ?? [])];
   }
 }
 
-/** And how many of its lines count. */
+/** Returns the event's cache key, and how many events to keep for that key. */
 function subjectOf(line: FleetLine): readonly [subject: string, count: number] {
   if ("deployment" in line) return [`deployment ${line.deployment}`, 1];
   if ("node" in line) return [`node ${line.node}`, 1];
   if ("namespace" in line) return [`namespace ${line.namespace}`, 1];
   if ("event" in line) return [`event ${line.event}`, eventsKept];
-  // A rate takes two readings.
+  // Computing a rate needs two readings.
   if ("usage" in line) return ["usage", 2];
   if ("network" in line) return ["network", 1];
   if ("entrance" in line) return ["entrance", 1];

@@ -1,10 +1,13 @@
-/** The watch does not tell of the network. The server asks for it once for all pages, and only while it can show a trouble. */
+/**
+ * Polls the network status, which the watch does not include. One poll serves all pages, and it runs only
+ * while it could reveal a problem.
+ */
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { NetworkView } from "../../../model/network/network-views.ts";
 import type { WatchLine } from "../../../model/watch.ts";
 import { networkEveryMs, Picture, type NetworkLine } from "../picture/picture.ts";
 
-/** It replaces an earlier reading, which an absent value would not do in JSON. */
+/** An empty status that clears an earlier reading. `undefined` would be lost in JSON. */
 const unknown: NetworkView = { nodes: [], unreachable: [] };
 
 export class NetworkReadings {
@@ -19,7 +22,7 @@ export class NetworkReadings {
     this.#tell = tell;
   }
 
-  /** Each line of the watch. Its beats are the clock, so nothing is asked while no agent answers. */
+  /** Handles a watch event. Heartbeats drive the polling, so it stops while no agent responds. */
   take(line: WatchLine): void {
     if ("deployment" in line || "node" in line || "synced" in line) this.#picture.take(line);
     const isTick = "beat" in line || "synced" in line;

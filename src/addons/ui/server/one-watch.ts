@@ -1,6 +1,8 @@
 /**
- * One watch of the fleet for all pages, and none while no page is open. A page gets the whole fleet first, and then what changes.
- * While no agent answers, pages are told that and nothing else: what is remembered here must not speak for a dead one.
+ * One watch of the fleet that all pages share. It runs only while a page is open.
+ *
+ * A page gets a full snapshot first, and then the changes. While no agent responds, pages get only that
+ * error, so that cached state is never shown as current.
  */
 import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/watch-fleet.ts";
@@ -15,7 +17,7 @@ import { NetworkReadings } from "./network-readings.ts";
 import type { PageSocket } from "./page-socket.ts";
 import { problemFor, type Reach } from "./reach.ts";
 
-/** After a refusal. Each attempt may be a login by ssh. */
+/** Retry delay after a failure. Each attempt may need an ssh login. */
 const retryMs = 2_000;
 
 export class OneWatch {
@@ -26,7 +28,7 @@ export class OneWatch {
     this.#reach = reach;
   }
 
-  /** Until the page's socket closes. */
+  /** Streams the watch to a page until its socket closes. */
   serve(page: PageSocket): void {
     const watching = (this.#current ??= new Watching(this.#reach));
     watching.add(page);
@@ -39,14 +41,17 @@ export class OneWatch {
 class Watching {
   readonly #reach: Reach;
   readonly #over = new AbortController();
-  /** Whether each page has all that was told so far. */
+  /** The connected pages, and whether each has received all events so far. */
   readonly #pages = new Map<PageSocket, boolean>();
   #kept = new KeptLines();
-  /** Defined while an agent answers, and has told everything once. */
+  /** Defined while an agent responds and the initial sync is complete. */
   #onlooker: Onlooker | undefined;
   #unsent: string[] = [];
   #lost: Problem | undefined;
-  /** Beats in place of the agent, so that pages can tell this server's silence from the fleet's. */
+  /**
+   * Sends heartbeats while no agent does, so that pages can distinguish a dead server from an unreachable
+   * fleet.
+   */
   #beat: Timer | undefined;
 
   constructor(reach: Reach) {
@@ -76,7 +81,7 @@ class Watching {
         await this.#read();
       } catch (error) {
         this.#lose(problemFor(this.#reach, error));
-        // Another machine may know the caller.
+        // Try another node next, which may accept the caller.
         const { client } = this.#reach;
         await client.way().then(
           (way) => client.passOver(way),
@@ -87,7 +92,10 @@ class Watching {
     }
   }
 
-  /** Ends when the caller has other rights than before: some of what is kept may not be for them. */
+  /**
+   * Reads the watch. Returns if the caller's permissions change, because the cache may then hold data that
+   * the caller must not see.
+   */
   async #read(): Promise<void> {
     const { client, namespace, isReadOnly, aimed } = this.#reach;
     const request: WatchRequest = {
@@ -117,7 +125,7 @@ class Watching {
 
   #note(line: FleetLine): void {
     const text = this.#kept.note(line);
-    // The lines that have come together go together.
+    // Events that arrive together are sent in one message.
     if (this.#onlooker !== undefined && this.#unsent.push(text) === 1) setImmediate(() => this.#tell());
   }
 

@@ -1,10 +1,13 @@
-/** The page as a browser gets it. The build packs it into the program; from the sources it is bundled at the start. */
+/**
+ * The static files of the web dashboard. The build embeds them in the executable. When run from source, they
+ * are bundled at startup.
+ */
 import { join } from "node:path";
 
-/** By path, such as `/index.html`. `gzip` is in base64. */
+/** The files by path, such as `/index.html`. `gzip` is base64-encoded. */
 export type PageFiles = Readonly<Record<string, { readonly type: string; readonly gzip: string }>>;
 
-/** The build puts it in. */
+/** Defined by the build. */
 declare const MUSTER_PAGE: PageFiles | undefined;
 
 export async function pageFiles(): Promise<PageFiles> {
@@ -17,7 +20,8 @@ async function bundlePage(): Promise<PageFiles> {
     target: "browser",
     minify: true,
     splitting: true,
-    // Said here too: below node_modules, where npm puts the sources, no tsconfig counts.
+    // Repeats the tsconfig settings, because tsconfig is ignored when npm installs the sources under
+    // node_modules.
     jsx: { runtime: "automatic", importSource: "preact", development: false },
     define: { "process.env.NODE_ENV": '"production"' },
   });

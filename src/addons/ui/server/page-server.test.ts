@@ -1,4 +1,4 @@
-/** The server between a page's requests and an agent that the test plays. */
+/** Tests the web dashboard's server against a fake agent. */
 import { afterEach, describe, expect, setSystemTime, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -36,9 +36,9 @@ afterEach(async () => {
 
 class Agent {
   self: SelfView = { caller: "root", role: "operator", node: "n1" };
-  /** What each watch begins with. */
+  /** The initial events of each watch. */
   fleet: readonly object[] = [state("shop/web"), synced];
-  /** All requests but those of the watch. */
+  /** All requests except watches. */
   readonly asked: string[] = [];
   readonly watches = new Set<ReadableStreamDefaultController<string>>();
   shells = 0;
@@ -53,7 +53,7 @@ class Agent {
       websocket: {
         open: () => void this.shells++,
         close: () => void this.shells--,
-        // A frame of input, whose tag is 0, comes back as one of output.
+        // Echoes each input frame (tag 0) as an output frame.
         message(socket, data) {
           if (typeof data === "string") socket.send('{"started":true}');
           else if (data[0] === 0) socket.send(Uint8Array.of(1, ...data.subarray(1)));
@@ -137,8 +137,8 @@ interface Opening {
 const untilTrue = (what: string, holds: () => boolean) => waitFor(what, async () => holds() || undefined);
 const problem = (code: string) => ({ problem: { code } });
 
-describe("who may look", () => {
-  test("a link works once, sets no cookie, and another link lets another browser in", async () => {
+describe("authentication", () => {
+  test("a link works once and sets no cookie, and a second link admits a second browser", async () => {
     const { server, trade } = await start();
     const [link, other] = [server.newLink(), server.newLink()];
     expect(link).toMatch(/^http:\/\/127\.0\.0\.1:\d+\/#key=[\w-]{43}$/);
@@ -148,7 +148,7 @@ describe("who may look", () => {
     expect((await trade(other)).status).toBe(200);
   });
 
-  test("a link ends with its time, and when many are newer", async () => {
+  test("a link expires after its lifetime, or when too many newer links exist", async () => {
     const { server, trade } = await start();
     const crowded = server.newLink();
     const [late = ""] = Array.from({ length: admissionLimits.links }, () => server.newLink());
@@ -157,7 +157,7 @@ describe("who may look", () => {
     expect((await trade(late)).status).toBe(401);
   });
 
-  test("only a session's token lets in: no key, no cookie, and no token in the address", async () => {
+  test("only a session token is accepted, not a link key, a cookie or a token in the URL", async () => {
     const { agent, server, token, bearer, request, ask, open } = await start();
     const key = server.newLink().split("#key=")[1];
     for (const headers of [{}, { authorization: `Bearer ${key}` }, { cookie: `muster-session=${token}` }])
@@ -168,7 +168,7 @@ describe("who may look", () => {
     expect((await request("/session", { headers: bearer })).status).toBe(200);
   });
 
-  test("the session that was used longest ago gives way, with its streams", async () => {
+  test("the least recently used session is evicted, and its streams are closed", async () => {
     const { server, bearer, request, trade, open } = await start();
     const page = open("/watch");
     await page.next();
@@ -177,14 +177,14 @@ describe("who may look", () => {
     expect((await request("/session", { headers: bearer })).status).toBe(401);
   });
 
-  test("the host is a loopback name with any port", async () => {
+  test("the Host header must be a loopback name, with any port", async () => {
     const { request } = await start();
     const hosts = ["localhost:9999", "[::1]:1", "127.0.0.1", "other.example", "localhost.other.example"];
     const answers = await Promise.all(hosts.map((host) => request("/", { headers: { host } })));
     expect(answers.map(({ status }) => status)).toEqual([200, 200, 200, 421, 421]);
   });
 
-  test("another page is refused, whatever token it has", async () => {
+  test("a cross-origin request is rejected, even with a valid token", async () => {
     const { agent, host, bearer, ask, open } = await start();
     for (const origin of ["http://127.0.0.1:1", `https://${host}`, "null"]) {
       expect((await ask("restart", web, { ...bearer, origin })).status).toBe(403);
@@ -194,7 +194,7 @@ describe("who may look", () => {
     expect((await ask("restart", web, { ...bearer, origin: `http://${host}` })).status).toBe(200);
   });
 
-  test("every answer has the content policy, and none allows other origins", async () => {
+  test("every response has the security headers, and none allows other origins", async () => {
     const { request, ask } = await start();
     const plain = await request("/", { headers: { "accept-encoding": "identity" } });
     const packed = await request("/");
@@ -205,15 +205,15 @@ describe("who may look", () => {
     expect([await plain.text(), await packed.text()]).toEqual(["<p>page", "<p>page"]);
   });
 
-  test("a port that is taken is not shared", async () => {
+  test("the server fails if its port is in use", async () => {
     const { agent, server } = await start();
     const reach = { client: new MusterClient(agent.socketPath), ...plainReach };
     expect(() => servePage(reach, files, server.port)).toThrow();
   });
 });
 
-describe("what a page may ask", () => {
-  test("the questions of the table reach the agent, and nothing else does", async () => {
+describe("page requests", () => {
+  test("only the listed requests reach the agent", async () => {
     const { agent, bearer, request, ask } = await start();
     for (const path of ["/v1/deployments/shop/web", "/v1/invites", "/ask/restart"])
       expect((await request(path, { headers: bearer })).status).toBe(404);
@@ -231,20 +231,20 @@ describe("what a page may ask", () => {
     ]);
   });
 
-  test("a restart is that of the command line: it asks what the tags mean now, and tells its notes", async () => {
+  test("a restart resolves the image tags again and returns its notes, like the CLI", async () => {
     const { agent, ask } = await start();
     expect(await (await ask("restart", web)).json()).toEqual(["a note"]);
     expect(agent.asked).toEqual(["GET /v1/deployments/shop/web", "POST /v1/deployments/shop/web/restart"]);
   });
 
-  test("a command to copy goes to the fleet that the page shows", async () => {
+  test("a suggested command targets the fleet that the page shows", async () => {
     const aimed = (text: string) => text.replace(/muster (?!image)/g, "muster --context prod ");
     const { onlooker }: { onlooker: Onlooker } = Object(await (await start({ aimed })).open("/watch").next());
     for (const text of ["muster volume forget shop/db n2", "see muster stats web", "a | muster image load -"])
       expect(aimedBy(onlooker.aims, text)).toBe(aimed(text));
   });
 
-  test("a failure is told as the command line tells it", async () => {
+  test("an error has the same explanation as in the CLI", async () => {
     const client = new MusterClient(join(tmpdir(), "muster-page-absent.sock"));
     const { ask, open } = await start({
       client,
@@ -256,7 +256,7 @@ describe("what a page may ask", () => {
     expect(await open("/logs", { first: { ...web, tail: 5 } }).next()).toMatchObject({ problem: told });
   });
 
-  test("a page that only looks reads logs, and changes and enters nothing", async () => {
+  test("a read-only page can read logs, but cannot make changes or open a shell", async () => {
     const { agent, ask, open } = await start({ isReadOnly: true });
     expect(await open("/watch").next()).toMatchObject({ onlooker: { role: "operator", mayChange: false } });
     expect((await ask("scale", { ...web, replicas: 0 })).status).toBe(403);
@@ -269,21 +269,21 @@ describe("what a page may ask", () => {
     expect([await logs.next(), await logs.next()]).toEqual([{ ended: true }, "closed"]);
   });
 
-  test("a page of one namespace has no other", async () => {
+  test("a page that is limited to one namespace cannot access another", async () => {
     const { agent, ask, open } = await start({ namespace: "blog" });
     expect((await ask("history", web)).status).toBe(403);
     expect(await open("/logs", { first: { ...web, tail: 5 } }).next()).toMatchObject(problem("forbidden"));
     expect(agent.asked).toEqual([]);
   });
 
-  test("a viewer's page knows its role, and gets the agent's own refusal", async () => {
+  test("a viewer's page knows its role, and gets the agent's error for a change", async () => {
     const { agent, ask, open } = await start();
     agent.self = { caller: "ann", role: "viewer", node: "n1" };
     expect(await open("/watch").next()).toMatchObject({ onlooker: { caller: "ann", mayChange: false } });
     expect(await (await ask("restart", web)).json()).toMatchObject({ problem: { message: "ann is viewer" } });
   });
 
-  test("a shell takes what was typed before it began, and ends with its page", async () => {
+  test("a shell receives input typed before it started, and ends when its page closes", async () => {
     const { agent, open } = await start();
     const { socket, next } = open("/shell", { first: { ...web, columns: 80, rows: 24 } });
     socket.addEventListener("open", () => socket.send(Buffer.from("ls")));
@@ -293,7 +293,7 @@ describe("what a page may ask", () => {
     await untilTrue("the shell has ended", () => agent.shells === 0);
   });
 
-  test("streams are counted, and one that ends makes room", async () => {
+  test("the number of streams is limited, and closing one frees a slot", async () => {
     const { open } = await start();
     const pages = Array.from({ length: serverLimits.streams }, () => open("/watch"));
     await Promise.all(pages.map(({ next }) => next()));
@@ -305,7 +305,7 @@ describe("what a page may ask", () => {
 });
 
 describe("the watch", () => {
-  test("pages share one stream, a late page gets what still counts, and the stream ends with the last", async () => {
+  test("pages share one stream, a late page gets a snapshot, and the stream ends with the last page", async () => {
     const { agent, open } = await start();
     const first = open("/watch");
     expect(await first.next()).toMatchObject({ whole: [{ beat: 0 }, state("shop/web"), synced] });
@@ -327,7 +327,7 @@ describe("the watch", () => {
     await untilTrue("the stream has ended", () => agent.watches.size === 0);
   });
 
-  test("a page that lags is left out, and gets the whole fleet when it has caught up", async () => {
+  test("a slow page is skipped, and gets a snapshot when it has caught up", async () => {
     const agent = new Agent();
     const client = new MusterClient(agent.socketPath);
     const watch = new OneWatch({ client, ...plainReach });
@@ -350,7 +350,7 @@ describe("the watch", () => {
     await untilTrue("the slow one has all", () => /^\{"whole":.*shop\/db/.test(slow.got));
   });
 
-  test("the network is asked for once for all pages, when a port is published", async () => {
+  test("the network is polled once for all pages, and only if a port is published", async () => {
     const { agent, open } = await start();
     const pages = [open("/watch"), open("/watch")];
     await Promise.all(pages.map(({ next }) => next()));
@@ -361,7 +361,7 @@ describe("the watch", () => {
     expect(agent.asked).toEqual(["GET /v1/network?scope=fleet"]);
   });
 
-  test("nothing is told of the fleet while no agent answers, and all of it when one does", async () => {
+  test("no fleet state is sent while no agent responds, and a snapshot is sent when one does", async () => {
     const { agent, open } = await start();
     const page = open("/watch");
     await page.next();
@@ -378,7 +378,7 @@ describe("the watch", () => {
     });
   });
 
-  test("what was kept is dropped when the caller's access has changed", async () => {
+  test("the cache is dropped when the caller's permissions change", async () => {
     const { agent, open } = await start();
     const page = open("/watch");
     await page.next();

@@ -1,4 +1,4 @@
-/** The server of `muster ui --web`. The page's files are public; all that tells of the fleet takes a session. */
+/** The server of `muster ui --web`. The static files are public, and all fleet data requires a session. */
 import type { Server } from "bun";
 import * as v from "valibot";
 import { ProblemError } from "../../../model/problem.ts";
@@ -14,12 +14,12 @@ export const serverLimits = { streams: 128, questions: 64 };
 
 export interface PageServer {
   readonly port: number;
-  /** Each link lets one browser in. */
+  /** Returns a new single-use login link. */
   newLink(): string;
   stop(): Promise<void>;
 }
 
-/** `port` 0 is any free one. */
+/** Starts the server. If `port` is 0, a free port is chosen. */
 export function servePage(reach: Reach, files: PageFiles, port: number): PageServer {
   const sessions = new Sessions();
   const fileAnswer = fileAnswers(files);
@@ -27,9 +27,12 @@ export function servePage(reach: Reach, files: PageFiles, port: number): PageSer
 
   async function answer(request: Request, server: Server<SocketEnd>): Promise<Response | undefined> {
     if (!isLoopbackHost(request))
-      return refusal({ code: "forbidden", message: "the page is only at 127.0.0.1 and localhost" }, 421);
+      return refusal(
+        { code: "forbidden", message: "the dashboard is only served at 127.0.0.1 and localhost" },
+        421,
+      );
     if (isOfAnotherPage(request, "http"))
-      return refusal({ code: "forbidden", message: "requests of other pages are refused" });
+      return refusal({ code: "forbidden", message: "cross-origin requests are not allowed" });
     const file = fileAnswer(request);
     if (file !== undefined) return file;
     const path = new URL(request.url).pathname;
@@ -43,7 +46,7 @@ export function servePage(reach: Reach, files: PageFiles, port: number): PageSer
     hostname: "127.0.0.1",
     port,
     development: false,
-    // Without `development` Bun would share the port with another program of the same user.
+    // With `development` off, Bun would otherwise share the port with another process of the same user.
     reusePort: false,
     maxRequestBodySize: pageBytesMax,
     fetch: (request, self) =>
@@ -52,7 +55,7 @@ export function servePage(reach: Reach, files: PageFiles, port: number): PageSer
   });
   return {
     port: server.port ?? port,
-    // A browser sends what follows `#` to nobody.
+    // The key is in the URL fragment, which a browser never sends.
     newLink: () => `http://127.0.0.1:${server.port}/#key=${sessions.newKey()}`,
     stop: () => server.stop(true),
   };
@@ -61,7 +64,7 @@ export function servePage(reach: Reach, files: PageFiles, port: number): PageSer
 function places(): Visit["takePlace"] {
   const kinds = {
     stream: { free: serverLimits.streams, words: "pages, logs and shells are open" },
-    question: { free: serverLimits.questions, words: "requests are under way" },
+    question: { free: serverLimits.questions, words: "requests are in progress" },
   };
   return (name) => {
     const kind = kinds[name];
@@ -69,7 +72,7 @@ function places(): Visit["takePlace"] {
       throw new ProblemError({
         code: "too-many-requests",
         message: `too many ${kind.words}`,
-        next: "close some tabs of this page",
+        next: "close some dashboard tabs",
       });
     kind.free--;
     return () => void kind.free++;

@@ -1,12 +1,15 @@
-/** One WebSocket of a page, as the code behind it sees it. */
+/** The server side of one WebSocket to a page, with backpressure. */
 import type { ServerWebSocket } from "bun";
 import type { StreamMessage, WatchMessage } from "../page-messages.ts";
 
-/** With so much unsent a page is behind: logs wait for it, and the watch leaves out what changes meanwhile. */
+/**
+ * Number of unsent bytes above which a page counts as behind. Log streams then wait, and the watch skips the
+ * page.
+ */
 const behindBytes = 1024 * 1024;
 
 export class PageSocket {
-  /** Gets what the page sends. What it throws ends the stream. */
+  /** Handles a message from the page. If it throws, the stream ends. */
   onMessage: (data: string | Uint8Array) => void = () => {};
   readonly #socket: Pick<ServerWebSocket, "send" | "close" | "getBufferedAmount">;
   readonly #closed = new AbortController();
@@ -45,7 +48,7 @@ export class PageSocket {
     this.#drain = Promise.withResolvers<void>();
   }
 
-  /** Also for a socket that the page has closed. */
+  /** Closes the socket. Must also be called when the page has closed it. */
   close(): void {
     if (this.closed.aborted) return;
     this.#closed.abort();

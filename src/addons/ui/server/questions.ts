@@ -1,4 +1,7 @@
-/** All that a page may ask beside its streams. No request of a page is handed on as it came. */
+/**
+ * The handlers for a page's non-streaming requests. Each request is validated and rebuilt, never forwarded
+ * unchanged.
+ */
 import * as v from "valibot";
 import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
 import { readAtMost } from "../../../client/bounded-input.ts";
@@ -47,7 +50,7 @@ const byPath = new Map<string, Answering<unknown>>(
 export async function answerTo(reach: Reach, path: string, request: Request): Promise<unknown> {
   const answering = request.method === "POST" ? byPath.get(path) : undefined;
   if (answering === undefined)
-    throw new ProblemError({ code: "not-found", message: "the page has no such request" });
+    throw new ProblemError({ code: "not-found", message: "no such dashboard endpoint" });
   const body = await readAtMost(request.body ?? new Blob().stream(), pageBytesMax, request.signal);
   if (body === undefined)
     throw new ProblemError({ code: "invalid-request", message: "the request is too long" });

@@ -1,4 +1,6 @@
-/** What of the fleet the pages of one server get at. Within that, the agent holds them to the caller's role. */
+/**
+ * The part of the fleet that a server's pages may access. The agent additionally enforces the caller's role.
+ */
 import * as v from "valibot";
 import { AgentUnreachable } from "../../../client/failures.ts";
 import { errorMessage } from "../../../model/error-message.ts";
@@ -10,8 +12,8 @@ export interface Reach extends Asking {
   readonly isReadOnly: boolean;
 }
 
-/** A name becomes part of a path, where `..` would lead to another request. */
-export const nameSchema = v.pipe(v.string(), v.regex(/^\w[\w.-]{0,252}$/, "is no name"));
+/** Names are validated because they become part of an API path, where `..` would reach another route. */
+export const nameSchema = v.pipe(v.string(), v.regex(/^\w[\w.-]{0,252}$/, "is not a valid name"));
 export const countSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 export const namedEntries = { namespace: nameSchema, name: nameSchema };
 
@@ -23,18 +25,20 @@ export function parsed<Value>(schema: v.GenericSchema<unknown, Value>, text: str
   throw new ProblemError({ code: "invalid-request", message });
 }
 
-/** The deployment alone, without the other fields of the request. */
+/**
+ * Throws if the access is not allowed. Returns only the deployment's key, without the request's other fields.
+ */
 export function permitted(reach: Reach, need: "look" | "change", { namespace, name }: Named): Named {
   if (need === "change" && reach.isReadOnly)
     throw new ProblemError({
       code: "forbidden",
-      message: "this page only looks",
+      message: "this dashboard is read-only",
       next: "start muster ui --web without --read-only",
     });
   if (reach.namespace !== undefined && namespace !== reach.namespace)
     throw new ProblemError({
       code: "forbidden",
-      message: `this page has only the namespace ${reach.namespace}`,
+      message: `this dashboard is limited to the namespace ${reach.namespace}`,
       next: "start muster ui --web without -n",
     });
   return { namespace, name };

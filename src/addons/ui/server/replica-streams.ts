@@ -1,11 +1,11 @@
-/** Logs and shells, between a page's socket and the client. */
+/** Relays log and shell streams between a page's WebSocket and the API client. */
 import * as v from "valibot";
 import { ProblemError } from "../../../model/problem.ts";
 import type { Ending, PageLogLine } from "../page-messages.ts";
 import type { PageSocket } from "./page-socket.ts";
 import { countSchema, namedEntries, nameSchema, parsed, permitted, type Reach } from "./reach.ts";
 
-/** `first` is the page's first message. */
+/** Runs one stream. `first` is the page's first message. */
 export type ReplicaStream = (reach: Reach, page: PageSocket, first: string) => Promise<Ending>;
 
 const choiceEntries = { replica: v.exactOptional(countSchema), container: v.exactOptional(nameSchema) };
@@ -16,7 +16,7 @@ const logsSchema = v.object({
   previous: v.exactOptional(v.boolean()),
 });
 
-/** Lines of this time go in one message, so that a page draws once for them. */
+/** Log lines are batched over this interval, so that the page redraws once per batch. */
 const gatherMs = 50;
 const gatherCharacters = 64 * 1024;
 
@@ -35,7 +35,7 @@ export const streamLogs: ReplicaStream = async (reach, page, first) => {
   try {
     for await (const line of reach.client.logs(key, { ...query, follow, signal: page.closed })) {
       lines.push(line);
-      // An empty line has its fields.
+      // Count 64 extra characters for the fields that even an empty line has.
       characters += line.text.length + 64;
       if (characters > gatherCharacters) flush();
       else timer ??= setTimeout(flush, gatherMs);
@@ -51,7 +51,10 @@ const side = v.pipe(countSchema, v.minValue(1), v.maxValue(0xffff));
 const sizeSchema = v.object({ columns: side, rows: side });
 const shellSchema = v.object({ ...namedEntries, ...choiceEntries, ...sizeSchema.entries });
 
-/** The agent sends a shell's output whether it is taken or not, so a page that lags cannot hold it up. */
+/**
+ * Limit on a shell's buffered input or output. The agent's exec stream has no backpressure, so a slow page
+ * cannot throttle it.
+ */
 const shellLagBytes = 8 * 1024 * 1024;
 
 export const streamShell: ReplicaStream = async (reach, page, first) => {
@@ -60,14 +63,14 @@ export const streamShell: ReplicaStream = async (reach, page, first) => {
   const request = { args: ["sh"], env: ["TERM=xterm-256color"], terminal: { columns, rows } };
   const opening = reach.client.exec(key, choice, request);
 
-  // In their order, and also what comes before the shell is there.
+  // Input is chained on this promise, which keeps it in order and queues it until the shell has started.
   let taken: Promise<unknown> = opening;
   let waitingBytes = 0;
   page.onMessage = (data) => {
     const input = typeof data === "string" ? parsed(sizeSchema, data) : data.slice();
     const bytes = data.length + 64;
     waitingBytes += bytes;
-    if (waitingBytes > shellLagBytes) throw lagging("the shell does not take its input");
+    if (waitingBytes > shellLagBytes) throw lagging("the shell is not reading its input");
     taken = taken
       .then(async () => {
         const session = await opening;
@@ -75,7 +78,7 @@ export const streamShell: ReplicaStream = async (reach, page, first) => {
         else session.resize(input.columns, input.rows);
         waitingBytes -= bytes;
       })
-      // The output tells of a shell that has failed.
+      // A failed shell is reported through its output stream.
       .catch(() => {});
   };
 
@@ -84,7 +87,7 @@ export const streamShell: ReplicaStream = async (reach, page, first) => {
   page.closed.addEventListener("abort", () => session.kill());
   page.tell({ started: true });
   for await (const { data } of session.output) {
-    if (page.unsentBytes > shellLagBytes) throw lagging("the shell prints faster than the page reads");
+    if (page.unsentBytes > shellLagBytes) throw lagging("the shell's output is too fast for the browser");
     page.send(data);
   }
   return { ended: true, exitCode: await session.exitCode };

@@ -1,4 +1,7 @@
-/** `muster ui --web` from its start to its end. It starts no browser: all users of a machine see a program's arguments. */
+/**
+ * Runs `muster ui --web`. It does not open a browser, because the login link would be in the browser's
+ * arguments, which all users of the machine can see.
+ */
 import { CommandFailure } from "../../../client/failures.ts";
 import { textLines } from "../../../client/text-lines.ts";
 import { pageFiles } from "./page-files.ts";
@@ -6,12 +9,12 @@ import { servePage, type PageServer } from "./page-server.ts";
 import type { Reach } from "./reach.ts";
 
 export interface PageOptions extends Reach {
-  /** 0: any free one. */
+  /** The port to listen on, or 0 for any free port. */
   readonly port: number;
   readonly signal: AbortSignal;
-  /** Each line asks for another link. */
+  /** Each input line requests a new login link. */
   readonly input: AsyncIterable<Uint8Array>;
-  /** Gets the links and nothing else, a line each. */
+  /** Prints only the links, one per line. */
   readonly write: (text: string) => Promise<void>;
   readonly note: (text: string) => Promise<void>;
 }
@@ -25,17 +28,19 @@ export async function showPage({ port, signal, input, write, note, ...reach }: P
     const isTaken = error instanceof Error && "code" in error && error.code === "EADDRINUSE";
     throw new CommandFailure({
       code: "conflict",
-      message: `cannot listen on 127.0.0.1:${port}: ${isTaken ? "the port is taken" : String(error)}`,
-      next: "name another port, or leave --port out for any free one",
+      message: `cannot listen on 127.0.0.1:${port}: ${isTaken ? "the port is in use" : String(error)}`,
+      next: "choose another port, or omit --port to use any free one",
     });
   }
   try {
     await write(`${server.newLink()}\n`);
-    await note("Open this link in a browser; it works once. Enter prints another one, and Ctrl-C ends.\n");
+    await note(
+      "Open this link in a browser; it works once. Press Enter for a new link, or Ctrl-C to quit.\n",
+    );
     const printLinks = async (): Promise<void> => {
       for await (const _line of textLines(input)) await write(`${server.newLink()}\n`);
     };
-    // The open pages go on without input or output.
+    // Keep serving the open pages if stdin or stdout is closed.
     printLinks().catch(() => {});
     if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve));
   } finally {

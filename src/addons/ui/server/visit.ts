@@ -1,4 +1,7 @@
-/** What the server on loopback and the one behind the entrance both do for a page, once they know whose it is. */
+/**
+ * Handles an authenticated request from a page. Shared by the loopback server and the server behind the
+ * ingress.
+ */
 import type { Server, ServerWebSocket, WebSocketHandler } from "bun";
 import { ProblemError } from "../../../model/problem.ts";
 import { pageBytesMax, subprotocol } from "../page-messages.ts";
@@ -13,15 +16,17 @@ export const firstMessageMs = 10_000;
 
 export interface Visit {
   readonly reach: Reach;
-  /** Of this reach alone. */
+  /** The watch for this `reach` only. */
   readonly watch: OneWatch;
-  /** Closes its streams. */
+  /** Aborts when the session ends, which closes its streams. */
   readonly ended: AbortSignal;
-  /** Returns what gives the place back. Throws ProblemError when all are taken. */
+  /**
+   * Acquires a concurrency slot and returns a function that releases it. Throws ProblemError if none is free.
+   */
   takePlace(kind: "stream" | "question"): () => void;
 }
 
-/** What stands behind one WebSocket. */
+/** The handlers of one WebSocket. */
 export interface SocketEnd {
   open(socket: ServerWebSocket<SocketEnd>): void;
   message(data: string | Uint8Array<ArrayBuffer>): void;
@@ -31,7 +36,8 @@ export interface SocketEnd {
 
 export const socketHandler: WebSocketHandler<SocketEnd> = {
   maxPayloadLength: pageBytesMax,
-  // The streams bound what is unsent. Beyond this a message would be dropped without a word.
+  // A last resort, because the streams limit their own buffers. Above this limit Bun would drop messages
+  // silently, so the socket is closed instead.
   backpressureLimit: 256 * 1024 * 1024,
   closeOnBackpressureLimit: true,
   open: (socket) => socket.data.open(socket),
@@ -45,7 +51,7 @@ const replicaStreams = new Map<string, ReplicaStream>([
   ["/shell", streamShell],
 ]);
 
-/** Undefined: the request has become a WebSocket. */
+/** Returns the response, or undefined if the request was upgraded to a WebSocket. */
 export async function answerPage(
   visit: Visit,
   request: Request,
@@ -56,15 +62,15 @@ export async function answerPage(
     const data = pageEnd(visit, replicaStreams.get(path));
     if (server.upgrade(request, { data, headers: { "sec-websocket-protocol": subprotocol } }))
       return undefined;
-    throw new ProblemError({ code: "invalid-request", message: `${path} is a WebSocket` });
+    throw new ProblemError({ code: "invalid-request", message: `${path} requires a WebSocket connection` });
   }
   const leave = visit.takePlace("question");
-  // The client knows how long an agent may take.
+  // Disable the server's timeout, because the API client has its own.
   server.timeout(request, 0);
   return json(await answerTo(visit.reach, path, request).finally(leave));
 }
 
-/** Without `stream` it is the watch. */
+/** Returns the handlers for `stream`, or for the watch if `stream` is undefined. */
 function pageEnd(visit: Visit, stream: ReplicaStream | undefined): SocketEnd {
   const { reach, watch, ended } = visit;
   let page: PageSocket | undefined;

@@ -1,7 +1,7 @@
 import { AgentUnreachable, CommandFailure } from "../../../client/failures.ts";
 import { ProblemError } from "../../../model/problem.ts";
 
-/** What the agent or the way to it says, in one line. Anything else is a bug, and is thrown on. */
+/** Formats an agent or connection error as one line. Any other error is a bug, and is rethrown. */
 export function failureWords(error: unknown): string {
   if (!(
     error instanceof ProblemError ||

@@ -21,7 +21,7 @@ const meant = [
   "interrupt",
 ];
 
-test("keys are the same however the line cuts them up, and unknown ones are dropped whole", () => {
+test("keys are parsed the same however the bytes are split, and unknown sequences are dropped", () => {
   const bytes = Buffer.from(typed);
   for (const length of [1, 2, 3, 7, bytes.length]) {
     const reader = new KeyReader();
@@ -32,7 +32,7 @@ test("keys are the same however the line cuts them up, and unknown ones are drop
   }
 });
 
-test("escape is told from an arrow by a pause, or by the next key", () => {
+test("Escape is distinguished from an arrow key by a pause or by the next key", () => {
   const reader = new KeyReader();
   const read = (text: string) => reader.read(Buffer.from(text)).map(wordsOf);
   expect([read("\u001b"), reader.isUndecided, reader.pause().map(wordsOf)]).toEqual([[], true, ["escape"]]);

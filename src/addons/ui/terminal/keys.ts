@@ -1,4 +1,4 @@
-/** What a terminal sends, as keys. */
+/** Parses terminal input into keys. */
 
 export type KeyName =
   | "up"
@@ -21,14 +21,14 @@ export type KeyName =
 export type Input =
   /** A KeyName, or one character. */
   | { readonly kind: "key"; readonly key: string }
-  /** Never taken for keys: a text that is pasted by mistake must not restart anything. */
+  /** Pasted text is never treated as keys, so an accidental paste cannot restart anything. */
   | { readonly kind: "paste"; readonly text: string }
-  /** The terminal has shown all that came before a `receiptRequest`. */
+  /** The terminal has displayed all output that preceded a `receiptRequest`. */
   | { readonly kind: "receipt" };
 
 const esc = "\u001b";
 
-/** ECMA-48's device status report, which a terminal answers with `ESC [ 0 n`. */
+/** The ECMA-48 device status report request, to which a terminal responds with `ESC [ 0 n`. */
 export const receiptRequest = `${esc}[5n`;
 
 const controls: Readonly<Record<string, KeyName>> = {
@@ -45,7 +45,10 @@ const controls: Readonly<Record<string, KeyName>> = {
   "\u001a": "suspend",
 };
 
-/** By the last character of a sequence, with its first number where that is `~`. Shift and Ctrl change nothing. */
+/**
+ * Keys by the final character of their escape sequence, prefixed with its first parameter if that character
+ * is `~`. Shift and Ctrl are ignored.
+ */
 const sequences: Readonly<Record<string, KeyName>> = {
   A: "up",
   B: "down",
@@ -62,7 +65,7 @@ const sequences: Readonly<Record<string, KeyName>> = {
   "8~": "end",
 };
 
-/** What follows ESC. The Linux console sends its function keys with two brackets. */
+/** Matches the part of a sequence after ESC. The Linux console sends its function keys with two brackets. */
 const wholeSequence = /^(?:\[\[|O|\[([0-?]*)[ -/]*)([@-~])/;
 const begunSequence = /^(?:\[\[|O|\[[0-?]{0,32})?$/;
 const pasteEnd = `${esc}[201~`;
@@ -73,7 +76,10 @@ export class KeyReader {
   #rest = "";
   #pasted: string | undefined;
 
-  /** Escape and the first byte of an arrow are the same: only a pause tells them apart, after which `pause` is called. */
+  /**
+   * Whether the buffered input is ambiguous. Escape and an arrow key begin with the same byte, so the caller
+   * must call `pause` if no more input arrives soon.
+   */
   get isUndecided(): boolean {
     return this.#rest !== "" && this.#pasted === undefined;
   }
@@ -89,14 +95,17 @@ export class KeyReader {
     return inputs;
   }
 
-  /** The beginning of a longer sequence stays: a slow line brings the rest later. */
+  /**
+   * Turns a lone ESC into the Escape key. A longer partial sequence is kept, because a slow connection may
+   * deliver the rest later.
+   */
   pause(): readonly Input[] {
     if (this.#rest !== esc || this.#pasted !== undefined) return [];
     this.#rest = "";
     return [{ kind: "key", key: "escape" }];
   }
 
-  /** How much of the rest is used; 0: more has to come. */
+  /** Parses one key. Returns the number of characters consumed, or 0 if more input is needed. */
   #takeKey(inputs: Input[]): number {
     const [first = ""] = this.#rest;
     if (first !== esc) {
@@ -120,7 +129,7 @@ export class KeyReader {
 
   #takePaste(inputs: Input[]): number {
     const end = this.#rest.indexOf(pasteEnd);
-    // The last characters may be the beginning of the end.
+    // Keep the last characters, because they may be the start of the paste end marker.
     const length = end < 0 ? Math.max(0, this.#rest.length - pasteEnd.length + 1) : end;
     const text = `${this.#pasted}${this.#rest.slice(0, length)}`.slice(0, pasteLengthMax);
     this.#pasted = end < 0 ? text : undefined;

@@ -1,6 +1,8 @@
 /**
- * A line of the screen as data. Styles stand beside the text and never in it, and `span` makes every text harmless:
- * so nothing that a user wrote can reach the terminal as a command. Widths are columns, not characters.
+ * A screen line as data, with layout functions.
+ *
+ * Styles are stored next to the text and never in it, and `span` sanitizes every text. User input therefore
+ * cannot reach the terminal as an escape sequence. Widths are in columns, not characters.
  */
 import { harmless } from "../../../model/unseen.ts";
 
@@ -37,13 +39,13 @@ export function widthOf(line: Line): number {
   return line.reduce((sum, { text }) => sum + Bun.stringWidth(text), 0);
 }
 
-/** The longest beginning that fits; a wide letter is not halved. */
+/** Returns the longest prefix that fits, without splitting a wide character. */
 function headOf(text: string, columns: number): string {
   const head = Bun.sliceAnsi(text, 0, Math.max(0, columns));
   return Bun.stringWidth(head) <= columns ? head : Bun.sliceAnsi(text, 0, Math.max(0, columns - 1));
 }
 
-/** What fits, and the rest. */
+/** Splits a line into the part that fits and the rest. */
 function split(line: Line, columns: number): readonly [Line, Line] {
   let room = columns;
   for (const [at, { text, style }] of line.entries()) {
@@ -60,7 +62,7 @@ function split(line: Line, columns: number): readonly [Line, Line] {
   return [line, []];
 }
 
-/** Ends with `…` where something is left out. */
+/** Truncates a line, ending it with `…` if it was too long. */
 export function cut(line: Line, columns: number): Line {
   if (widthOf(line) <= columns) return line;
   if (columns < 1) return [];
@@ -68,24 +70,24 @@ export function cut(line: Line, columns: number): Line {
   return [...head, { text: "…", style: head.at(-1)?.style }];
 }
 
-/** Exactly so wide. */
+/** Pads or truncates a line to exactly `columns`. */
 export function fit(line: Line, columns: number): Line {
   const shown = cut(line, columns);
   return [...shown, gap(columns - widthOf(shown))];
 }
 
-/** `right` at the right edge; `left` gives way. */
+/** Aligns `right` to the right edge, and truncates `left` if necessary. */
 export function apart(left: Line, right: Line, columns: number): Line {
   return [...fit(left, columns - widthOf(right) - 2), gap(2), ...right];
 }
 
-/** Broken at the last column, as a terminal does. */
+/** Hard-wraps a line at the last column, as a terminal does. */
 export function folded(line: Line, columns: number): readonly Line[] {
   const lines: Line[] = [];
   let rest = line;
   do {
     const [head, tail] = split(rest, Math.max(2, columns));
-    // A single letter of many parts may be wider than the screen.
+    // A single grapheme cluster may be wider than the screen.
     if (textOf(head) === "") return [...lines, rest];
     lines.push(head);
     rest = tail;
@@ -93,7 +95,9 @@ export function folded(line: Line, columns: number): readonly Line[] {
   return lines;
 }
 
-/** Broken between words. `lead` stands before the first line, and the others are indented as far. */
+/**
+ * Word-wraps a line. `lead` is the prefix of the first line, and the other lines are indented by its width.
+ */
 export function paragraph(lead: Line, line: Line, columns: number): readonly Line[] {
   const indent = widthOf(lead);
   const room = Math.max(8, columns - indent);
@@ -119,7 +123,9 @@ function trimmed(line: Line): Line {
   return line.map((one, at) => (at === line.length - 1 ? { ...one, text: one.text.trimEnd() } : one));
 }
 
-/** Each column as wide as its widest cell. The last one takes what is left. */
+/**
+ * Lays out a table. Each column is as wide as its widest cell, and the last column takes the remaining width.
+ */
 export function table(rows: readonly (readonly Line[])[], cellMax = 32): readonly Line[] {
   const widths: number[] = [];
   for (const row of rows)
@@ -134,7 +140,7 @@ export function table(rows: readonly (readonly Line[])[], cellMax = 32): readonl
   );
 }
 
-/** Two blocks side by side; the second begins at `column`. */
+/** Places two blocks side by side. The second begins at `column`. */
 export function beside(left: readonly Line[], right: readonly Line[], column: number): readonly Line[] {
   return Array.from({ length: Math.max(left.length, right.length) }, (_, row) => [
     ...fit(left[row] ?? [], column - 3),

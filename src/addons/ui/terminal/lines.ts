@@ -1,4 +1,7 @@
-/** The fleet without a screen: each change is a line. For screen readers, and for output that is no terminal. */
+/**
+ * The line-oriented dashboard, which prints one line per change. It is for screen readers and for output that
+ * is not a terminal.
+ */
 import { dayWords, leadsToWords } from "../../../client/entrance/cells.ts";
 import type { NameRow } from "../../../client/entrance/overview.ts";
 import { formatElapsed } from "../../../format/duration.ts";
@@ -16,7 +19,9 @@ export interface LinesOptions extends Subject {
   readonly write: (text: string) => Promise<void>;
 }
 
-/** Until the signal aborts. A reader that is slow gets the newest state, and not those in between. */
+/**
+ * Prints changes until the signal aborts. A slow reader gets the newest state and skips intermediate ones.
+ */
 export async function showLines(options: LinesOptions): Promise<void> {
   const watching = new Watching(options);
   const teller = new Teller();
@@ -40,15 +45,18 @@ export async function showLines(options: LinesOptions): Promise<void> {
   }
 }
 
-/** `gist` is what has to change for the words to be said again: ages and counts of restarts are no news. */
+/**
+ * One statement about a subject. `words` is printed again only if `gist` changes, which excludes ages and
+ * restart counts.
+ */
 interface Fact {
   readonly gist: string;
   readonly words: string;
-  /** Said when the subject is there no more. */
+  /** Printed when the subject disappears. */
   readonly goodbye?: string;
 }
 
-/** Compares each sight with the one before it. Pure. */
+/** Compares each view model with the previous one, and returns the changes as lines. No I/O. */
 export class Teller {
   #told: ReadonlyMap<string, Fact> | undefined;
   #isSilent = false;
@@ -57,7 +65,7 @@ export class Teller {
     const wasSilent = this.#isSilent;
     this.#isSilent = fleet.silence !== undefined;
     if (fleet.silence !== undefined)
-      return wasSilent ? [] : [harmless(`Nobody answers: ${fleet.silence.reason}. Trying again.`)];
+      return wasSilent ? [] : [harmless(`No node responds: ${fleet.silence.reason}. Retrying.`)];
     if (!fleet.sight.isSynced) return [];
     const told = this.#told;
     const facts = factsOf(fleet);
@@ -77,12 +85,12 @@ function factsOf({ sight, stories, aimed }: Fleet): ReadonlyMap<string, Fact> {
   const plain = (words: string): Fact => ({ gist: words, words });
   const facts = new Map([
     ["headline", plain(sight.headline)],
-    ["answering", plain(`${sight.answering} answers.`)],
+    ["answering", plain(`Connected to ${sight.answering}.`)],
   ]);
   for (const { id, name, status } of sight.machines)
     facts.set(`machine ${id}`, {
-      ...plain(`Machine ${name} is ${status}.`),
-      goodbye: `Machine ${name} has left.`,
+      ...plain(`Node ${name} is ${status}.`),
+      goodbye: `Node ${name} has left.`,
     });
   for (const row of sight.rows) {
     facts.set(`deployment ${row.name}`, deploymentFact(row, aimed));
@@ -100,33 +108,33 @@ function factsOf({ sight, stories, aimed }: Fleet): ReadonlyMap<string, Fact> {
   for (const { kind, what, next } of untold ?? [])
     facts.set(`entrance ${kind}`, {
       gist: kind,
-      words: `The entrance needs you: ${what}. Next: ${aimed(next)}.`,
-      goodbye: "A trouble of the entrance is over.",
+      words: `The ingress needs attention: ${what}. Next: ${aimed(next)}.`,
+      goodbye: "An ingress problem is resolved.",
     });
   return facts;
 }
 
-/** Without figures, which would be news at each reading. */
+/** Describes a host. Traffic figures are omitted, because they would change with each reading. */
 function nameFact(row: NameRow): Fact {
   const { name, deployment, certificate } = row;
   const endMs = certificate?.served?.notAfterMs;
   const secured =
-    endMs === undefined ? "; it waits for its certificate" : `; its certificate ends on ${dayWords(endMs)}`;
+    endMs === undefined ? "; its certificate is pending" : `; its certificate expires on ${dayWords(endMs)}`;
   const where = leadsToWords(row);
-  const words = `${name} leads ${where.startsWith("nowhere ") ? "" : "to "}${where}${certificate === undefined ? "" : secured}.`;
-  return { gist: words, words, goodbye: `${name} is no name of ${deployment} any more.` };
+  const words = `${name} routes ${where.startsWith("nowhere ") ? "" : "to "}${where}${certificate === undefined ? "" : secured}.`;
+  return { gist: words, words, goodbye: `${name} is no longer a host of ${deployment}.` };
 }
 
 function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
   const { label, is, job, on, needsYou, troubles, dataWords } = row;
   const leadWords = dataWords === undefined ? row.leadWords : `${dataWords}; ${row.leadWords}`;
-  const goodbye = `${label} is deleted.`;
+  const goodbye = `${label} was deleted.`;
   const where = is === undefined || is.running === 0 ? "" : ` on ${on.join(", ")}`;
   const runs =
     is === undefined
       ? []
       : is.job === undefined
-        ? [`${is.running} of ${is.desired} run${where}`]
+        ? [`${is.running} of ${is.desired} running${where}`]
         : [...jobFacts(is.job, where), ...(job?.schedule === undefined ? [] : [`schedule ${job.schedule}`])];
   if (!needsYou) {
     const words = `${label}: ${[...runs, leadWords].join("; ")}.`;
@@ -134,20 +142,27 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
   }
   const wrong = troubles.filter(({ needs }) => needs !== "time");
   const reasons = wrong.map(({ what, next }) => (next === "" ? what : `${what}. Next: ${aimed(next)}`));
-  // A program that ends again and again goes through these in turn.
+  // A crash loop cycles through these kinds, so they count as one.
   const kinds = new Set(
     wrong.map(({ kind, id = "" }) =>
       kind === "restarted" || kind === "not-ready" ? "backoff" : `${kind}${id}`,
     ),
   );
   const gist = `${[...kinds].join()} ${kinds.has("backoff") ? is?.desired : row.runs} ${is?.job?.last?.number} ${is?.job?.unmet?.number} ${leadWords}`;
-  return { gist, words: `${label} needs you: ${[...reasons, ...runs, leadWords].join(". ")}.`, goodbye };
+  return {
+    gist,
+    words: `${label} needs attention: ${[...reasons, ...runs, leadWords].join(". ")}.`,
+    goodbye,
+  };
 }
 
-/** Without ages, which would be news each second. A run that has failed is told as a trouble. */
+/**
+ * Describes a job. Ages are omitted, because they change every second. A failed run is reported as a problem
+ * instead.
+ */
 function jobFacts({ working, last, isStopped }: JobView, where: string): readonly string[] {
-  if (working !== undefined) return [`run ${working.number} is at work${where}`];
+  if (working !== undefined) return [`run ${working.number} is in progress${where}`];
   if (isStopped === true) return ["a stopped job"];
-  if (last === undefined) return ["a job without a run yet"];
+  if (last === undefined) return ["a job that has not run yet"];
   return hasFailed(last) ? [] : [`run ${last.number} ${harmless(resultWords(last))}`];
 }

@@ -1,4 +1,6 @@
-/** The keys that move up and down on every page, as in `less`. Undefined: it is no such key. */
+/**
+ * Returns the number of rows by which a key scrolls, using the keys of `less`. Undefined for any other key.
+ */
 export function rowsMovedBy(key: string, pageRows: number): number | undefined {
   const page = Math.max(1, pageRows);
   const moves: Readonly<Record<string, number>> = {

@@ -1,4 +1,4 @@
-/** A terminal's screen: frames in, and out the bytes that change what it shows. */
+/** Turns frames into the escape sequences that update a terminal, sending only the lines that changed. */
 import { cut, type Line, type Style } from "./line.ts";
 
 export interface Size {
@@ -8,13 +8,13 @@ export interface Size {
 
 export interface Frame {
   readonly lines: readonly Line[];
-  /** Counted from 0. Screen readers and magnifiers follow it. */
+  /** The zero-based cursor position. Screen readers and magnifiers follow it. */
   readonly cursor: { readonly row: number; readonly column: number };
 }
 
 const csi = "\u001b[";
 
-/** Red is the only colour, so every palette does; without it a `!` says the same. */
+/** Red is the only colour, so any palette works. Without colour, a `!` conveys the same. */
 const codes: Readonly<Record<Style, string>> = { bold: "1", dim: "2", chosen: "7", bad: "31" };
 
 export class Screen {
@@ -26,16 +26,16 @@ export class Screen {
     this.#hasColour = hasColour;
   }
 
-  /** Nothing is known of what the terminal shows: after a resize, or another program. */
+  /** Forces a full repaint, for example after a resize or after another program used the terminal. */
   forget(): void {
     this.#shown = undefined;
   }
 
-  /** Empty when nothing has changed. */
+  /** Returns the bytes that update the screen, or an empty string if nothing changed. */
   paint({ lines, cursor }: Frame, { columns, rows }: Size): string {
     const next = Array.from({ length: rows }, (_, row) => this.#bytesOf(cut(lines[row] ?? [], columns)));
     const shown = this.#shown;
-    // Erased first: `K` after the last column would take that column's character.
+    // Erase before writing, because `K` after the last column would erase that column's character.
     const changed = next.map((line, row) =>
       line === (shown?.[row] ?? "") ? "" : `${csi}${row + 1}H${csi}K${line}`,
     );
@@ -44,7 +44,8 @@ export class Screen {
     const hasMoved = place !== this.#cursor;
     [this.#shown, this.#cursor] = [next, place];
     if (bytes === "") return hasMoved ? place : "";
-    // Terminals that know mode 2026 show the frame at once. In the others the cursor must not be seen running.
+    // Terminals that support synchronized output (mode 2026) show the frame atomically. For the others, the
+    // cursor is hidden while drawing.
     return `${csi}?2026h${csi}?25l${bytes}${place}${csi}?25h${csi}?2026l`;
   }
 

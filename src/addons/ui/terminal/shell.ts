@@ -1,4 +1,4 @@
-/** Hands the terminal to `sh` in a replica, and takes it back. */
+/** Hands the terminal over to `sh` in a replica, and restores the dashboard afterwards. */
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { span } from "./line.ts";
 import type { Effect } from "./state.ts";
@@ -15,7 +15,10 @@ export interface ShellPorts {
 
 const interruptByte = 3;
 
-/** Resolves with its exit code, or with undefined when it was given up. Rejects when it cannot begin, or breaks off. */
+/**
+ * Resolves with the shell's exit code, or with undefined if it was cancelled. Rejects if the shell cannot
+ * start or the connection breaks.
+ */
 export async function runShell(
   { client, tty, device, signal }: ShellPorts,
   { key, replica, title }: Extract<Effect, { kind: "shell" }>,
@@ -36,8 +39,8 @@ export async function runShell(
     resize: ({ columns, rows }) => session?.resize(columns, rows),
   };
   const visit = async (): Promise<number> => {
-    await device.write(`\r\n${span(title).text}. "exit" returns to the view.\r\n`);
-    // Every image has this description of a terminal, if it has any.
+    await device.write(`\r\n${span(title).text}. Type "exit" to return to the dashboard.\r\n`);
+    // Any image that has terminfo at all has the entry for xterm.
     session = await client.exec(
       key,
       { replica },

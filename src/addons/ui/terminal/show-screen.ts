@@ -1,4 +1,4 @@
-/** The terminal view at work: joins the fleet, the terminal and the process to the pure state. */
+/** Runs the terminal dashboard. It connects the pure state to the fleet, the terminal and process signals. */
 import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
 import { Interrupted } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
@@ -19,10 +19,10 @@ export interface ScreenOptions extends Subject {
   readonly signal: AbortSignal;
 }
 
-/** Then the keys have the last line again. A failure stays until a key is pressed. */
+/** How long a notice replaces the key hints. An error stays until a key is pressed. */
 const noticeMs = 5_000;
 
-/** However it ends, the terminal is as it was before. */
+/** Runs the dashboard until it quits. The terminal is always restored, even after an error. */
 export async function showScreen(options: ScreenOptions): Promise<void> {
   await new View(options).run();
 }
@@ -66,7 +66,8 @@ class View {
     const { signal } = this.#options;
     if (signal.aborted) return;
     const quit = (): void => this.#end();
-    // A crash ends the view as any failure does, so that its trace is printed on the first screen, and stays.
+    // An uncaught error also closes the dashboard first, so that its stack trace is printed on the main
+    // screen and stays visible.
     const listeners = Object.entries({
       SIGHUP: quit,
       SIGQUIT: quit,
@@ -92,7 +93,7 @@ class View {
     }
   }
 
-  /** The whole job stops, as at Ctrl-Z in any program; `kill` returns when it goes on. */
+  /** Stops the whole process group, as Ctrl-Z normally does. `kill` returns when the job is resumed. */
   readonly #suspend = (): void => {
     const stop = (): void => {
       process.off("SIGTSTP", this.#suspend);
@@ -107,7 +108,7 @@ class View {
     this.#tty.draw();
   }
 
-  /** The log that is read follows from the state. */
+  /** Sets the state, and starts or stops the log stream to match it. */
   #become(state: State): void {
     const before = this.#state;
     this.#state = state;
@@ -144,7 +145,7 @@ class View {
         case "shell": {
           const code = await runShell({ client, device, tty: this.#tty, signal: this.#over.signal }, effect);
           return tell(
-            code === undefined || code === 0 ? "The shell has ended." : `The shell has ended with ${code}.`,
+            code === undefined || code === 0 ? "The shell exited." : `The shell exited with code ${code}.`,
           );
         }
         case "scale":
@@ -157,7 +158,10 @@ class View {
   }
 }
 
-/** As `muster scale` and `muster restart` do it. Resolves with the words for it. */
+/**
+ * Scales or restarts a deployment, as `muster scale` and `muster restart` do. Resolves with the message to
+ * show.
+ */
 async function change(client: MusterClient, wanted: Change): Promise<string> {
   const { key, label } = wanted;
   if (wanted.kind === "scale") {

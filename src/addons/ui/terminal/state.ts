@@ -1,4 +1,4 @@
-/** All that the terminal view knows. `frameOf` draws it, `step` takes a key; both are pure. */
+/** The state of the terminal dashboard. `frameOf` renders it and `step` applies a key. Both are pure. */
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { SelfView } from "../../../model/rights/caller.ts";
 import type { Episode } from "../../../format/story/episode.ts";
@@ -12,16 +12,16 @@ type Key = DeploymentRow["key"];
 export interface Fleet {
   readonly sight: Sight;
   readonly stories: {
-    /** Newest first. */
+    /** Returns the deployment's timeline, newest first. */
     story(deployment: DeploymentName): readonly Episode[];
     hasGap(deployment: DeploymentName): boolean;
   };
   readonly self: SelfView;
-  /** Of `-n`. */
+  /** The value of `-n`. */
   readonly namespace: string | undefined;
-  /** While nobody answers; the sight is the last that was heard. */
+  /** Set while no node responds. `sight` then shows the last known state. */
   readonly silence: { readonly forMs: number; readonly reason: string } | undefined;
-  /** Gives `--host` or `--context` to the commands that a text advises. */
+  /** Adds `--host` or `--context` to the commands that a hint suggests. */
   readonly aimed: (advice: string) => string;
 }
 
@@ -30,30 +30,30 @@ export type Page = "fleet" | "matrix" | "deployment" | "machines" | "promises" |
 export interface State {
   readonly fleet: Fleet;
   readonly page: Page;
-  /** By name, because rows change places. */
+  /** The selected deployment. It is stored by name, because rows get reordered. */
   readonly chosen: DeploymentName | undefined;
   readonly replica: number | undefined;
-  /** Narrows the deployments. */
+  /** The filter text for the deployment list. */
   readonly find: string;
-  /** Of a page that is longer than the screen, and of a matrix that is wider. */
+  /** The scroll offsets of a long page and of a wide matrix. */
   readonly firstLine: number;
   readonly firstMachine: number;
-  /** Lies over the page. */
+  /** The open log, which is shown instead of the page. */
   readonly logs: Logs | undefined;
-  /** Has the last line, and the keys. */
+  /** The active prompt, which occupies the footer and receives all keys. */
   readonly prompt: Prompt | undefined;
-  /** Has the last line until the next key. */
+  /** A message that occupies the footer until the next key. */
   readonly notice: { readonly text: string; readonly isBad: boolean } | undefined;
 }
 
-/** Another object means another log. */
+/** Identifies a log. Replacing this object restarts the log stream. */
 export interface LogSource {
   readonly key: Key;
   readonly label: string;
   readonly replicas: number;
-  /** Undefined: the first. */
+  /** Undefined selects the first container. */
   readonly container: string | undefined;
-  /** The run that failed last, in place of what runs. */
+  /** Whether to show the last failed run instead of the running replicas. */
   readonly isEnded: boolean;
 }
 
@@ -64,7 +64,10 @@ export interface Logs extends Reading {
   readonly problem: string | undefined;
 }
 
-/** A question holds all of its change: the answer is to what was asked, whatever the fleet does meanwhile. */
+/**
+ * A change that awaits confirmation. It holds all its parameters, so the user confirms exactly what was shown
+ * even if the fleet changes meanwhile.
+ */
 export type Change =
   | {
       readonly kind: "scale";
@@ -100,7 +103,10 @@ export function firstState(fleet: Fleet): State {
   );
 }
 
-/** The first row is chosen once, and then stays so: a new problem must not slip under the next key. */
+/**
+ * Returns the state with new fleet data. The first row is selected once and then tracked by name, so that a
+ * newly inserted row cannot receive the next key.
+ */
 export function withFleet(state: State, fleet: Fleet): State {
   const next = { ...state, fleet };
   if (!fleet.sight.isSynced) return next;
@@ -109,7 +115,7 @@ export function withFleet(state: State, fleet: Fleet): State {
   return { ...next, chosen, replica: undefined, page: state.page === "deployment" ? "fleet" : state.page };
 }
 
-/** `find` looks at names, images, labels, machines and hosts. */
+/** Returns the deployments that match `find` by name, image, label, node or host. */
 export function listedRows({ fleet, find }: State): readonly DeploymentRow[] {
   const pattern = patternOf(find);
   if (pattern === undefined) return fleet.sight.rows;
@@ -129,7 +135,7 @@ export function chosenRow(state: State): DeploymentRow | undefined {
   return rows.find(({ name }) => name === state.chosen) ?? rows[0];
 }
 
-/** The replicas that a shell can enter. */
+/** Returns the replicas in which a shell can be opened. */
 export function enterable({ replicas }: DeploymentRow): readonly ReplicaRow[] {
   return replicas.filter(({ phase }) => phase === "running" || phase === "not ready");
 }

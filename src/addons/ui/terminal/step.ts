@@ -1,4 +1,4 @@
-/** What a key does. */
+/** The key handler: computes the next state, and an optional effect, from an input. */
 import { hasRole, leastRole } from "../../../model/rights/caller.ts";
 import { replicasMax } from "../../../model/spec.ts";
 import type { DeploymentRow } from "../picture/deployment-row.ts";
@@ -161,7 +161,10 @@ const deeds: Readonly<Record<string, { readonly need: "change" | "enter"; readon
   s: { need: "enter", words: "A shell" },
 };
 
-/** The agent decides what a caller may do; the view only spares the question. */
+/**
+ * Handles an action key. The agent enforces permissions, and the role check here only avoids a pointless
+ * confirmation.
+ */
 function acted(state: State, key: string, row: DeploymentRow | undefined): Stepped {
   const deed = deeds[key];
   if (deed === undefined || row === undefined) return { state };
@@ -169,13 +172,13 @@ function acted(state: State, key: string, row: DeploymentRow | undefined): Stepp
   const refusal = (text: string): Stepped => ({ state: { ...state, notice: { text, isBad: true } } });
   const least = leastRole[deed.need];
   if (!hasRole({ name: self.caller, role: self.role }, least))
-    return refusal(`${deed.words} needs the role ${least}, and ${self.caller} is a ${self.role}.`);
-  if (silence !== undefined) return refusal(`${deed.words} has to wait until a machine answers.`);
+    return refusal(`${deed.words} requires the ${least} role, but ${self.caller} is a ${self.role}.`);
+  if (silence !== undefined) return refusal(`${deed.words} is not possible until a node responds.`);
   const { label, is } = row;
   if (is === undefined) return refusal(`${label}: ${row.status}`);
   if (key === "s") {
     const one = chosenReplica(state, row);
-    if (one === undefined) return refusal(`No replica of ${label} runs; l shows what they wrote.`);
+    if (one === undefined) return refusal(`No replica of ${label} is running; press l for the logs.`);
     const title = `A shell in ${label}/${one.replica} on ${one.nodeName}`;
     return { state, effect: { kind: "shell", key: row.key, replica: one.replica, title } };
   }
@@ -185,14 +188,14 @@ function acted(state: State, key: string, row: DeploymentRow | undefined): Stepp
   return answered(state, { kind: "scale", key: row.key, label, from: is.desired, to: is.desired }, key);
 }
 
-/** Only `y` agrees. */
+/** Handles a key in a confirmation prompt. Only `y` confirms. */
 function answered(state: State, change: Change, key: string): Stepped {
   if (change.kind === "scale" && (key === "+" || key === "-"))
     return {
       state: { ...state, prompt: { ...change, to: within(change.to + (key === "+" ? 1 : -1), replicasMax) } },
     };
   const isAgreed = key.toLowerCase() === "y" && !(change.kind === "scale" && change.from === change.to);
-  const text = isAgreed ? "Asking…" : "Nothing was changed.";
+  const text = isAgreed ? "Sending…" : "Nothing was changed.";
   const next = { ...state, prompt: undefined, notice: { text, isBad: false } };
   return isAgreed ? { state: next, effect: change } : { state: next };
 }

@@ -20,7 +20,7 @@ test("only changed lines are sent, each erased before it is written", () => {
   expect(paint("one")).toContain("one");
 });
 
-test("without colours no red is sent", () => {
+test("red is not sent if colours are off", () => {
   const paint = (hasColour: boolean) => new Screen(hasColour).paint({ lines: [[bad("! x")]], cursor }, size);
   expect([paint(true).includes("31m"), paint(false).includes("31m")]).toEqual([true, false]);
 });
@@ -64,7 +64,7 @@ function bench(write: () => Promise<void> = () => Promise.resolve()) {
   return { tty, seen, flood, confirm, frames: () => seen.sent.match(/frame \d+/g) ?? [] };
 }
 
-test("a line that takes no write gets the newest frame when it does", async () => {
+test("a blocked connection gets only the newest frame when it unblocks", async () => {
   const drained = Promise.withResolvers<void>();
   const { tty, flood, frames } = bench(() => drained.promise);
   tty.open();
@@ -74,7 +74,7 @@ test("a line that takes no write gets the newest frame when it does", async () =
   expect(frames()).toEqual(["frame 100"]);
 });
 
-test("a line that takes all and shows little gets two frames ahead", async () => {
+test("a slow terminal gets at most two unconfirmed frames", async () => {
   const { tty, flood, frames, confirm } = bench();
   tty.open();
   await turn();
@@ -91,7 +91,7 @@ test("a terminal that never confirms gets every frame", async () => {
   expect(frames().at(-1)).toBe("frame 100");
 });
 
-test("a bug in drawing ends the view, and the terminal is given back after its last receipt", async () => {
+test("a drawing error closes the dashboard, and the terminal is restored after its last receipt", async () => {
   const { tty, seen, confirm } = bench();
   const close = tty.open();
   await turn();

@@ -1,43 +1,54 @@
-/** The terminal while the view has it: its modes, its keys, and frames at the pace of the line. */
+/**
+ * Controls the terminal while the dashboard runs: its modes, key input, and frame output with flow control.
+ */
 import { KeyReader, receiptRequest, type Input } from "./keys.ts";
 import { Screen, type Frame, type Size } from "./screen.ts";
 
-/** What the command hands over. */
+/** The terminal device, provided by the CLI command. */
 export interface Device {
   size(): Size;
-  /** Keys go through as they are typed. The returned function undoes it. */
+  /** Enables raw mode. Returns a function that restores the previous mode. */
   raw(): () => void;
   onResize(listener: () => void): () => void;
   input(): AsyncIterable<Uint8Array>;
-  /** Resolves when the system has taken the data. */
+  /** Resolves when the operating system has accepted the data. */
   write(data: string | Uint8Array): Promise<void>;
 }
 
 export interface Tenant {
-  /** Asked only when the line has room, so the newest state is drawn and none in between. */
+  /** Called only when the connection can take a frame, so intermediate states are never drawn. */
   frame(size: Size): Frame;
   take(input: Exclude<Input, { kind: "receipt" }>): void;
-  /** The terminal is gone, or drawing has thrown. */
+  /** Called when the terminal is gone or drawing has thrown. */
   end(error?: unknown): void;
 }
 
-/** Another program that has the terminal for a while. */
+/** Another program that temporarily uses the terminal, such as a shell. */
 export interface Guest {
   type(bytes: Uint8Array): void;
   resize(size: Size): void;
 }
 
 const csi = "\u001b[";
-/** The second screen, no wrapping, pasted text in brackets. A guest may have left the mouse on, a style, or other letters. */
+/**
+ * Switches to the alternate screen, disables line wrapping and enables bracketed paste. Also resets mouse
+ * reporting, styles and the character set, which a guest may have changed.
+ */
 const entering = `${csi}?1049h${csi}?7l${csi}?2004h${csi}?1000;1002;1003l${csi}r${csi}m\u001b(B`;
 const leaving = `${csi}?2026l${csi}m${csi}?2004l${csi}?7h${csi}?25h${csi}?1049l`;
 
 const escapeMs = 50;
-/** ssh buffers megabytes, so a write that is taken says little: the terminal itself has to confirm frames. */
+/**
+ * Maximum number of frames in flight. ssh buffers megabytes, so an accepted write means little, and the
+ * terminal itself must confirm each frame.
+ */
 const unconfirmedMax = 2;
-/** After so long a receipt counts as lost. */
+/** Time after which a receipt counts as lost. */
 const receiptMs = 10_000;
-/** For the last receipts, which the next program would read as keys; and again for the last write. */
+/**
+ * Timeout on exit for the last receipts, which the next program would read as keys, and separately for the
+ * last write.
+ */
 const leavingMs = 1_000;
 
 export class Tty {
@@ -45,7 +56,7 @@ export class Tty {
   readonly #tenant: Tenant;
   readonly #screen: Screen;
   readonly #keys = new KeyReader();
-  /** Undefined while the terminal is as it was found. */
+  /** Leaves raw mode. Undefined while the terminal is in its original mode. */
   #cook: (() => void) | undefined;
   #isShown = false;
   #guest: Guest | undefined;
@@ -62,7 +73,7 @@ export class Tty {
     this.#screen = new Screen(hasColour);
   }
 
-  /** Takes the terminal. The returned function gives it back. */
+  /** Takes over the terminal. Returns a function that restores it. */
   open(): () => Promise<void> {
     const unlisten = this.#device.onResize(() => {
       this.#guest?.resize(this.#device.size());
@@ -71,7 +82,7 @@ export class Tty {
     this.#show();
     this.#read().then(
       () => this.#tenant.end(),
-      // A terminal that is hung up fails reads.
+      // Reads fail after the terminal hangs up.
       () => this.#tenant.end(),
     );
     return async () => {
@@ -106,7 +117,7 @@ export class Tty {
     this.draw();
   }
 
-  /** The terminal is as it was found while `stop` runs. */
+  /** Restores the terminal while `stop` runs. */
   async suspend(stop: () => void): Promise<void> {
     if (!this.#isShown) return;
     await this.#release();
@@ -114,7 +125,7 @@ export class Tty {
     this.#show();
   }
 
-  /** The guest gets the first screen and all keys, until `visit` ends. */
+  /** Gives the main screen and all keys to the guest until `visit` finishes. */
   async lend<T>(guest: Guest, visit: () => Promise<T>): Promise<T> {
     this.#guest = guest;
     try {
@@ -136,7 +147,7 @@ export class Tty {
   async #hide(): Promise<void> {
     if (!this.#isShown) return;
     this.#isShown = false;
-    // A terminal that has let several frames pass unconfirmed never confirms.
+    // Wait for outstanding receipts, unless so many are missing that the terminal evidently never sends any.
     if (this.#unconfirmed > 0 && this.#unconfirmed <= unconfirmedMax)
       await bounded(new Promise((resolve) => (this.#confirmed = resolve)));
     this.#confirmed = undefined;
@@ -151,7 +162,7 @@ export class Tty {
     try {
       cook?.();
     } catch {
-      // A terminal that is hung up has no modes.
+      // Setting the mode fails after the terminal hangs up.
     }
   }
 
@@ -207,7 +218,7 @@ export class Tty {
   }
 }
 
-/** What was typed between the key that calls a guest and the guest's arrival. */
+/** Converts a key back to text. Used for input typed between launching a guest and its start. */
 function typedAhead(input: Exclude<Input, { kind: "receipt" }>): string {
   if (input.kind === "paste") return input.text;
   if (input.key === "enter") return "\r";

@@ -1,4 +1,4 @@
-/** The view by keys, without a terminal. */
+/** Tests the terminal dashboard by simulated keys, without a terminal. */
 import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { rounds } from "../../../../test/rounds.ts";
@@ -125,7 +125,7 @@ class Bench {
   }
 }
 
-test("the problem comes first, with what helps, and the rest is a matrix", () => {
+test("a problem is listed first with its hint, and the other deployments form a matrix", () => {
   const bench = new Bench(usual);
   expect(bench.lines.slice(0, 12)).toEqual([
     "One of three deployments needs you.  4 replicas run on 3 machines     n1 answers",
@@ -144,13 +144,13 @@ test("the problem comes first, with what helps, and the rest is a matrix", () =>
   expect(bench.atCursor).toStartWith("! mailer");
 });
 
-test("the choice stays with its deployment while rows change places", () => {
+test("the selection follows its deployment when rows are reordered", () => {
   const bench = new Bench(usual).press("down").hear(deployment("a", ["n1"], failing("new")));
   expect(bench.atCursor).toStartWith("  api");
   expect(bench.hear({ deployment: "default/api", gone: true }).atCursor).toStartWith("! a ");
 });
 
-test("a change is asked once, only y agrees, and the answer is to what was asked", () => {
+test("a change needs one confirmation with y, and applies exactly what was shown", () => {
   const bench = new Bench(usual).press("G", "+", "+");
   expect(bench.atCursor).toStartWith("Scale web from 3 to 5 replicas?");
   bench.hear({ deployment: "default/web", gone: true }).press("y");
@@ -162,7 +162,7 @@ test("a change is asked once, only y agrees, and the answer is to what was asked
   ]);
 });
 
-test("a shell goes to the chosen replica, and a key that cannot work says why", () => {
+test("a shell opens in the selected replica, and an unavailable action explains why", () => {
   const bench = new Bench(usual);
   expect(bench.press("s").lines.at(-1)).toBe("! No replica of mailer runs; l shows what they wrote.");
   expect(bench.press("G", "left", "s").effects).toMatchObject([{ kind: "shell", replica: 2 }]);
@@ -173,7 +173,7 @@ test("a shell goes to the chosen replica, and a key that cannot work says why", 
   expect(viewer.lines.at(-1)).not.toContain("restart");
 });
 
-test("while nobody answers the last state is dimmed, and nothing is asked", () => {
+test("while no node responds, the last state is dimmed and actions are disabled", () => {
   const bench = new Bench(usual, { silence: { forMs: 7_000, reason: "no agent answers" } });
   expect(bench.lines[0]).toStartWith("! Nobody has answered for 7s.");
   const styles = frameOf(bench.state, bench.size)
@@ -184,7 +184,7 @@ test("while nobody answers the last state is dimmed, and nothing is asked", () =
   expect(bench.press("r", "y").effects).toEqual([]);
 });
 
-test("an empty fleet and a find without result say so", () => {
+test("an empty fleet and a filter without matches each show a message", () => {
   expect(new Bench(three).press("l", "s", "r", "enter", "down").text).toMatch(
     /^Nothing is deployed yet\.[^]*muster run/,
   );
@@ -198,7 +198,7 @@ test("an empty fleet and a find without result say so", () => {
 
 const manyMachines = Array.from({ length: 32 }, (_, at) => machine(`n${at + 1}`));
 
-test("500 deployments on 32 machines: every row and every machine can be reached", () => {
+test("with 500 deployments on 32 nodes, every row and node can be reached", () => {
   const bench = new Bench([
     ...manyMachines,
     ...Array.from({ length: 500 }, (_, at) => deployment(`d${at}`, [`n${(at % 32) + 1}`])),
@@ -215,7 +215,7 @@ test("500 deployments on 32 machines: every row and every machine can be reached
 const numbered = (from: number, count: number): string[] =>
   Array.from({ length: count }, (_, at) => `line ${from + at}.`);
 
-test("a log follows, stands still when it is scrolled, and is bounded", () => {
+test("a log follows its end, pauses when scrolled, and is bounded", () => {
   const bench = new Bench(usual).press("l").log(numbered(0, 100));
   expect(bench.atCursor).toEndWith("line 99.");
   const before = bench.press("page-up").lines.slice(3, 22);
@@ -225,7 +225,7 @@ test("a log follows, stands still when it is scrolled, and is bounded", () => {
   expect(bench.press("e").state.logs).toMatchObject({ source: { isEnded: true }, entries: [] });
 });
 
-test("a search begins at the newest find, also deep in a long line", () => {
+test("a search starts at the newest match, even deep inside a long line", () => {
   const long = `${"x".repeat(3_000)} Refused ${"y".repeat(250_000)}`;
   const bench = new Bench(usual)
     .press("l")
@@ -239,7 +239,7 @@ test("a search begins at the newest find, also deep in a long line", () => {
 
 const hostile = "\u001b[2J\u001b]0;x\u0007\u009b1m\r\n<b>日本語</b> \u202eשלום 👩‍👩‍👧 e\u0301";
 
-test("no keys, sizes or texts break the screen, or send the terminal a command", () => {
+test("no key, size or text breaks the layout or sends an escape sequence to the terminal", () => {
   const keys = [
     ..."jkgGlsr+-/mnNpfec?y日",
     "enter",
@@ -274,7 +274,7 @@ test("no keys, sizes or texts break the screen, or send the terminal a command",
   );
 });
 
-test("lines tell the fleet once, and then only what changes", () => {
+test("line mode prints the fleet once, and then only changes", () => {
   const bench = new Bench(usual);
   const teller = new Teller();
   const news = (...lines: readonly WatchLine[]) => teller.news(bench.hear(...lines).state.fleet);
@@ -303,7 +303,7 @@ test("lines tell the fleet once, and then only what changes", () => {
   ]);
 });
 
-test("lines tell a job by its runs, and each failed run is news", () => {
+test("line mode describes a job by its runs, and prints each failed run", () => {
   const bench = new Bench(usual);
   const teller = new Teller();
   const after = (number: number, result: "ok" | "failed"): string => {
@@ -338,13 +338,13 @@ test("a job between its runs shows its schedule, its next run and its results", 
   expect(bench.press("enter").text).toContain("copy  runs on a schedule");
 });
 
-test("a deployment with a volume names the machine that it cannot run without", () => {
+test("a deployment with a volume names the node that it depends on", () => {
   const homes = ["n2", "n3"].map((node, replica) => ({ replica, node, nodeName: node }));
   const bench = new Bench([...three, deployment("db", ["n2"], {}, { homes })]);
   expect(bench.lines).toContain("its data is only on n2, so it cannot run without n2");
 });
 
-test("each problem that the replicas report is shown once, with its advice", () => {
+test("each problem that the replicas report is shown once, with its hint", () => {
   const problems = [
     { id: "mail", message: "mail is refused", next: "renew the key", sinceMs: 1 },
     { id: "queue", message: "the queue is full", sinceMs: 2 },
@@ -355,7 +355,7 @@ test("each problem that the replicas report is shown once, with its advice", () 
   );
 });
 
-test("a replica that ended without an exit code has failed", () => {
+test("a replica that ended without an exit code is shown as failed", () => {
   const ended = { phase: "completed", ready: false, restarts: 0 };
   const containers = [{ ...ended, name: "main", isInit: false }];
   const bench = new Bench([...three, deployment("once", ["n1"], { ...ended, containers })]);

@@ -1,4 +1,4 @@
-/** Keeps a picture of the fleet up to date, for the screen and for lines. */
+/** Keeps the fleet's state up to date for the full-screen and line-oriented dashboards. */
 import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/watch-fleet.ts";
 import type { SelfView } from "../../../model/rights/caller.ts";
@@ -14,7 +14,7 @@ export interface Subject extends Asking {
 }
 
 const gatherMs = 50;
-/** The pause after a look is so many times what the look took: a large fleet must not heat the machine. */
+/** The pause after a redraw, as a multiple of the redraw's duration. It limits CPU usage on a large fleet. */
 const restFactor = 20;
 
 export class Watching {
@@ -46,7 +46,10 @@ export class Watching {
     };
   }
 
-  /** Calls `look` soon after each change, and about once a second. Rejects with a refusal that will stay, or with what `look` throws. */
+  /**
+   * Watches the fleet, and calls `look` soon after each change and about once per second. Rejects on a
+   * permanent error, or if `look` throws.
+   */
   async run(kinds: readonly WatchKind[], given: AbortSignal, look: () => void): Promise<void> {
     const { client, namespace } = this.#subject;
     const over = new AbortController();
@@ -76,7 +79,7 @@ export class Watching {
           changed();
         },
         onHeard: () => {
-          // The next machine may know the caller as somebody else.
+          // Reload the caller's identity, which may differ on the next node.
           if (this.#silence !== undefined)
             client.self().then(
               (self) => (this.#self = self),

@@ -1,8 +1,11 @@
-/** A request of the API on its way to the agent, and the answer on its way back. Neither is held in memory. */
+/** Proxies an API request to the agent, and its response back. Both bodies are streamed. */
 import { guardHeaders } from "../server/admission.ts";
 import type { Visitor } from "./visitor.ts";
 
-/** What the API reads. Any other header stays outside, above all those by which a program asks for somebody. */
+/**
+ * Allowlist of request headers. All others are dropped, in particular those with which a program acts on
+ * behalf of another caller.
+ */
 export const requestHeaders: readonly string[] = [
   "accept",
   "content-type",
@@ -18,7 +21,10 @@ export const requestHeaders: readonly string[] = [
 
 const answerHeaders = ["content-type", "etag", "allow", "www-authenticate", "muster-secret", "muster-stale"];
 
-/** What a stream's reader passes over. Proxies and routers cut a connection that carries nothing for a minute. */
+/**
+ * Keep-alive data by content type, which a stream's reader ignores. Proxies and routers close a connection
+ * that is idle for a minute.
+ */
 const beats = new Map([
   ["application/x-ndjson", "\n"],
   ["text/event-stream", ":\n"],
@@ -60,7 +66,7 @@ function picked(headers: Headers, names: readonly string[]): Record<string, stri
 
 const newline = 0x0a;
 
-/** At the reader's pace. Aborts `over` at its end. */
+/** Relays a body with backpressure. Aborts `over` when the body ends. */
 function relayed(
   body: ReadableStream<Uint8Array>,
   over: AbortController,
@@ -86,7 +92,8 @@ function relayed(
         isBetweenLines = value.at(-1) === newline;
         controller.enqueue(value);
       } catch {
-        // The connection breaks, so that nobody takes a part for the whole. The server would print an error given here.
+        // Abort the connection, so that the client cannot mistake a truncated body for a complete one. No
+        // error is passed, because the server would print it.
         controller.error(undefined);
         over.abort();
       } finally {

@@ -1,14 +1,20 @@
-/** A WebSocket of `exec`, `attach` or `forward` between a visitor and the agent. Each side is read only while the other takes it. */
+/** Proxies an `exec`, `attach` or `forward` WebSocket between a client and the agent, with backpressure. */
 import type { Server, ServerWebSocket } from "bun";
 import { ProblemError } from "../../../model/problem.ts";
 import { firstMessageMs, type SocketEnd } from "../server/visit.ts";
 import type { Visitor } from "./visitor.ts";
 
-/** A client keeps a quarter of this unacknowledged at most, and the agent reads all that comes. */
+/**
+ * Limit on buffered input. A well-behaved client has at most a quarter of this unacknowledged, and the agent
+ * always reads its input.
+ */
 const unsentInputBytesMax = 1024 * 1024;
 const openingMs = 10_000;
 
-/** The path becomes part of an address that also names the agent's socket, so no other is taken. */
+/**
+ * Returns whether the request opens a session. The path is matched strictly, because it becomes part of a URL
+ * that also names the agent's socket.
+ */
 export function isSession({ headers, url }: Request): boolean {
   return (
     headers.get("upgrade")?.toLowerCase() === "websocket" &&
@@ -16,7 +22,10 @@ export function isSession({ headers, url }: Request): boolean {
   );
 }
 
-/** False: the agent has refused, and the same request without the upgrade tells why. */
+/**
+ * Proxies the WebSocket. Returns false if the agent rejects it; repeating the request without the upgrade
+ * then yields the reason.
+ */
 export async function passSession(
   visitor: Visitor,
   request: Request,
@@ -56,10 +65,10 @@ export async function passSession(
       else if (inner.readyState === WebSocket.OPEN) inner.send(message);
     },
     drain: () => void inner.resume(),
-    // The agent ends the process when its connection goes.
+    // The agent stops the process when its connection closes.
     close: () => inner.terminate(),
   };
   if (server.upgrade(request, { data })) return true;
   inner.terminate();
-  throw new ProblemError({ code: "invalid-request", message: "this is no handshake of a WebSocket" });
+  throw new ProblemError({ code: "invalid-request", message: "invalid WebSocket handshake" });
 }

@@ -1,6 +1,9 @@
 /**
- * The page and the API behind the entrance. Only the entrance reaches the port (ui.ts), and it replaces what a visitor claims in
- * `X-Forwarded-Proto` and `X-Forwarded-For`. Nothing here has a client or a socket: all that is asked goes through a `Visitor`.
+ * Serves the web dashboard and the API behind the ingress.
+ *
+ * Only the ingress can reach the port (see ui.ts), and it overwrites a client's `X-Forwarded-Proto` and
+ * `X-Forwarded-For`. This file has no API client or socket of its own: every request goes through a
+ * `Visitor`, which attaches the caller's token.
  */
 import type { Server } from "bun";
 import type { Problem } from "../../../model/problem.ts";
@@ -15,18 +18,21 @@ import type { MakeVisitor } from "./visitor.ts";
 import { Visitors } from "./visitors.ts";
 
 export interface TokenProxyOptions {
-  /** The public name, in lower case. */
+  /** The public host name, in lower case. */
   readonly host: string;
   readonly files: PageFiles;
   readonly makeVisitor: MakeVisitor;
   readonly listen: { readonly hostname: string; readonly port: number };
-  /** A silent stream carries something so often. */
+  /** The keep-alive interval of an idle stream. */
   readonly beatMs?: number;
 }
 
 export interface TokenProxy {
   readonly port: number;
-  /** Requests get `graceMs` to end; streams are cut then, and their readers go on at another replica. */
+  /**
+   * Stops the server. Requests get `graceMs` to finish. Streams are then closed, and their clients reconnect
+   * to another replica.
+   */
   stop(graceMs: number): Promise<void>;
 }
 
@@ -44,13 +50,13 @@ export function serveTokenProxy({
     const { headers } = request;
     const asked = headers.get("host")?.toLowerCase() ?? "";
     if (asked.replace(/\.?(:\d{1,5})?$/, "") !== host)
-      return refusal({ code: "forbidden", message: `this is only at ${host}` }, 421);
+      return refusal({ code: "forbidden", message: `the dashboard and API are only served at ${host}` }, 421);
     if (headers.get("x-forwarded-proto") !== "https") return refusal(notEncrypted(host));
     const path = new URL(request.url).pathname;
     const isOfApi = path.startsWith("/v1/") || path === "/metrics";
-    // As at the agent, no page at all asks the API.
+    // As on the agent, the API rejects all requests from web pages, including the dashboard.
     if (isOfApi ? headers.has("origin") : isOfAnotherPage(request, "https"))
-      return refusal({ code: "forbidden", message: "requests of other pages are refused" });
+      return refusal({ code: "forbidden", message: "cross-origin requests are not allowed" });
     const file = fileAnswer(request);
     if (file !== undefined) return file;
 
@@ -59,7 +65,7 @@ export function serveTokenProxy({
       if (path === "/session") return await visitor.confirm().then(() => json(null));
       if (!isOfApi) return await answerPage(visitor, request, server);
       if (isSession(request) && (await passSession(visitor, request, server))) return undefined;
-      // The entrance bounds the silence of both sides.
+      // The ingress enforces the idle timeout for both sides.
       server.timeout(request, 0);
       return await pass(visitor, request, beatMs);
     } catch (error) {
@@ -71,15 +77,16 @@ export function serveTokenProxy({
     ...listen,
     development: false,
     reusePort: false,
-    // Longer than the entrance keeps an idle connection, so that none is closed under a request.
+    // Longer than the ingress's idle timeout, so that a connection is never closed just as a request arrives.
     idleTimeout: 120,
-    // Archives may be of any length. No body is read before its token counts, and the agent bounds all others.
+    // Archives can have any size. No body is read before its token is verified, and the agent limits all
+    // other bodies.
     maxRequestBodySize: Number.MAX_SAFE_INTEGER,
     fetch: (request, self) =>
       answer(request, self).catch((error: unknown) =>
         refusal(problemFor({ aimed: String, explained: (problem) => problem }, error)),
       ),
-    // Bun pings a silent WebSocket before this time is over, which keeps it open at the entrance.
+    // Bun pings an idle WebSocket before this timeout, which keeps it open at the ingress.
     websocket: { ...socketHandler, idleTimeout: 48 },
   });
   return {
@@ -98,7 +105,7 @@ export function serveTokenProxy({
 function notEncrypted(host: string): Problem {
   return {
     code: "forbidden",
-    message: "tokens are taken by HTTPS alone",
-    next: `ask https://${host}, and replace a token that was sent without it`,
+    message: "tokens are only accepted over HTTPS",
+    next: `use https://${host}, and replace any token that was sent unencrypted`,
   };
 }

@@ -1,6 +1,8 @@
 /**
- * The holder of one token, with all their tabs and commands. The program's own rights are an operator's, so only this file has
- * the path of its socket, and each of its three ways there carries the token.
+ * The holder of one token, with all their tabs and commands.
+ *
+ * The add-on itself has operator permissions. Only this file therefore knows the path of its API socket, and
+ * all three kinds of connection to it carry the holder's token.
  */
 import { aimed } from "../../../client/aimed-advice.ts";
 import { AgentUnreachable } from "../../../client/failures.ts";
@@ -13,7 +15,10 @@ import { OneWatch } from "../server/one-watch.ts";
 import type { Reach } from "../server/reach.ts";
 import type { Visit } from "../server/visit.ts";
 
-/** Requests and streams under way. The agent gives a replica 300 connections, and Bun queues what is beyond 256 requests. */
+/**
+ * Limits on concurrent requests and streams. The agent allows a replica 300 connections, and Bun queues
+ * requests beyond 256.
+ */
 export const placesMax = { all: 200, token: 100 };
 
 const confirmMs = 10_000;
@@ -26,7 +31,10 @@ export interface Passed {
   readonly signal: AbortSignal;
 }
 
-/** `origin` is where the visitor has come in, such as `https://fleet.example.org`. */
+/**
+ * Creates the state for a token. `origin` is the URL that the client used, such as
+ * `https://fleet.example.org`.
+ */
 export type MakeVisitor = (token: string, origin: string) => Visitor;
 
 export function visitorsOf(socketPath: string): MakeVisitor {
@@ -36,8 +44,8 @@ export function visitorsOf(socketPath: string): MakeVisitor {
 
 const agentSilent: Problem = {
   code: "unreachable",
-  message: "the agent behind this name does not answer",
-  next: "ask again in a moment",
+  message: "the agent behind this host does not respond",
+  next: "try again in a moment",
 };
 
 class Visitor implements Visit {
@@ -64,7 +72,7 @@ class Visitor implements Visit {
       isReadOnly: false,
       aimed: (advice) => aimed(advice, { typed: `--host ${origin}`, reach: "fleet", commands }),
       explained: (problem) => {
-        // Not at once: the pages are told why first.
+        // Deferred, so that the pages receive the reason first.
         if (problem.code === "unauthorized") setImmediate(() => this.end());
         return problem;
       },
@@ -90,9 +98,9 @@ class Visitor implements Visit {
       throw new ProblemError({
         code: "too-many-requests",
         message: isOwnFault
-          ? `this token has ${placesMax.token} requests and streams under way, which is the limit`
-          : `all tokens have ${placesMax.all} requests and streams under way, which is the limit`,
-        next: "close some of them, then ask again",
+          ? `this token has reached its limit of ${placesMax.token} concurrent requests and streams`
+          : `the limit of ${placesMax.all} concurrent requests and streams across all tokens is reached`,
+        next: "close some of them, then try again",
       });
     this.#taken++;
     this.#all.taken++;
@@ -103,7 +111,7 @@ class Visitor implements Visit {
     };
   }
 
-  /** Rejects with ProblemError unless the agent takes the token now. */
+  /** Verifies the token with the agent. Rejects with ProblemError if it is not valid. */
   async confirm(): Promise<void> {
     const leave = this.takePlace();
     try {
@@ -111,14 +119,15 @@ class Visitor implements Visit {
       const answer = await this.fetch("/v1/self", { method: "GET", headers: {}, body: null, signal });
       const self: { readonly problem?: Problem; readonly api?: string } = JSON.parse(await answer.text());
       if (self.problem !== undefined) throw new ProblemError(self.problem);
-      // An agent that passed over the header would give a stranger the program's own rights.
+      // Reject a response that describes the add-on itself. An agent that ignored the token header would give
+      // anyone the add-on's permissions.
       if (!answer.ok || self.api !== undefined) throw new ProblemError(unknownTokenProblem);
     } finally {
       leave();
     }
   }
 
-  /** `target` is a path with its query. */
+  /** Sends a request to the agent with the token. `target` is a path with its query. */
   async fetch(target: string, passed: Passed): Promise<Response> {
     const answer = await fetch(`http://muster${target}`, {
       ...passed,
@@ -126,7 +135,7 @@ class Visitor implements Visit {
       unix: this.#socketPath,
       redirect: "manual",
       timeout: false,
-      // Idle connections would count at the agent.
+      // Idle connections would count against the agent's connection limit.
       keepalive: false,
     }).catch((cause: unknown) => {
       throw new ProblemError(agentSilent, { cause });

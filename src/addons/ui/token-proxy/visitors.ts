@@ -1,6 +1,6 @@
 /**
- * Who is let in. The agent judges each request by its token; this file only keeps strangers from costing the agent anything.
- * A token that the agent has known never waits behind strangers.
+ * Admission control for tokens. The agent authenticates every request, so this file only rate-limits unknown
+ * tokens to protect it. A token that the agent has accepted is never delayed by unknown ones.
  */
 import { ProblemError, type Problem } from "../../../model/problem.ts";
 import { tokenPattern } from "../../../model/rights/token.ts";
@@ -8,24 +8,24 @@ import { bearerOf, digestOf } from "../server/admission.ts";
 import type { MakeVisitor, Visitor } from "./visitor.ts";
 
 export const strangerLimits = {
-  /** Unknown tokens about which the agent is being asked. */
+  /** Maximum number of unknown tokens being verified at the same time. */
   checks: 16,
-  /** Of one address, and of all, in a round. */
+  /** Maximum number of rejected tokens per round, for one address and in total. */
   refusals: 20,
   allRefusals: 1_000,
   roundMs: 10_000,
 };
 
-/** So long after its last request a token is out of this process's memory. */
+/** Time after its last request at which a token is dropped from memory. */
 const idleMs = 10 * 60_000;
 
 export class Visitors {
   readonly #make: MakeVisitor;
-  /** By the digests of their tokens, as the next two. */
+  /** This map and the next two are keyed by token hash. */
   readonly #known = new Map<string, Visitor>();
   readonly #checks = new Map<string, Promise<Visitor>>();
   readonly #refused = new Map<string, Problem>();
-  /** By address, with the checks that are under way. */
+  /** The number of rejected and pending checks per address. */
   #doubts = new Map<string, number>();
   readonly #rounds = setInterval(() => this.#beginRound(), strangerLimits.roundMs).unref();
 
@@ -33,15 +33,14 @@ export class Visitors {
     this.#make = make;
   }
 
-  /** Rejects with ProblemError. */
+  /** Returns the holder of the request's token. Rejects with ProblemError. */
   async admit(request: Request): Promise<Visitor> {
     const token = bearerOf(request);
     if (token === undefined || !tokenPattern.test(token))
       throw new ProblemError({
         code: "unauthorized",
-        message:
-          token === undefined ? "this request has no token" : "this is no token, or only a part of one",
-        next: "an operator makes one with muster access add NAME --role ROLE --token",
+        message: token === undefined ? "this request has no token" : "the token is malformed or incomplete",
+        next: "an operator can create one with muster access add NAME --role ROLE --token",
       });
     const digest = digestOf(token);
     const known = this.#known.get(digest);
@@ -55,7 +54,7 @@ export class Visitors {
     return check;
   }
 
-  /** Ends the streams of all. */
+  /** Closes the streams of all token holders. */
   close(): void {
     clearInterval(this.#rounds);
     for (const visitor of this.#known.values()) visitor.end();
@@ -69,8 +68,8 @@ export class Visitors {
     if (isOwnFault || this.#checks.size >= checks || this.#refused.size >= allRefusals)
       throw new ProblemError({
         code: "too-many-requests",
-        message: `too many unknown tokens have come${isOwnFault ? " from this address" : ""}`,
-        next: `ask again in ${roundMs / 1_000} s`,
+        message: `too many unknown tokens${isOwnFault ? " from this address" : ""}`,
+        next: `try again in ${roundMs / 1_000} s`,
       });
     const count = (by: number): void => {
       const sum = (doubts.get(address) ?? 0) + by;
@@ -100,7 +99,10 @@ export class Visitors {
   }
 }
 
-/** One connection to the Internet has a whole /64 of IPv6. */
+/**
+ * Returns the rate limit key of an address. IPv6 addresses are grouped by /64, because one client usually has
+ * a whole /64.
+ */
 function networkOf(address: string): string {
   if (!address.includes(":")) return address;
   const [front = [], back = []] = address.split("::").map((half) => half.split(":").filter(Boolean));

@@ -1,4 +1,7 @@
-/** The frame of both pages: who answers, where the reader is, and where the focus goes. */
+/**
+ * The root component: the header with the connection status, routing between the two pages, and focus
+ * management.
+ */
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { harmless } from "../../../model/unseen.ts";
 import { Changes } from "./changes.tsx";
@@ -14,7 +17,7 @@ import { Aiming, clockWords } from "./words.tsx";
 export function App() {
   const { live, loss } = useLive();
   const route = useRoute();
-  // Here, so that it is still there on the way back from a deployment.
+  // The filter is kept here, so that it survives a visit to a deployment's page.
   const [find, setFind] = useState("");
   const row = live?.sight.rows.find(({ name }) => name === route?.deployment);
   const place = route === undefined ? undefined : (row?.label ?? route.deployment);
@@ -25,7 +28,7 @@ export function App() {
   const news =
     route === undefined
       ? fleetNews(live)
-      : `${place}: ${row === undefined ? "not there" : `${row.job?.state ?? `${row.runs} run`}${row.needsYou ? ", needs you" : ""}`}`;
+      : `${place}: ${row === undefined ? "not found" : `${row.job?.state ?? `${row.runs} running`}${row.needsYou ? ", needs attention" : ""}`}`;
   return (
     <Changes mayChange={live?.onlooker.mayChange === true} rows={live?.sight.rows ?? []}>
       <header>
@@ -37,7 +40,7 @@ export function App() {
           <Answers live={live} loss={loss} />
         </span>
         <Keys />
-        {loss !== undefined && <p class="lost">{problemWords(loss.problem)} The page keeps trying.</p>}
+        {loss !== undefined && <p class="lost">{problemWords(loss.problem)} Retrying.</p>}
         <span class="unseen" aria-live="polite" aria-atomic="true">
           {live === undefined ? "" : news}
         </span>
@@ -49,7 +52,7 @@ export function App() {
         <Aiming.Provider value={live?.onlooker.aims ?? []}>
           {live === undefined ? (
             <h1 tabIndex={-1} class="muted">
-              Asking the fleet…
+              Connecting to the fleet…
             </h1>
           ) : route === undefined ? (
             <FleetPage sight={live.sight} find={find} onFind={setFind} />
@@ -64,19 +67,21 @@ export function App() {
   );
 }
 
-/** Without counts and ages, which would interrupt a screen reader all the time. */
+/**
+ * Returns the summary for screen readers. It omits counts and ages, which would interrupt them constantly.
+ */
 function fleetNews(live: Live | undefined): string {
   const { headline = "", awayWords = "" } = live?.sight ?? {};
   return headline.includes(awayWords) ? headline : `${headline} ${awayWords}.`;
 }
 
 function Answers({ live, loss }: { readonly live: Live | undefined; readonly loss: Loss | undefined }) {
-  if (loss !== undefined) return <b class="bad">no answer since {clockWords(loss.sinceMs)}</b>;
+  if (loss !== undefined) return <b class="bad">no response since {clockWords(loss.sinceMs)}</b>;
   if (live === undefined) return null;
   const { node, namespaces, mayChange } = live.onlooker;
   const only = namespaces === undefined ? "" : ` for ${namespaces.join(", ")}`;
   return (
-    <>{harmless(`${live.sight.answering ?? node} answers${only}${mayChange ? "" : "; you only look"}`)}</>
+    <>{harmless(`connected to ${live.sight.answering ?? node}${only}${mayChange ? "" : "; read-only"}`)}</>
   );
 }
 
@@ -90,14 +95,17 @@ function useRoute(): Route | undefined {
   return routeOf(hash);
 }
 
-/** A tab in the background says how many deployments need somebody. */
+/** Sets the title, so that a background tab shows how many deployments need attention. */
 function useTitle(place: string | undefined, needing: number): void {
   useEffect(() => {
     document.title = `${needing > 0 ? `(${needing}) ` : ""}${place === undefined ? "" : `${place} – `}Muster`;
   }, [place, needing]);
 }
 
-/** A new page begins at its heading, the way back ends at the row that was opened, and a redraw never drops the focus. */
+/**
+ * Manages the focus. A new page focuses its heading, going back focuses the row that was opened, and a redraw
+ * never loses the focus.
+ */
 function useFocus(deployment: string | undefined): void {
   const shown = useRef(deployment);
   const focused = document.activeElement;

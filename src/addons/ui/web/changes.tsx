@@ -1,4 +1,4 @@
-/** Scaling and restarting. Any part of the page proposes a change, and one dialog asks once before it is made. */
+/** Scaling and restarting. Any component can propose a change, and a shared dialog asks for confirmation. */
 import { createContext, type ComponentChildren } from "preact";
 import { useContext, useEffect, useState } from "preact/hooks";
 import { counted } from "../../../format/counting.ts";
@@ -19,7 +19,7 @@ export type Propose = (change: Change) => void;
 
 const Proposing = createContext<Propose | undefined>(undefined);
 
-/** Undefined for a reader who only looks. */
+/** Returns the function that proposes a change, or undefined for a read-only user. */
 export function usePropose(): Propose | undefined {
   return useContext(Proposing);
 }
@@ -37,11 +37,13 @@ export function Changes({ mayChange, rows, children }: Props) {
   const [done, setDone] = useState("");
   const row = mayChange ? rows.find(({ name }) => name === change?.deployment) : undefined;
   useEffect(() => {
-    // Newer words may be there by then: an effect is cleaned up only after they are drawn.
+    // Clear only this message. A newer one may already be shown, because effects are cleaned up after
+    // rendering.
     const timer = setTimeout(() => setDone((shown) => (shown === done ? "" : shown)), doneShownMs);
     return () => clearTimeout(timer);
   }, [done]);
-  // The question must not come back with a later deployment of that name.
+  // Drop the change if its deployment disappears, so that the dialog does not reopen for a later one with the
+  // same name.
   useEffect(() => {
     if (change !== undefined && row === undefined) propose(undefined);
   }, [change, row]);
@@ -83,8 +85,8 @@ function Question({ change, row, onDone, onClose }: QuestionProps) {
         : ask("restart", row.key));
       const done =
         change.kind === "scale"
-          ? `${row.label} goes to ${counted(keepingNumber(undefined, { replicas, scale }).replicas, "replica")}.`
-          : `${row.label} restarts.`;
+          ? `Scaling ${row.label} to ${counted(keepingNumber(undefined, { replicas, scale }).replicas, "replica")}.`
+          : `Restarting ${row.label}.`;
       onDone([done, ...notes.map(harmless)].join(" "));
       onClose();
     } catch (error) {
@@ -112,20 +114,22 @@ function Question({ change, row, onDone, onClose }: QuestionProps) {
               </label>
             </p>
             <p class="muted">
-              It has {desired} now.{typed === "0" && " With none it stops, and its declaration stays."}
+              It has {desired} now.{typed === "0" && " With 0 it stops, but is not deleted."}
             </p>
             {scale !== undefined && (
               <p class="muted">
                 {followsLoadWords(row.label, scale)}.{" "}
-                {desired > 0 ? "Only 0 is taken here." : "It starts with the nearest number in that range."}
+                {desired > 0
+                  ? "Only 0 is accepted here."
+                  : "It starts with the nearest number in that range."}
               </p>
             )}
           </>
         ) : (
           <p>
             {desired === 1
-              ? "A new replica replaces the one that it has."
-              : `New replicas replace all ${desired}, by a rolling update.`}
+              ? "A new replica will replace the current one."
+              : `A rolling update will replace all ${desired} replicas.`}
           </p>
         )}
         {problem !== undefined && (

@@ -1,6 +1,8 @@
 /**
- * All that the page asks of its server. Streams are WebSockets: a browser has six HTTP connections to one server
- * for all its tabs together, so the seventh tab would wait for ever.
+ * The page's client for its server.
+ *
+ * Streams use WebSockets, because a browser allows only six HTTP connections per server across all tabs. A
+ * seventh tab would wait forever.
  */
 import { ProblemError, type Problem } from "../../../model/problem.ts";
 import { watchSilenceMs } from "../../../model/watch.ts";
@@ -19,12 +21,16 @@ import {
   type WatchMessage,
 } from "../page-messages.ts";
 
-/** The program `ui` serves the page by HTTPS alone, and takes tokens of the fleet. `muster ui --web` never does. */
+/**
+ * Whether the `ui` add-on serves the page. It always uses HTTPS and accepts fleet tokens, whereas `muster ui
+ * --web` does neither.
+ */
 export const isAtEntrance = location.protocol === "https:";
 
 /**
- * Storage belongs to host and port; a cookie would go to every port of the host.
- * A token of the fleet outlasts any visit, so it stays with its tab: two links are two grants, and a closed tab leaves nothing.
+ * Web storage is scoped to host and port, whereas a cookie would go to every port of the host. A fleet token
+ * is long-lived, so it is stored per tab. Two tabs can then use different tokens, and a closed tab leaves
+ * nothing behind.
  */
 const storage = isAtEntrance ? sessionStorage : localStorage;
 const tokenPlace = "muster-session";
@@ -33,30 +39,32 @@ const keyInLink = (): string | undefined =>
   (isAtEntrance ? /^#(?!\/)(.+)/ : /^#key=([\w-]+)/).exec(location.hash)?.[1];
 
 const serverGone: Problem = isAtEntrance
-  ? { code: "unreachable", message: `${location.host} does not answer` }
+  ? { code: "unreachable", message: `${location.host} does not respond` }
   : {
       code: "unreachable",
-      message: "muster ui --web does not answer",
+      message: "muster ui --web does not respond",
       next: "start it again, and open the link that it prints",
     };
 
-/** Whether the page is kept out for a token that it has shown. */
+/** Returns whether a token is stored, which distinguishes a rejected token from a missing one. */
 export const hasToken = (): boolean => token() !== "";
 
-/** `given` is a token of the fleet, or a link with one. Resolves as `signIn` does. */
+/**
+ * Stores and verifies `given`, which is a fleet token or a link that contains one. Resolves like `signIn`.
+ */
 export async function showToken(given: string): Promise<Problem | undefined> {
   const bare = given.trim().replace(/^.*#(token=)?|^token=/, "");
-  // Other characters cannot stand in a header, and the server says what a token looks like.
+  // Replace characters that are invalid in a header. The server then reports the token as malformed.
   storage.setItem(tokenPlace, bare.replaceAll(/[^\w.-]/g, "-").slice(0, 200));
   return sessionProblem();
 }
 
 /**
- * Call it first: it takes the link's key or token out of the address, and trades a key for a session.
- * Resolves with what keeps the page out, or with undefined.
+ * Signs in, and must be called first. Removes the key or token from the URL, and exchanges a key for a
+ * session. Resolves with the reason for a failure, or with undefined.
  */
 export async function signIn(): Promise<Problem | undefined> {
-  // A link that is pasted into this tab loads nothing by itself.
+  // Pasting a link into this tab only changes the fragment, so reload explicitly.
   addEventListener("hashchange", () => keyInLink() !== undefined && location.reload());
   const key = keyInLink();
   if (key === undefined) return sessionProblem();
@@ -66,7 +74,7 @@ export async function signIn(): Promise<Problem | undefined> {
     storage.setItem(tokenPlace, await request<string>("/session", { key }));
     return undefined;
   } catch (error) {
-    // The browser that used the link has its session still.
+    // The link may have been used by this browser, which then still has its session.
     return (await sessionProblem()) === undefined ? undefined : problemOf(error);
   }
 }
@@ -75,7 +83,7 @@ function sessionProblem(): Promise<Problem | undefined> {
   return request("/session").then(() => undefined, problemOf);
 }
 
-/** Of what `ask` rejects with. */
+/** Converts a rejection of `ask` to a problem. */
 export function problemOf(error: unknown): Problem {
   return error instanceof ProblemError ? error.problem : serverGone;
 }
@@ -105,24 +113,31 @@ function connect(path: string): WebSocket {
 }
 
 export interface Watcher {
-  /** The whole fleet, up to `synced`: forget all that came before. Comes first, and after each loss or rest. */
+  /**
+   * Receives a full snapshot, which replaces all earlier state. Called first, and again after each reconnect.
+   */
   onWhole(lines: readonly FleetLine[], onlooker: Onlooker): void;
-  /** What has changed since; at least a `beat` each second. */
+  /** Receives the changes since the snapshot, with at least one `beat` per second. */
   onLines(lines: readonly FleetLine[]): void;
-  /** What the page has is out of date until the next `onWhole`. May repeat. `unauthorized`: it needs a new link. */
+  /**
+   * The page's state is stale until the next `onWhole`. May be called repeatedly. `unauthorized` means that a
+   * new link is needed.
+   */
   onLost(problem: Problem): void;
 }
 
-/** A tab that is hidden so long costs nothing until it is shown. */
+/** A tab that is hidden for this long disconnects until it is shown again. */
 const restAfterMs = 10_000;
 const retryMs = 1_000;
-/** The whole fleet is one message, and a slow tunnel takes its time over it. */
+/** Timeout for the snapshot. It is a single message, which can take a while over a slow tunnel. */
 const firstWholeMs = 60_000;
 
-/** Deployments, machines, the end of each history, usage and the network. Goes on until the returned function is called. */
+/**
+ * Watches deployments, nodes, recent history, usage and the network. Returns a function that stops the watch.
+ */
 export function watch(watcher: Watcher): () => void {
   let socket: WebSocket | undefined;
-  /** For the silence of an open socket, or the pause before the next one. */
+  /** Either the idle timeout of the open socket, or the delay before reconnecting. */
   let timer: ReturnType<typeof setTimeout> | undefined;
   let restTimer: ReturnType<typeof setTimeout> | undefined;
 
@@ -159,10 +174,10 @@ export function watch(watcher: Watcher): () => void {
       else if (message.lines.length > 0) watcher.onLines(message.lines);
     });
     own.addEventListener("close", async () => {
-      // A WebSocket does not tell why it was refused.
+      // A WebSocket does not expose why it was rejected, so ask with a plain request.
       const problem = socket === own ? await sessionProblem() : undefined;
       if (socket !== own) return;
-      // A token that is taken back never counts again; another tab may bring a new session.
+      // A revoked token never becomes valid again. A local session can, because another tab may sign in.
       if (isAtEntrance && problem?.code === "unauthorized") hangUp();
       else lose();
       watcher.onLost(problem ?? serverGone);
@@ -186,11 +201,14 @@ export function watch(watcher: Watcher): () => void {
 
 export interface LogReader {
   onLines(lines: readonly PageLogLine[]): void;
-  /** Once, and not after the reading was stopped. */
+  /** Called once, and never after the stream was stopped. */
   onEnd(ending: Ending): void;
 }
 
-/** The lines go on through the death of the asked machine, none of them twice. The returned function stops them. */
+/**
+ * Follows a log. The stream survives the death of the connected node, without duplicate lines. Returns a
+ * function that stops it.
+ */
 export function followLogs(wanted: LogsWanted, reader: LogReader): () => void {
   return stream("/logs", wanted, reader).close;
 }
@@ -198,7 +216,7 @@ export function followLogs(wanted: LogsWanted, reader: LogReader): () => void {
 export interface ShellUser {
   onStart?(): void;
   onOutput(bytes: Uint8Array): void;
-  /** Once, and not after `close`. */
+  /** Called once, and never after `close`. */
   onEnd(ending: Ending): void;
 }
 
@@ -209,7 +227,7 @@ export interface Shell {
   close(): void;
 }
 
-/** A shell in a replica, with a terminal. */
+/** Opens a shell with a terminal in a replica. */
 export function openShell(wanted: ShellWanted, user: ShellUser): Shell {
   const { send, close } = stream("/shell", wanted, user);
   return {
@@ -257,6 +275,6 @@ function stream(path: string, wanted: object, user: Partial<LogReader & ShellUse
 
 const cutOff: Problem = {
   code: "unreachable",
-  message: `the connection to ${isAtEntrance ? location.host : "muster ui --web"} broke off`,
+  message: `the connection to ${isAtEntrance ? location.host : "muster ui --web"} was lost`,
   next: "open it again",
 };

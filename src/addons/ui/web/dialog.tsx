@@ -1,4 +1,4 @@
-/** The browser's own modal dialog: it keeps the focus inside, closes on Esc, and gives the focus back. */
+/** A native modal dialog, which traps the focus, closes on Esc, and restores the focus afterwards. */
 import type { ComponentChildren } from "preact";
 import { useId, useLayoutEffect, useRef } from "preact/hooks";
 
@@ -15,7 +15,7 @@ export function Dialog({ title, onClose, children }: Props) {
     const element = dialog.current;
     element?.showModal();
     element?.querySelector("input")?.select();
-    // `close` comes a frame late, when the next dialog may be open. `cancel` tells of Esc at once.
+    // `close` fires a frame late, when the next dialog may already be open. `cancel` reports Esc immediately.
     const gone = new AbortController();
     for (const kind of ["cancel", "close"]) element?.addEventListener(kind, onClose, { signal: gone.signal });
     return () => {

@@ -1,4 +1,4 @@
-/** In place of all else, for a browser without a session or a token that counts. */
+/** The sign-in page, shown to a browser without a valid session or token. */
 import { useRef, useState } from "preact/hooks";
 import type { Problem } from "../../../model/problem.ts";
 import { hasToken, isAtEntrance, showToken } from "./connection.ts";
@@ -16,11 +16,11 @@ export function KeptOut({ problem }: { readonly problem: Problem }) {
         <TokenForm first={hasToken() ? problem : undefined} />
       ) : (
         <main>
-          <h1>{isRefused ? "This page needs a new link." : "This page has no answer."}</h1>
+          <h1>{isRefused ? "This page needs a new link." : "The server does not respond."}</h1>
           <p role="alert">{problemWords(problem)}</p>
           <p class="muted">
             {isAtEntrance ? (
-              "Load the page anew to try again."
+              "Reload the page to try again."
             ) : (
               <>
                 A link works once. This command prints one: <Command text="muster ui --web" />
@@ -54,7 +54,8 @@ function TokenForm({ first }: { readonly first: Problem | undefined }) {
         </button>
       </form>
       <p class="muted">
-        An operator of the fleet makes one: <Command text="muster access add NAME --role viewer --token" />
+        An operator of the fleet can create one:{" "}
+        <Command text="muster access add NAME --role viewer --token" />
       </p>
     </main>
   );

@@ -1,22 +1,25 @@
-/** Keys press what the page shows: `data-key` on a link or a button, `data-row` on rows. So a key can do nothing that a click cannot. */
+/**
+ * Keyboard shortcuts. They act on visible elements: links and buttons with `data-key`, and rows with
+ * `data-row`. A shortcut can therefore do nothing that a click cannot.
+ */
 import { Fragment } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { Dialog } from "./dialog.tsx";
 import { fleetHref } from "./route.ts";
 
 const meanings = [
-  ["j k", "the next row, the row before"],
+  ["j k", "next row, previous row"],
   ["Enter", "open the row"],
   ["/", "find"],
-  ["t l s", "story, logs, shell"],
+  ["t l s", "timeline, logs, shell"],
   ["+ -", "scale"],
   ["r", "restart"],
   ["Esc", "back to the fleet"],
-  ["Shift+Tab", "out of the shell"],
-  ["?", "these keys"],
+  ["Shift+Tab", "leave the shell"],
+  ["?", "show this help"],
 ] as const;
 
-/** Speech input types letters by accident, so single keys can be turned off. */
+/** Single-key shortcuts can be turned off, because speech input types letters by accident. */
 const offMark = "muster.keys-off";
 
 export function Keys() {
@@ -69,7 +72,10 @@ function onKey(event: KeyboardEvent): void {
   if (target instanceof HTMLInputElement ? inFind(target, key) : onPage(key)) event.preventDefault();
 }
 
-/** Says whether the key has done something. The browser itself empties the field on the first Esc. */
+/**
+ * Handles a key in the search field, and returns whether it was used. The browser itself clears the field on
+ * the first Esc.
+ */
 function inFind(field: HTMLInputElement, key: string): boolean {
   if (key !== "Enter" && key !== "ArrowDown" && !(key === "Escape" && field.value === "")) return false;
   (all("[data-row]")[0] ?? all("h1")[0])?.focus();

@@ -1,4 +1,4 @@
-/** The fleet as it is now, for all parts of the page. */
+/** A hook that provides the fleet's current state to the page. */
 import { useEffect, useState } from "preact/hooks";
 import type { Problem } from "../../../model/problem.ts";
 import type { Onlooker } from "../page-messages.ts";
@@ -17,11 +17,17 @@ export interface Loss {
   readonly sinceMs: number;
 }
 
-/** Lines of this time are drawn together. A large fleet waits longer: so many times what its last sight took. */
+/**
+ * Events are batched over this interval. For a large fleet, it grows to `restPerWork` times the duration of
+ * the last view model update.
+ */
 const drawEveryMs = 150;
 const restPerWork = 40;
 
-/** `live` is absent until the first answer, and stays through a `loss`. */
+/**
+ * Returns the fleet's state. `live` is undefined until the first snapshot, and keeps its value during a
+ * `loss` of the connection.
+ */
 export function useLive(): { readonly live: Live | undefined; readonly loss: Loss | undefined } {
   const [live, setLive] = useState<Live>();
   const [loss, setLoss] = useState<Loss>();

@@ -1,4 +1,4 @@
-/** Where the page begins. */
+/** The entry point of the web dashboard. */
 import { render } from "preact";
 import { App } from "./app.tsx";
 import { signIn } from "./connection.ts";

@@ -1,18 +1,23 @@
-/** Where the reader is, as the part of the address after `#`: `#/shop/web/logs?replica=1`. The server never sees it. */
+/**
+ * Client-side routes, stored in the URL fragment, such as `#/shop/web/logs?replica=1`. The server never sees
+ * them.
+ */
 
 export const tabs = ["story", "logs", "shell"] as const;
 export type Tab = (typeof tabs)[number];
 
-/** Which replica and container a log or a shell is of; without them all, or any. */
+/**
+ * The replica and container of a log or shell. If omitted, logs show all replicas and a shell uses any one.
+ */
 export interface Choice {
   readonly replica?: number | undefined;
   readonly container?: string | undefined;
-  /** The last run that failed, in place of those that go on. */
+  /** Whether to show the last failed run instead of the current replicas. */
   readonly previous?: boolean | undefined;
 }
 
 export interface Route extends Choice {
-  /** `NAMESPACE/NAME` */
+  /** The deployment, as `NAMESPACE/NAME`. */
   readonly deployment: string;
   readonly tab: Tab;
 }
@@ -27,7 +32,7 @@ export function hrefOf(deployment: string, tab: Tab = "story", choice: Choice = 
   return `#/${deployment}${tab === "story" ? "" : `/${tab}`}${query.size === 0 ? "" : `?${query}`}`;
 }
 
-/** Undefined: the fleet's page. */
+/** Parses a URL fragment. Returns undefined for the start page. */
 export function routeOf(hash: string): Route | undefined {
   const [, deployment, tab, search] =
     /^#\/([\w-][\w.-]*\/[\w-][\w.-]*)(?:\/(\w*))?(?:\?(.*))?$/.exec(hash) ?? [];

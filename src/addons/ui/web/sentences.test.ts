@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { problemWords } from "./sentences.ts";
 
-test("a problem that begins with a name has the name as it is", () => {
+test("a message that begins with a name is not capitalized", () => {
   const told = (message: string) => problemWords({ code: "forbidden", message, next: "ask root" });
   expect(told("ann has no access")).toBe("ann has no access. Ask root.");
   expect(told("web: no replica runs")).toBe("web: no replica runs. Ask root.");

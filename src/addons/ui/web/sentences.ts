@@ -1,8 +1,8 @@
-/** The small letters and bare ends of the command line, as sentences of the page. */
+/** Turns CLI messages, which have no capital letter or full stop, into sentences for the page. */
 import type { Problem } from "../../../model/problem.ts";
 import { harmless } from "../../../model/unseen.ts";
 
-/** For words that begin with no name. A command keeps its small letter. */
+/** Capitalizes text that does not begin with a name. A `muster` command stays in lower case. */
 export function capital(words: string): string {
   return /^(?!muster )[a-z]+[ :,]/.test(words) ? words.charAt(0).toUpperCase() + words.slice(1) : words;
 }
@@ -15,7 +15,10 @@ function ended(words: string): string {
   return /[.!?]$/.test(words) ? words : `${words}.`;
 }
 
-/** A message may begin with the name of a person, a machine or a deployment, and most names look like words. */
+/**
+ * Words that are safe to capitalize. A message may begin with the name of a user, node or deployment, and
+ * most names look like words.
+ */
 const surelyNoName = /^(a|an|the|this|that|there|it|its|no|not|nobody|nothing|none|too|only|cannot) /;
 
 export function problemWords({ message, next }: Problem): string {

@@ -1,4 +1,7 @@
-/** What is wrong, and beneath it what helps: a button where the page can do it, else the words with the command to copy. */
+/**
+ * Shows a problem and how to fix it: a button if the page can do it, and otherwise a hint with a command to
+ * copy.
+ */
 import type { ComponentChildren } from "preact";
 import { helpWords } from "../../../format/trouble-words.ts";
 import { adviceCommands, commandOf } from "../../../model/advice-words.ts";
@@ -32,7 +35,7 @@ export function Trouble({ row, trouble }: { readonly row: DeploymentRow; readonl
   );
 }
 
-/** What helps, where it comes in words. */
+/** Shows a hint that is given as text. */
 export function Next({ next, command }: Pick<TroubleRow, "next" | "command">) {
   const aimed = useAimed();
   return <Worded words={aimed(next)} commands={command === undefined ? [] : [aimed(command)]} />;
@@ -50,7 +53,7 @@ function Helping({ row, help }: { readonly row: DeploymentRow; readonly help: He
   if (help.kind === "read-logs")
     return (
       <a class="button offer" href={hrefOf(help.deployment, "logs", help)}>
-        Read its log{of}
+        View logs{of}
       </a>
     );
   if (help.kind === "read-events")
@@ -70,7 +73,7 @@ function Helping({ row, help }: { readonly row: DeploymentRow; readonly help: He
   );
 }
 
-/** Where the story is on the page already, the link alone would do nothing. */
+/** Focuses the timeline. If it is already on the page, the link alone would do nothing. */
 function showStory(): void {
   document.querySelector<HTMLElement>(".story summary")?.focus();
 }

@@ -1,4 +1,4 @@
-/** Times and commands, as the page writes them. */
+/** Small shared components: times, copyable commands and the "Show all" button. */
 import { createContext } from "preact";
 import { useContext, useEffect, useState } from "preact/hooks";
 import { aimedBy, type Aims } from "../aims.ts";
@@ -6,12 +6,12 @@ import { aimedBy, type Aims } from "../aims.ts";
 const clock = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 const day = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
 
-/** `23:28:35`, in the reader's zone. */
+/** Formats a time as `23:28:35`, in the local time zone. */
 export function clockWords(atMs: number): string {
   return clock.format(atMs);
 }
 
-/** With its day, unless that is today. */
+/** Shows a time, with its date unless that is today. */
 export function Moment({ atMs, nowMs }: { readonly atMs: number; readonly nowMs: number }) {
   const date = day.format(atMs);
   return (
@@ -24,7 +24,7 @@ export function Moment({ atMs, nowMs }: { readonly atMs: number; readonly nowMs:
 
 export const Aiming = createContext<Aims>([]);
 
-/** Gives `--host` or `--context` to the commands in a text. */
+/** Returns a function that adds `--host` or `--context` to the commands in a text. */
 export function useAimed(): (text: string) => string {
   const aims = useContext(Aiming);
   return (text) => aimedBy(aims, text);
@@ -56,13 +56,13 @@ export function Command({ text }: { readonly text: string }) {
 
 interface MoreProps {
   readonly count: number;
-  /** How many are shown at first. */
+  /** The number of items shown initially. */
   readonly few: number;
   readonly isAll: boolean;
   readonly onChange: (isAll: boolean) => void;
 }
 
-/** Below a long list. The button stays when it is pressed, and so does the focus. */
+/** The button that expands a long list. It stays in place when pressed, so that it keeps the focus. */
 export function More({ count, few, isAll, onChange }: MoreProps) {
   if (count <= few) return null;
   return (

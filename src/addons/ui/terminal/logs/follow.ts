@@ -1,24 +1,27 @@
-/** Reads a log for as long as its page is open. */
+/** Streams a deployment's log while the log page is open. */
 import type { MusterClient } from "../../../../client/muster-client.ts";
 import { sleep } from "../../../../client/sleep.ts";
 import { failureWords } from "../failure-words.ts";
 import type { LogSource } from "../state.ts";
 import { entryOf, logLinesMax, type LogEntry } from "./log.ts";
 
-/** Of each replica, when the page opens. */
+/** Maximum number of past lines to load per replica when the page opens. */
 export const logTailMax = 1_000;
 const gatherMs = 100;
 const retryMs = 2_000;
 
 export interface LogNews {
-  /** They replace the lines that were told so far. */
+  /** Whether the entries replace all earlier ones. */
   readonly isAnew: boolean;
   readonly entries: readonly LogEntry[];
-  /** Why no more comes for now. */
+  /** The error that has interrupted the stream, if any. */
   readonly problem: string | undefined;
 }
 
-/** Lines are told in batches, so a program that floods its log costs ten frames a second. */
+/**
+ * Follows a log until the signal aborts. Lines are delivered in batches, so a flooding log causes at most ten
+ * frames per second.
+ */
 export async function followLog(
   client: Pick<MusterClient, "logs">,
   { key, container, isEnded, replicas }: LogSource,
@@ -44,7 +47,7 @@ export async function followLog(
       entries = [];
     };
     try {
-      // A log that is empty says nothing, and the page is to say so.
+      // An empty log produces no lines, so flush anyway to let the page show that it is empty.
       timer = setTimeout(flush, 5 * gatherMs);
       for await (const line of client.logs(key, query)) {
         if (isFirst && entries.length === 0) timer = void clearTimeout(timer);

@@ -1,4 +1,4 @@
-/** What a key does while a log is open. */
+/** Key handling for the log page. */
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import { rowsMovedBy } from "../moves.ts";
 import type { Size } from "../screen.ts";
@@ -7,7 +7,10 @@ import type { LogNews } from "./follow.ts";
 import { withEntries } from "./log.ts";
 import { Pager } from "./pager.ts";
 
-/** Opens at the container that the deployment's trouble points to, else at its first. */
+/**
+ * Returns the initial log state. It selects the container that the deployment's problem refers to, or else
+ * the first container.
+ */
 export function logsOf({ key, label, replicas, troubles, is }: DeploymentRow): Logs {
   const containers = [...new Set(replicas.flatMap((one) => one.containers))];
   const advice = troubles.flatMap(({ helps }) => helps).find((help) => help.kind === "read-logs");
@@ -24,12 +27,12 @@ export function withNews(logs: Logs, { isAnew, entries, problem }: LogNews): Log
   return { ...kept, entries: withEntries(kept.entries, entries), isLoading: false, problem };
 }
 
-/** The page has one line above the log. */
+/** Returns the pager for the log, leaving one row for the title. */
 export function pagerOf(logs: Logs, { columns, rows }: Size): Pager {
   return new Pager(logs, { columns, rows: Math.max(1, rows - 1) });
 }
 
-/** A search begins at the newest line, where the reason for a failure stands. */
+/** Applies a search. It starts at the newest match, because the cause of a failure is usually at the end. */
 export function searched(logs: Logs, search: string, body: Size): Logs {
   const next = { ...logs, search, isFiltered: logs.isFiltered && search !== "" };
   return standingAt(next, pagerOf(next, body).matches().at(-1), body);
@@ -39,7 +42,7 @@ function standingAt(logs: Logs, found: number | undefined, body: Size): Logs {
   return { ...logs, found, top: found === undefined ? logs.top : pagerOf(logs, body).showing(found) };
 }
 
-/** Undefined: the key is none of the log's. */
+/** Returns the next state, or undefined if the log page does not handle the key. */
 export function stepInLogs(
   state: State & { readonly logs: Logs },
   key: string,
@@ -67,7 +70,10 @@ export function stepInLogs(
       if (logs.search === "")
         return {
           ...state,
-          notice: { text: "f hides the lines that a search does not find; / searches.", isBad: false },
+          notice: {
+            text: "f shows only the lines that match a search. Press / to search first.",
+            isBad: false,
+          },
         };
       return to(
         logs.isFiltered
@@ -78,7 +84,7 @@ export function stepInLogs(
       return to({ ...logs, ...unread, source: { ...source, isEnded: !source.isEnded } });
     case "c": {
       if (containers.length < 2)
-        return { ...state, notice: { text: `${source.label} has one container.`, isBad: false } };
+        return { ...state, notice: { text: `${source.label} has only one container.`, isBad: false } };
       const at = containers.findIndex((name) => name === source.container);
       return to({
         ...logs,

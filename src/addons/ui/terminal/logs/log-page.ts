@@ -1,4 +1,4 @@
-/** A log on the screen. */
+/** Renders the log page. */
 import { counted } from "../../../../format/counting.ts";
 import { apart, bad, bold, dim, paragraph, span, type Line } from "../line.ts";
 import type { Frame, Size } from "../screen.ts";
@@ -14,7 +14,7 @@ export function logPage(logs: Logs, size: Size): Frame {
   const count = at < 0 ? counted(all.length, "line") : `${at + 1} of ${all.length}`;
   const finds =
     search === "" ? [] : [span(`  /${search}`), all.length === 0 ? bad("  not found") : dim(`  ${count}`)];
-  const what = source.isEnded ? "the run that failed last" : "logs";
+  const what = source.isEnded ? "last failed run" : "logs";
   const title = [
     bold(source.label),
     span(`  ${what}${source.container === undefined ? "" : ` of ${source.container}`}`),
@@ -25,7 +25,7 @@ export function logPage(logs: Logs, size: Size): Frame {
   const status =
     problem === undefined || lines.length === 0
       ? dim(problem === undefined ? place : "")
-      : bad("! broken off");
+      : bad("! disconnected");
   const body = lines.length > 0 ? lines : emptyLines(logs, size.columns);
   return {
     lines: [apart(title, [status], size.columns), ...body],
@@ -34,9 +34,11 @@ export function logPage(logs: Logs, size: Size): Frame {
 }
 
 function emptyLines({ isLoading, problem, entries, source }: Logs, columns: number): readonly Line[] {
-  if (isLoading) return [[dim("Reading…")]];
+  if (isLoading) return [[dim("Loading…")]];
   if (entries.length > 0) return [];
-  const nothing = source.isEnded ? "That run wrote nothing." : "Nothing is written so far.";
-  const other = source.isEnded ? "e returns to the replicas of now." : "e shows the run that failed last.";
+  const nothing = source.isEnded ? "That run produced no output." : "No output yet.";
+  const other = source.isEnded
+    ? "Press e to return to the current replicas."
+    : "Press e to see the last failed run.";
   return [[], ...paragraph([], [span(problem ?? nothing)], columns), [dim(other)]];
 }

@@ -1,4 +1,4 @@
-/** The lines of all replicas of a deployment, by time, as far as the view keeps them. */
+/** The buffer of log lines from all replicas of a deployment, sorted by time. */
 import { stripVTControlCharacters } from "node:util";
 import { span } from "../line.ts";
 
@@ -6,30 +6,35 @@ export const logLinesMax = 10_000;
 export const logLineLengthMax = 4_000;
 
 export interface LogEntry {
-  /** Stays while lines come and go around it. */
+  /** An ID that is stable while other lines are added and dropped. */
   readonly id: number;
   readonly atMs: number;
   readonly replica: number;
-  /** Harmless. */
+  /** The sanitized text. */
   readonly text: string;
-  /** How many characters are cut off. */
+  /** The number of truncated characters. */
   readonly more: number;
 }
 
 export function entryOf(id: number, { atMs, replica, text }: Omit<LogEntry, "id" | "more">): LogEntry {
-  // A program's own colours are dropped whole: their remains would be noise.
+  // Strip the application's escape sequences entirely, because sanitizing would leave fragments of them.
   const kept = stripVTControlCharacters(text.slice(0, logLineLengthMax)).replaceAll("\t", "    ");
-  // A slice would keep the whole of a long line in memory.
+  // Copy the string, because a slice would keep the whole of a long line in memory.
   const own = Buffer.from(span(kept).text.trimEnd()).toString();
   return { id, atMs, replica, text: own, more: Math.max(0, text.length - logLineLengthMax) };
 }
 
-/** The sort is stable, so lines of one millisecond keep their order. */
+/**
+ * Merges new entries into the buffer. The sort is stable, so lines with the same timestamp keep their order.
+ */
 export function withEntries(entries: readonly LogEntry[], more: readonly LogEntry[]): readonly LogEntry[] {
   return [...entries, ...more].toSorted((a, b) => a.atMs - b.atMs).slice(-logLinesMax);
 }
 
-/** As typed, no pattern; capitals count only where the search has one. Undefined: nothing is searched. */
+/**
+ * Returns a pattern for a literal search, or undefined for an empty one. It is case-sensitive only if the
+ * search has an upper-case letter.
+ */
 export function patternOf(search: string): RegExp | undefined {
   if (search === "") return undefined;
   return new RegExp(`(${RegExp.escape(search)})`, search === search.toLowerCase() ? "i" : "");

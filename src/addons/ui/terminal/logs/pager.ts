@@ -1,4 +1,7 @@
-/** Which part of a log is on the screen. Only the lines in sight are folded, so their number and length cost nothing. */
+/**
+ * Computes the visible part of a log. Only visible lines are wrapped, so the cost does not depend on the
+ * log's size.
+ */
 import { counted } from "../../../../format/counting.ts";
 import { dim, folded, gap, span, type Line } from "../line.ts";
 import type { Size } from "../screen.ts";
@@ -8,11 +11,11 @@ import { patternOf, type LogEntry } from "./log.ts";
 export interface Reading {
   readonly entries: readonly LogEntry[];
   readonly search: string;
-  /** Only lines that the search finds are shown. */
+  /** Whether only matching lines are shown. */
   readonly isFiltered: boolean;
-  /** The first row on the screen. Undefined: the screen follows the end. */
+  /** The first row on the screen. Undefined while the screen follows the end of the log. */
   readonly top: { readonly id: number; readonly row: number } | undefined;
-  /** The line at which the search stands. */
+  /** The ID of the line with the current match. */
   readonly found: number | undefined;
 }
 
@@ -40,7 +43,10 @@ export class Pager {
     this.#numberWidth = `${reading.entries.reduce((most, { replica }) => Math.max(most, replica), 0)}`.length;
   }
 
-  /** `foundRow`: where the line of the search begins, if it is in sight. */
+  /**
+   * Returns the visible rows. `foundRow` is the row at which the current match's line begins, if it is
+   * visible.
+   */
   page(): { readonly lines: readonly Line[]; readonly foundRow: number | undefined; readonly below: number } {
     const top = this.#top();
     const lines: Line[] = [];
@@ -53,7 +59,7 @@ export class Pager {
     return { lines: lines.slice(0, this.#size.rows), foundRow, below: this.#entries.length - index };
   }
 
-  /** The ids of the lines that the search finds, oldest first. */
+  /** Returns the IDs of the matching lines, oldest first. */
   matches(): readonly number[] {
     const pattern = this.#pattern;
     return pattern === undefined
@@ -61,14 +67,14 @@ export class Pager {
       : this.#entries.filter(({ text }) => pattern.test(text)).map(({ id }) => id);
   }
 
-  /** Scrolling to the end follows again. */
+  /** Returns the new `top` after scrolling. Scrolling to the end resumes following. */
   scrolled(rows: number): Reading["top"] {
     if (rows === Infinity) return undefined;
     const place = rows === -Infinity ? { index: 0, row: 0 } : this.#moved(this.#top(), rows);
     return isBefore(place, this.#lastTop()) ? this.#named(place) : undefined;
   }
 
-  /** With the first find in that line a third down the screen. */
+  /** Returns the `top` that puts the line's first match a third of the way down the screen. */
   showing(id: number): Reading["top"] {
     const index = this.#entries.findIndex((one) => one.id === id);
     const row = this.#rowsOf(index).findIndex((line) => line.some(({ style }) => style === "chosen"));
@@ -85,7 +91,7 @@ export class Pager {
     const last = this.#lastTop();
     if (top === undefined) return last;
     const index = this.#entries.findIndex(({ id }) => id === top.id);
-    // The line has gone with the oldest ones.
+    // The top line has been dropped from the buffer.
     if (index < 0) return { index: 0, row: 0 };
     const place = { index, row: Math.min(top.row, this.#rowsOf(index).length - 1) };
     return isBefore(place, last) ? place : last;

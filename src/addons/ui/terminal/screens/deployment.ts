@@ -1,4 +1,4 @@
-/** One deployment: what is wrong and what helps, who leads it, its replicas, and its story. */
+/** Renders one deployment: its problems and hints, leader, replicas and timeline. */
 import { bytesWords } from "../../../../format/bytes.ts";
 import { counted, joined } from "../../../../format/counting.ts";
 import { cpuWords } from "../../../../format/cpu.ts";
@@ -12,10 +12,10 @@ import { bad, beside, bold, dim, gap, paragraph, span, table, type Line } from "
 import type { Size } from "../screen.ts";
 import { chosenReplica, enterable, type State } from "../state.ts";
 
-/** From this width on the story stands beside the replicas. */
+/** Minimum width at which the timeline is shown next to the replicas. */
 const twoColumnsMin = 150;
 
-/** As much as fits below the table; the reason for a trouble comes first. */
+/** Returns as much of a deployment's details as fits below the table, with its problems first. */
 export function deploymentBrief(state: State, row: DeploymentRow, { columns, rows }: Size): readonly Line[] {
   const isWide = columns >= twoColumnsMin;
   const half = Math.floor(columns * 0.45);
@@ -31,7 +31,7 @@ export function deploymentBrief(state: State, row: DeploymentRow, { columns, row
   return [...top, [], ...storyLines(state, row, { columns, rows: rows - top.length - 1 })];
 }
 
-/** All of it, for a page that scrolls. */
+/** Returns all details of a deployment, for the scrolling page. */
 export function deploymentInFull(state: State, row: DeploymentRow, columns: number): readonly Line[] {
   const facts = (name: string, values: readonly string[]): readonly Line[] =>
     values.length === 0 ? [] : paragraph([dim(name.padEnd(8))], [span(values.join(", "))], columns);
@@ -39,7 +39,7 @@ export function deploymentInFull(state: State, row: DeploymentRow, columns: numb
     ({ message }) => message !== "" && !row.troubles.some(({ what }) => what.includes(message)),
   );
   return [
-    [bold(row.label), span(`  ${row.job?.state ?? `${row.runs} run`}`)],
+    [bold(row.label), span(`  ${row.job?.state ?? `${row.runs} running`}`)],
     ...aboutLines(state, row, columns),
     ...facts("images", row.images),
     ...facts("ports", row.ports),
@@ -96,24 +96,26 @@ function jobLines({ schedule, next, runs }: JobRow, columns: number): readonly L
 }
 
 const helpKeys: Readonly<Partial<Record<Help["kind"], string>>> = {
-  "read-logs": "l shows what it wrote",
-  "read-events": "enter shows all that happened",
-  restart: "r runs it again",
+  "read-logs": "l for its logs",
+  "read-events": "enter for its timeline",
+  restart: "r to run it again",
 };
 
-/** A key in place of a command, where keys do all that helps. */
+/**
+ * Returns the hint for a problem. It names keys instead of a command if keys cover every suggested action.
+ */
 function nextWords({ helps, next }: TroubleRow, { fleet, page }: State): string {
   const keys = helps.flatMap(({ kind }) => helpKeys[kind] ?? []);
   if (keys.length === 0 || keys.length < helps.length) return fleet.aimed(next);
   const useful = keys.filter((words) => page !== "deployment" || words !== helpKeys["read-events"]);
-  return useful.length === 0 ? "" : `the key ${useful.join("; ")}`;
+  return useful.length === 0 ? "" : `press ${useful.join("; ")}`;
 }
 
 function replicaLines(state: State, row: DeploymentRow, room: number): readonly Line[] {
   const chosen = enterable(row).length > 1 ? chosenReplica(state, row) : undefined;
   const count = row.replicas.length <= room ? row.replicas.length : Math.max(0, room - 1);
   const isTold = (one: DeploymentRow["replicas"][number]): boolean => one === chosen || one.mark === "fails";
-  // Where not all have room, the chosen one and those that fail are among them.
+  // If not all replicas fit, the selected and failing ones take priority.
   const kept = new Set(
     row.replicas
       .toSorted(
@@ -139,7 +141,7 @@ function replicaLines(state: State, row: DeploymentRow, room: number): readonly 
   return more === 0 ? lines : [...lines, [dim(`  and ${more} more`)]];
 }
 
-/** The newest episode step by step, and of the others as much as there is room for. */
+/** Returns the timeline: the steps of the newest incident, and as much of the older ones as fits. */
 function storyLines({ fleet }: State, row: DeploymentRow, { columns, rows }: Size): readonly Line[] {
   const episodes = fleet.stories.story(row.name);
   const isWhole = rows === Infinity;
@@ -159,14 +161,14 @@ function storyLines({ fleet }: State, row: DeploymentRow, { columns, rows }: Siz
     const later = episodes.length - at - 1;
     if (steps.length <= (at === 0 ? room : room - later)) lines.push(...steps.flat());
     else if (at === 0 && room >= 3) {
-      // How it began, and how it ended.
+      // Show the first and last steps, and omit the middle.
       const last = Math.floor(room / 2);
-      const left = [gap(10), dim(`${counted(steps.length - room + 1, "more step")}, under enter`)];
+      const left = [gap(10), dim(`${counted(steps.length - room + 1, "more step")}; press enter`)];
       lines.push(...steps.slice(0, room - 1 - last).flat(), left, ...steps.slice(-last).flat());
     }
   }
   return fleet.stories.hasGap(row.name)
-    ? [...lines, [dim("Some events were lost while nobody answered.")]]
+    ? [...lines, [dim("Some events were missed while no node responded.")]]
     : lines;
 }
 

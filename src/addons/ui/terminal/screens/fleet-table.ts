@@ -1,4 +1,7 @@
-/** All deployments, and beside them the matrix: which one runs where, who votes for it and who leads it. */
+/**
+ * Renders the table of deployments and the matrix next to it, which shows the replicas, voters and leader on
+ * each node.
+ */
 import { bytesWords } from "../../../../format/bytes.ts";
 import { cpuWords } from "../../../../format/cpu.ts";
 import type { Cell, DeploymentRow, ReplicaRow } from "../../picture/deployment-row.ts";
@@ -9,9 +12,12 @@ import { chosenRow, listedRows, type State } from "../state.ts";
 
 const dotsMax = 3;
 const machineNameMax = 16;
-/** A trouble stands beside the matrix where it has so many columns there, and otherwise in its place. */
+/**
+ * Minimum number of columns for showing a problem next to the matrix. With fewer, the problem replaces the
+ * matrix row.
+ */
 const wordsMin = 36;
-/** The chosen deployment gets so many rows below the table. */
+/** Number of rows below the table for the selected deployment's details. */
 const detailRows = 12;
 
 const marks: Readonly<Record<ReplicaRow["mark"], Span>> = {
@@ -21,7 +27,10 @@ const marks: Readonly<Record<ReplicaRow["mark"], Span>> = {
   ends: dim("·"),
 };
 
-/** How many deployments the screen has at once. It does not depend on which one is chosen, so the table stands still. */
+/**
+ * Returns how many deployments fit on the screen. The result does not depend on the selection, so the table
+ * does not jump.
+ */
 export function tableRoom({ page }: State, { rows }: Size): number {
   const alone = Math.max(1, rows - 2);
   if (page === "matrix" || rows < 10) return alone;
@@ -36,7 +45,7 @@ interface Layout {
   }[];
   readonly leadWidth: number;
   readonly dots: number;
-  /** By machine. */
+  /** The column width of each node. */
   readonly widths: readonly number[];
 }
 
@@ -77,7 +86,7 @@ function layoutOf({ fleet: { sight }, page }: State, { columns }: Size): Layout 
   };
 }
 
-/** How many of these columns have room. */
+/** Returns how many of these columns fit. */
 function fitting(widths: readonly number[], room: number): number {
   let sum = 0;
   return widths.filter((width) => (sum += width) <= room + 1).length;
@@ -127,7 +136,7 @@ export function fleetTable(state: State, size: Size): Frame {
     0,
     rows.findIndex((row) => row === chosen),
   );
-  // A page at a time: over a slow line a step then costs two rows, and not all.
+  // Scroll by whole pages, so that most moves redraw only two rows. That matters on a slow connection.
   const from = Math.max(0, Math.min(at - (at % room), rows.length - room));
   const lines = rows.slice(from, from + room).map((row) => {
     const own = leadOf((column) => column.of(row));
@@ -137,10 +146,10 @@ export function fleetTable(state: State, size: Size): Frame {
   const places = [
     ...(rows.length > room ? [`${at + 1} of ${rows.length}`] : []),
     ...(hasMatrix && count < machines.length
-      ? [`←→ machines ${first + 1}-${first + count} of ${machines.length}`]
+      ? [`←→ nodes ${first + 1}-${first + count} of ${machines.length}`]
       : []),
   ];
-  const legend = dim(hasMatrix ? "● replica  [ ] votes  * leads" : "m shows who votes and leads");
+  const legend = dim(hasMatrix ? "● replica  [ ] voter  * leader" : "m shows voters and leaders");
   const foot = [gap(2), dim(places.join("   "))];
   const hasRoom = Math.max(widthOf(foot) + 3, leadWidth) + widthOf([legend]) <= size.columns;
   return {
@@ -169,7 +178,9 @@ function machineHeading({ name, isAway }: MachineRow): Line {
   return [isAway ? bad(`!${name}`) : dim(` ${name}`)];
 }
 
-/** All is told by characters, so that nothing is lost without colours and styles. */
+/**
+ * Renders a matrix cell. Characters carry all the information, so nothing is lost without colours and styles.
+ */
 function cellOf({ replicas, votes, leads, hasAwaitedData }: Cell, dots: number): Line {
   const gravest = Object.entries(marks).find(([mark]) => replicas.some((one) => one.mark === mark))?.[1];
   const held: Line =

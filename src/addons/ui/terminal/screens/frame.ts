@@ -1,4 +1,4 @@
-/** The whole screen: a sentence about the fleet, a page, and the last line. */
+/** Renders the whole screen: the header with the fleet's summary, the current page, and the footer. */
 import { formatAge } from "../../../../format/duration.ts";
 import { counted } from "../../../../format/counting.ts";
 import { apart, bad, bold, dim, paragraph, span, styled, widthOf, type Line } from "../line.ts";
@@ -9,7 +9,7 @@ import { deploymentBrief, deploymentInFull } from "./deployment.ts";
 import { fleetTable } from "./fleet-table.ts";
 import { entranceSheet, keysSheet, machinesSheet, promisesSheet, type Sheet } from "./sheets.ts";
 
-/** A small screen has no empty lines to spare, and a tiny one no first line. */
+/** Returns the height of the header. A small screen omits the blank line, and a tiny one omits the header. */
 function rowsAbove({ rows }: Size): number {
   return rows >= 12 ? 2 : rows >= 4 ? 1 : 0;
 }
@@ -46,17 +46,17 @@ function headOf({ fleet: { sight, silence, self, namespace } }: State, columns: 
   if (silence !== undefined)
     return apart(
       [
-        bad(`! Nobody has answered for ${formatAge(silence.forMs)}.`),
-        span(" This is the last that was heard."),
+        bad(`! No node has responded for ${formatAge(silence.forMs)}.`),
+        span(" Showing the last known state."),
       ],
-      [dim("trying again")],
+      [dim("retrying")],
       columns,
     );
   const { headline, awayWords, runWords, needing } = sight;
   const who = [
     ...(namespace === undefined ? [] : [`-n ${namespace}`]),
     ...(self.role === "operator" ? [] : [self.role]),
-    `${sight.answering ?? self.node} answers`,
+    `via ${sight.answering ?? self.node}`,
   ];
   const right = [dim(who.join(", "))];
   const isAwayTold = awayWords === "" || headline.includes(awayWords);
@@ -111,14 +111,14 @@ function emptyLines({ fleet, find }: State, columns: number): readonly Line[] {
   if (find !== "")
     return paragraph(
       [],
-      [span(`No deployment has "${find}" in its name, images, labels or machines.`)],
+      [span(`No deployment has "${find}" in its name, images, labels or nodes.`)],
       columns,
     );
   const where = fleet.namespace === undefined ? "" : ` -n ${fleet.namespace}`;
   return [
     [
       span(
-        `The fleet has ${counted(fleet.sight.machines.length, "machine")}; n shows them. A first deployment:`,
+        `The fleet has ${counted(fleet.sight.machines.length, "node")}; press n to list them. To create a deployment:`,
       ),
     ],
     [],
@@ -127,7 +127,7 @@ function emptyLines({ fleet, find }: State, columns: number): readonly Line[] {
   ];
 }
 
-/** A long notice takes lines from the page: its end says what to do. */
+/** Returns the footer. A long notice takes rows from the page, because its end says what to do. */
 function footOf(state: State, columns: number, hasMore: boolean): readonly Line[] {
   const { prompt, notice, logs, find, fleet } = state;
   if (prompt?.kind === "scale" || prompt?.kind === "restart") {
@@ -151,16 +151,17 @@ function footOf(state: State, columns: number, hasMore: boolean): readonly Line[
 }
 
 function questionOf(change: Change): Line {
-  if (change.kind === "restart") return [bold(`Restart ${change.label}, replica by replica?`), span(" y/n")];
+  if (change.kind === "restart")
+    return [bold(`Restart ${change.label}, one replica at a time?`), span(" y/n")];
   const { label, from, to } = change;
   const question =
     to === 0
-      ? `Scale ${label} from ${from} to 0, so that nothing of it runs?`
+      ? `Scale ${label} from ${from} to 0, stopping all its replicas?`
       : `Scale ${label} from ${from} to ${counted(to, "replica")}?`;
-  return [bold(question), dim(" (+ and - go on)"), span(" y/n")];
+  return [bold(question), dim(" (+ and - adjust)"), span(" y/n")];
 }
 
-/** The most useful first: the last ones go where the line is short. */
+/** Returns the key hints, most useful first, because the last ones are dropped on a narrow screen. */
 function hintsOf({ page, logs, find, fleet }: State, hasMore: boolean): readonly string[] {
   const deeds = fleet.self.role === "viewer" ? [] : ["r restart", "s shell", "+- scale"];
   const scrolling = hasMore ? ["↓ more"] : [];
@@ -168,19 +169,14 @@ function hintsOf({ page, logs, find, fleet }: State, hasMore: boolean): readonly
   if (logs !== undefined) {
     const following = logs.top === undefined ? [] : ["G follow"];
     if (logs.search !== "")
-      return [
-        "esc ends the search",
-        "n N next",
-        logs.isFiltered ? "f all lines" : "f only these",
-        ...following,
-      ];
+      return ["esc end search", "n N next", logs.isFiltered ? "f all lines" : "f only matches", ...following];
     const containers = logs.containers.length > 1 ? ["c container"] : [];
     return [
       "esc back",
       ...following,
       "/ search",
       ...deeds.slice(0, 1),
-      logs.source.isEnded ? "e now" : "e failed run",
+      logs.source.isEnded ? "e current logs" : "e failed run",
       ...containers,
       "↑↓ scroll",
     ];
@@ -188,19 +184,19 @@ function hintsOf({ page, logs, find, fleet }: State, hasMore: boolean): readonly
   const finding = find === "" ? [] : [`/${find}`];
   if (page === "promises") return [...finding, "esc back", ...scrolling, "/ find"];
   if (page === "deployment") return ["esc back", ...scrolling, "l logs", ...deeds];
-  if (page === "matrix") return [...finding, "esc back", "↑↓ choose", "enter story", "l logs", "/ find"];
-  if (fleet.sight.rows.length === 0) return ["n machines"];
-  const first = find === "" ? ["↑↓ choose"] : [...finding, "esc all"];
-  const entrance = fleet.sight.entrance === undefined ? [] : ["e entrance"];
+  if (page === "matrix") return [...finding, "esc back", "↑↓ select", "enter timeline", "l logs", "/ find"];
+  if (fleet.sight.rows.length === 0) return ["n nodes"];
+  const first = find === "" ? ["↑↓ select"] : [...finding, "esc all"];
+  const entrance = fleet.sight.entrance === undefined ? [] : ["e ingress"];
   return [
     ...first,
     "l logs",
     ...deeds,
     "/ find",
-    "enter story",
+    "enter timeline",
     ...entrance,
     "m matrix",
-    "n machines",
+    "n nodes",
     "p promises",
   ];
 }

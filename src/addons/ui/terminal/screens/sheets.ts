@@ -1,4 +1,4 @@
-/** The pages that are only read: machines, promises, the entrance and keys. */
+/** Renders the read-only pages: nodes, promises, ingress and key help. */
 import { namesTable } from "../../../../client/entrance/cells.ts";
 import { addingHelp } from "../../../../client/entrance/troubles.ts";
 import { bytesWords } from "../../../../format/bytes.ts";
@@ -6,7 +6,7 @@ import type { Share } from "../../picture/sight.ts";
 import { bad, bold, dim, paragraph, span, table, widthOf, type Line } from "../line.ts";
 import { listedRows, type State } from "../state.ts";
 
-/** The head stays while the lines scroll. */
+/** A scrolling page. `head` stays fixed while `lines` scroll. */
 export interface Sheet {
   readonly head: readonly Line[];
   readonly lines: readonly Line[];
@@ -35,7 +35,7 @@ export function machinesSheet({ fleet: { sight } }: State, columns: number): She
   const isWide = columns >= 120;
   return tableSheet(
     [
-      "  MACHINE",
+      "  NODE",
       "STATUS",
       "CPU",
       "MEMORY",
@@ -65,9 +65,9 @@ export function machinesSheet({ fleet: { sight } }: State, columns: number): She
 export function promisesSheet(state: State): Sheet {
   const listed = new Set(listedRows(state).map(({ name }) => name));
   const promises = state.fleet.sight.promises.filter(({ deployment }) => listed.has(deployment));
-  if (promises.length === 0) return { head: [], lines: [[span("No machine has promised a replica.")]] };
+  if (promises.length === 0) return { head: [], lines: [[span("No node has promised to run a replica.")]] };
   return tableSheet(
-    ["  MACHINE", "PROMISED", "PROMISE", "PHASE", "FOR", "RESTARTS", ""],
+    ["  NODE", "PROMISED", "PROMISE", "PHASE", "FOR", "RESTARTS", ""],
     promises.map((one) => [
       named(one.nodeName, one.mark === "fails"),
       [span(`${one.label}/${one.replica}`)],
@@ -82,15 +82,11 @@ export function promisesSheet(state: State): Sheet {
 
 export function entranceSheet({ fleet: { sight, aimed } }: State, columns: number): Sheet {
   const { entrance, nowMs } = sight;
-  const how = "No deployment has a name. A manifest gives one with hosts: [shop.example.org]";
+  const how = "No deployment has a host. Add one to a manifest with hosts: [shop.example.org]";
   if (entrance === undefined)
     return {
       head: [],
-      lines: paragraph(
-        [],
-        [span(`${how}. Where the fleet has no entrance, ${aimed(addingHelp.next)}`)],
-        columns,
-      ),
+      lines: paragraph([], [span(`${how}. If the fleet has no ingress, ${aimed(addingHelp.next)}`)], columns),
     };
   const troubles = entrance.troubles.flatMap(({ what, next }) => [
     ...paragraph([bad("! ")], [bad(what)], columns),
@@ -121,7 +117,7 @@ export function entranceSheet({ fleet: { sight, aimed } }: State, columns: numbe
   ]);
   if (figureTitles.length === 0 || whole.head.every((line) => widthOf(line) <= columns))
     return { ...whole, lines: [...whole.lines, ...below] };
-  // A narrow screen has the figures in a table of their own.
+  // On a narrow screen, the traffic figures go in a separate table.
   const parts = [
     sheetOf(titles.slice(1), ({ words }) => words.slice(1)),
     sheetOf(figureTitles, ({ figures }) => figures),
@@ -137,28 +133,28 @@ const keys: readonly (readonly [title: string, keys: readonly (readonly [key: st
     [
       "Deployments",
       [
-        ["↑ ↓  j k", "choose one; PgUp, PgDn, g and G go further"],
-        ["enter", "all about it, with its whole story"],
-        ["l", "the logs of all its replicas"],
-        ["s", "a shell in the replica with the ›; ← and → choose another one"],
-        ["+ -  r", "more or fewer replicas, a restart; each asks first"],
-        ["/", "find by name, image, label, machine or host"],
+        ["↑ ↓  j k", "select a deployment; PgUp, PgDn, g and G jump further"],
+        ["enter", "show its details and full timeline"],
+        ["l", "show the logs of all its replicas"],
+        ["s", "open a shell in the replica marked ›; ← and → select another"],
+        ["+ -  r", "scale up, scale down, restart; each asks for confirmation"],
+        ["/", "filter by name, image, label, node or host"],
       ],
     ],
     [
       "The fleet",
       [
-        ["m", "the matrix: ● runs  ○ starts  × fails  · ends  ◆ awaited data"],
-        ["", "[ ] the machine votes  * the machine leads"],
-        ["n  p  e", "machines, promises, the names of the entrance"],
+        ["m", "matrix: ● running  ○ starting  × failed  · ending  ◆ needed data"],
+        ["", "[ ] the node is a voter  * the node is the leader"],
+        ["n  p  e", "nodes, promises, ingress hosts"],
       ],
     ],
     [
       "Logs",
       [
-        ["/  n N  f", "search; the older and the newer find; only the lines found"],
-        ["↑ ↓  G", "scroll, follow again"],
-        ["e  c", "the run that failed last, the next container"],
+        ["/  n N  f", "search; older and newer match; show only matching lines"],
+        ["↑ ↓  G", "scroll; resume following"],
+        ["e  c", "last failed run; next container"],
       ],
     ],
     ["Everywhere", [["esc  q", "back, quit"]]],

@@ -1,4 +1,4 @@
-/** The last hour of a deployment's CPU and memory. */
+/** Charts of a deployment's CPU and memory usage over the last hour. */
 import { useEffect, useState } from "preact/hooks";
 import { bytesWords } from "../../../../format/bytes.ts";
 import { joined } from "../../../../format/counting.ts";
@@ -18,15 +18,18 @@ import { problemWords } from "../sentences.ts";
 import { clockWords } from "../words.tsx";
 import { curveOf, xOf } from "./curve.ts";
 
-/** Each question goes to all machines, and the headings have the figures of now anyway. */
+/**
+ * Polling is infrequent, because each query goes to all nodes and the headings show the current values
+ * anyway.
+ */
 const askEveryMs = 3 * pastStepMs;
-/** A young deployment has a shorter axis, of at least five minutes. */
+/** Minimum length of the axis, five minutes. A new deployment has a shorter axis than an hour. */
 const stepsMin = 30;
 
 export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly nowMs: number }) {
   const [past, setPast] = useState<PastUsageView>();
   const [problem, setProblem] = useState<Problem>();
-  // By the fleet's beat, which rests with a hidden tab and with a lost fleet.
+  // Polling follows the fleet's heartbeat, so it pauses while the tab is hidden or the fleet is unreachable.
   const turn = Math.floor(nowMs / askEveryMs);
   useEffect(() => {
     let isLate = false;
@@ -50,7 +53,7 @@ export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly n
   if (past !== undefined && series === undefined)
     return (
       <section class="muted">
-        There are no figures of the last hour{without === "" ? "" : `; those of ${without} are missing`}.
+        There is no usage data for the last hour{without === "" ? "" : `; data from ${without} is missing`}.
       </section>
     );
   return (
@@ -78,7 +81,7 @@ export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly n
       {problem !== undefined ? (
         <small>{problemWords(problem)}</small>
       ) : (
-        without !== "" && <small>A dashed line may be too low: it lacks the figures of {without}.</small>
+        without !== "" && <small>A dashed line may be too low, because it lacks data from {without}.</small>
       )}
     </section>
   );
@@ -91,7 +94,7 @@ interface ChartProps {
   readonly untilMs: number;
   readonly now: number | undefined;
   readonly words: (figure: number | undefined) => string;
-  /** Noise near zero is not to look like a mountain. */
+  /** The minimum of the y-axis's top value, so that noise near zero does not look like a spike. */
   readonly topMin: number;
 }
 
@@ -107,14 +110,12 @@ function Chart({ name, figures, isPartial, untilMs, now, words, topMin }: ChartP
   const last = figures.length - 1;
   const minutes = Math.round((figures.length * pastStepMs) / 60_000);
   const range =
-    known.length === 0
-      ? "no figures yet"
-      : `peak ${words(most)}${isPartial.includes(true) ? " or more" : ""}`;
+    known.length === 0 ? "no data yet" : `peak ${words(most)}${isPartial.includes(true) ? " or more" : ""}`;
   const figure = chosen === undefined ? undefined : (figures[chosen] ?? undefined);
   const said =
     chosen === undefined
       ? words(now)
-      : `${words(figure) || "no figure"}${isPartial[chosen] === true ? " or more" : ""} at ${clockWords(untilMs - (last - chosen) * pastStepMs)}`;
+      : `${words(figure) || "no data"}${isPartial[chosen] === true ? " or more" : ""} at ${clockWords(untilMs - (last - chosen) * pastStepMs)}`;
   const point = (at: number): void => choose(last < 0 ? undefined : Math.max(0, Math.min(last, at)));
   return (
     <div class="chart">
@@ -125,7 +126,7 @@ function Chart({ name, figures, isPartial, untilMs, now, words, topMin }: ChartP
         viewBox="0 0 100 100"
         preserveAspectRatio="none"
         role="img"
-        aria-label={`${name} of the last ${minutes} minutes: ${range}${chosen === undefined ? "" : `; ${said}`}`}
+        aria-label={`${name} over the last ${minutes} minutes: ${range}${chosen === undefined ? "" : `; ${said}`}`}
         tabindex={last < 0 ? undefined : 0}
         onKeyDown={({ key }) =>
           key === "ArrowLeft"

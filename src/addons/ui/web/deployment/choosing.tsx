@@ -1,4 +1,4 @@
-/** Which replica and container a log or a shell is of. */
+/** The selectors for the replica and container of a log or shell. */
 import type { DeploymentRow, ReplicaRow } from "../../picture/deployment-row.ts";
 import { hrefOf, type Choice, type Tab } from "../route.ts";
 
@@ -7,7 +7,7 @@ interface Props {
   readonly tab: Tab;
   readonly choice: Choice;
   readonly replicas: readonly ReplicaRow[];
-  /** The words for no replica in particular, where that is a choice. */
+  /** The label of the option that selects no particular replica. Undefined if there is no such option. */
   readonly any: string | undefined;
 }
 
@@ -49,7 +49,7 @@ export function Choosing({ row, tab, choice, replicas, any }: Props) {
   );
 }
 
-/** As the server takes it. */
+/** Returns the selection in the format of the server's requests. */
 export function wantedOf({ key }: DeploymentRow, { replica, container }: Choice) {
   return {
     ...key,

@@ -1,4 +1,4 @@
-/** Who leads a deployment, who votes, and what runs where. */
+/** Shows a deployment's leader, voters and replicas. */
 import { useState } from "preact/hooks";
 import { bytesWords } from "../../../../format/bytes.ts";
 import { counted } from "../../../../format/counting.ts";
@@ -24,7 +24,7 @@ export function Cohort({
         : "";
   return (
     <section>
-      <h2>Who leads it</h2>
+      <h2>Leader and voters</h2>
       <p class="voters" aria-hidden="true">
         {row.voters.map((voter) => (
           <span key={voter} class={`voter ${styleOf(voter)}`}>
@@ -39,7 +39,7 @@ export function Cohort({
 }
 
 const replicasFew = 12;
-const heads = ["Replica", "Machine", "State", "CPU", "Memory"];
+const heads = ["Replica", "Node", "State", "CPU", "Memory"];
 
 export function Replicas({ row }: { readonly row: DeploymentRow }) {
   const [isAll, setAll] = useState(false);
@@ -50,7 +50,7 @@ export function Replicas({ row }: { readonly row: DeploymentRow }) {
     <section>
       <h2>Replicas</h2>
       {replicas.length === 0 ? (
-        <p class="muted">No machine has one.</p>
+        <p class="muted">No replicas.</p>
       ) : (
         <table class="plain">
           <thead>
@@ -66,7 +66,7 @@ export function Replicas({ row }: { readonly row: DeploymentRow }) {
             {replicas.slice(0, isAll ? undefined : replicasFew).map((one) => (
               <tr key={one.promise}>
                 <th scope="row">
-                  <a href={hrefOf(row.name, "logs", one)} aria-label={`Replica ${one.replica}: its log`}>
+                  <a href={hrefOf(row.name, "logs", one)} aria-label={`Logs of replica ${one.replica}`}>
                     <i class={`dot ${one.mark}`} />
                     {one.replica}
                   </a>

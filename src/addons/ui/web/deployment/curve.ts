@@ -1,7 +1,7 @@
-/** Figures as the paths of a chart that is 100 by 100. A figure that is missing is a gap, and never a zero. */
+/** Converts values to SVG paths for a 100 by 100 chart. A missing value is a gap, never a zero. */
 import type { Figures } from "../../../../model/usage/past-usage.ts";
 
-/** `top` is the figure at the upper edge. */
+/** Returns the line and area paths. `top` is the value at the upper edge. */
 export function curveOf(figures: Figures, top: number): { readonly line: string; readonly area: string } {
   const runs: (readonly [x: number, y: number])[][] = [];
   for (const [at, figure] of figures.entries()) {
@@ -10,7 +10,7 @@ export function curveOf(figures: Figures, top: number): { readonly line: string;
     runs.at(-1)?.push([xOf(at, figures.length), rounded(100 - (figure / top) * 100)]);
   }
   return {
-    // `h0` makes a dot of a single figure.
+    // `h0` renders an isolated value as a dot.
     line: runs.map((run) => `M${run.join(" ")}h0`).join(""),
     area: runs.map((run) => `M${run[0]?.[0]},100 ${run.join(" ")}V100Z`).join(""),
   };

@@ -1,4 +1,4 @@
-/** One deployment: what is wrong with it, and beneath that its story, its logs or a shell. */
+/** The page of one deployment: its problems, followed by its timeline, logs or a shell. */
 import { counted, joined } from "../../../../format/counting.ts";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import { usePropose } from "../changes.tsx";
@@ -55,7 +55,7 @@ export function DeploymentPage({ live, row, route }: Props) {
         </ul>
       )}
       {row.troubles.length > 0 && (
-        <ul class="troubles" aria-label="Troubles">
+        <ul class="troubles" aria-label="Problems">
           {row.troubles.map((trouble) => (
             <li key={`${trouble.kind} ${trouble.id}`}>
               <i class={`dot ${trouble.needs === "time" ? "starts" : "fails"}`} />
@@ -68,7 +68,7 @@ export function DeploymentPage({ live, row, route }: Props) {
       )}
       <div class="tabs">
         <nav aria-label="Views">
-          {link("story", "Story", "t")}
+          {link("story", "Timeline", "t")}
           {link("logs", "Logs", "l")}
           {propose !== undefined && link("shell", "Shell", "s")}
         </nav>
@@ -107,13 +107,13 @@ export function DeploymentPage({ live, row, route }: Props) {
 }
 
 function runWords({ is, job, isUnsure, status }: DeploymentRow): string {
-  if (is === undefined) return "does not answer";
+  if (is === undefined) return "does not respond";
   if (job !== undefined) return job.state;
   const { running, desired } = is;
   if (desired === 0 && running === 0) return "is stopped";
-  if (running === 0 && !isUnsure) return status === "completed" ? "has completed" : "does not run";
+  if (running === 0 && !isUnsure) return status === "completed" ? "has completed" : "is not running";
   const all = counted(desired, "replica");
-  const verb = isUnsure ? "ran when last heard" : running === 1 ? "runs" : "run";
+  const verb = isUnsure ? "ran when last seen" : running === 1 ? "runs" : "run";
   return `${running === desired ? all : `${running} of ${all}`} ${verb}`;
 }
 
@@ -122,7 +122,8 @@ export function NoDeployment({ name }: { readonly name: string }) {
     <>
       <h1 tabIndex={-1}>There is no {name}.</h1>
       <p class="muted">
-        It is deleted, not declared yet, or not yours to see. <a href={fleetHref}>Back to the fleet</a>
+        It was deleted, has not been created yet, or you are not allowed to see it.{" "}
+        <a href={fleetHref}>Back to the fleet</a>
       </p>
     </>
   );

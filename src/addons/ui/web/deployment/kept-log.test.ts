@@ -4,13 +4,13 @@ import { emptyLog, keptCharactersMax, keptLinesMax, withLines } from "./kept-log
 const line = (atMs: number, text: string, replica = 0) =>
   ({ replica, stream: "stdout", atMs, text }) as const;
 
-test("lines of all replicas stand by time, and those of one moment as they came", () => {
+test("lines of all replicas are sorted by time, and ties keep their arrival order", () => {
   const log = withLines(withLines(emptyLog, [line(1, "a"), line(3, "d"), line(3, "c")]), [line(2, "b", 1)]);
   expect(log.lines.map(({ text }) => text).join("")).toBe("abdc");
   expect(new Set(log.lines.map(({ id }) => id)).size).toBe(4);
 });
 
-test("the oldest lines go, for their number or for their length", () => {
+test("the oldest lines are dropped when the line or size limit is exceeded", () => {
   const many = withLines(
     emptyLog,
     Array.from({ length: keptLinesMax + 5 }, (_, at) => line(at, "x")),

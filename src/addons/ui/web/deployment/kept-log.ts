@@ -1,4 +1,4 @@
-/** The end of a log, by time, in bounded memory. */
+/** A bounded buffer of the newest log lines, sorted by time. */
 import { harmless } from "../../../../model/unseen.ts";
 import type { PageLogLine } from "../../page-messages.ts";
 
@@ -7,13 +7,13 @@ export const keptCharactersMax = 4_000_000;
 
 export interface KeptLine extends PageLogLine {
   readonly id: number;
-  /** `text`, made harmless. */
+  /** The sanitized `text`. */
   readonly shown: string;
 }
 
 export interface KeptLog {
   readonly lines: readonly KeptLine[];
-  /** Of all lines that came, also those that are dropped. */
+  /** The number of lines received, including dropped ones. */
   readonly count: number;
 }
 
@@ -25,7 +25,7 @@ export function withLines(log: KeptLog, fresh: readonly PageLogLine[]): KeptLog 
     id: log.count + at,
     shown: harmless(line.text.replaceAll("\t", "    ")),
   }));
-  // The sort is stable, so lines of one moment stay in their order.
+  // The sort is stable, so lines with the same timestamp keep their order.
   const lines = [...log.lines, ...added].toSorted((a, b) => a.atMs - b.atMs).slice(-keptLinesMax);
   let characters = 0;
   const tooOld = lines.findLastIndex(
@@ -34,7 +34,7 @@ export function withLines(log: KeptLog, fresh: readonly PageLogLine[]): KeptLog 
   return { lines: lines.slice(tooOld + 1), count: log.count + fresh.length };
 }
 
-/** For a file: the text as the program wrote it. */
+/** Formats the lines for download, with their raw text. */
 export function logText(lines: readonly KeptLine[]): string {
   return lines
     .map(({ atMs, replica, text }) => `${new Date(atMs).toISOString()} ${replica} ${text}\n`)

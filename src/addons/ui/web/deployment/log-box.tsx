@@ -1,12 +1,14 @@
-/** The box of a log. It follows the end, and stands still while the reader has scrolled back or selects text. */
+/**
+ * The scrolling log view. It follows the end, and pauses while the user has scrolled up or is selecting text.
+ */
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { clockWords } from "../words.tsx";
 import type { KeptLine } from "./kept-log.ts";
 
-/** Drawn at first, and with each step back. */
+/** Number of lines to render initially, and to add each time the user scrolls to the top. */
 const linesAtOnce = 500;
-/** Of one line, likewise. */
+/** Number of characters to render of a long line until the user expands it. */
 const charactersAtOnce = 1_000;
 
 interface Props {
@@ -33,7 +35,7 @@ export function LogBox({ lines, pattern, children }: Props) {
     box.current.scrollTo(0, box.current.scrollHeight);
     topPx.current = box.current.scrollTop;
   }, [drawn.current, isFollowing]);
-  // Lines that are added above must not move those in sight.
+  // Keep the visible lines in place when older lines are added above them.
   const belowPx = useRef(0);
 
   useLayoutEffect(() => {
@@ -43,7 +45,7 @@ export function LogBox({ lines, pattern, children }: Props) {
   function onScroll({ scrollHeight, scrollTop, clientHeight }: HTMLElement): void {
     belowPx.current = scrollHeight - scrollTop;
     const isEnd = belowPx.current - clientHeight < 24;
-    // The end also moves away when the box changes its size: only a step back leaves it.
+    // Only scrolling up stops following. The end can also move out of view when the box is resized.
     if (isEnd || scrollTop < topPx.current) setAtEnd(isEnd);
     topPx.current = scrollTop;
     if (isEnd) setCount(linesAtOnce);
@@ -58,7 +60,7 @@ export function LogBox({ lines, pattern, children }: Props) {
 
   return (
     <div class="logs">
-      {/* A screen reader would never finish with a busy log, so new lines are not announced. */}
+      {/* New lines are not announced, because a screen reader could never keep up with a busy log. */}
       <div
         ref={box}
         class="log"
@@ -89,7 +91,7 @@ function Line({ line, pattern }: { readonly line: KeptLine; readonly pattern: Re
     const { atMs, replica, stream, shown } = line;
     const match = pattern?.exec(shown);
     const [at, length] = [match?.index ?? 0, match?.[0].length ?? 0];
-    // Of a long line, the part around what was found.
+    // For a long line, show the part around the match.
     const from = isWhole || at + length <= charactersAtOnce ? 0 : Math.max(0, at - 100);
     const until = isWhole ? shown.length : from + charactersAtOnce;
     return (

@@ -1,4 +1,7 @@
-/** The logs of all replicas by time. They are text, and no terminal: people select and search them. */
+/**
+ * The logs of all replicas, sorted by time. They are rendered as text and not in a terminal, so that users
+ * can select and search them.
+ */
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { counted } from "../../../../format/counting.ts";
 import type { Ending } from "../../page-messages.ts";
@@ -55,14 +58,14 @@ export function Logs({ row, choice }: { readonly row: DeploymentRow; readonly ch
           : found.length > 0
             ? undefined
             : log.lines.length > 0
-              ? "No line has that."
-              : `Nothing was written${ending === undefined ? " yet" : ""}.`}
+              ? "No line matches."
+              : `No output${ending === undefined ? " yet" : ""}.`}
       </LogBox>
     </section>
   );
 }
 
-/** Of all replicas together, at the start. */
+/** Number of past lines to load initially, across all replicas. */
 const tailLines = 2_000;
 const retryMs = 3_000;
 
@@ -72,7 +75,7 @@ interface Reading {
   readonly ending?: Ending;
 }
 
-/** `href` stands for the choice. */
+/** Streams the selected log. `href` identifies the selection. */
 function useLog(row: DeploymentRow, choice: Choice, href: string): Reading {
   const [reading, setReading] = useState<Reading>();
   useEffect(() => {
@@ -93,7 +96,7 @@ function useLog(row: DeploymentRow, choice: Choice, href: string): Reading {
         },
         onEnd(ending) {
           setReading((before) => ({ href, log: before?.href === href ? before.log : log, ending }));
-          // The fleet or the replica may come back.
+          // Retry, because the fleet or the replica may come back.
           if ("problem" in ending && !previous) timer = setTimeout(() => (stop = read()), retryMs);
         },
       });

@@ -13,7 +13,7 @@ export function Shell({ row, choice: asked }: { readonly row: DeploymentRow; rea
   const [turn, setTurn] = useState(0);
   const [ending, setEnding] = useState<Ending>();
   const running = row.replicas.filter(({ phase }) => phase === "running" || phase === "not ready");
-  // Chosen here and not by the agent, so that the page can say where the shell is.
+  // The page picks the replica instead of the agent, so that it can show where the shell runs.
   const choice = useMemo(() => ({ ...asked, replica: asked.replica ?? running[0]?.replica }), [turn]);
   useEffect(() => {
     let isLeft = false;
@@ -52,7 +52,7 @@ export function Shell({ row, choice: asked }: { readonly row: DeploymentRow; rea
           ) : "problem" in ending ? (
             <span class="bad">{problemWords(ending.problem)}</span>
           ) : (
-            `The shell has ended${ending.exitCode ? ` with ${ending.exitCode}` : ""}.`
+            `The shell exited${ending.exitCode ? ` with code ${ending.exitCode}` : ""}.`
           )}
         </small>
         {ending !== undefined && (

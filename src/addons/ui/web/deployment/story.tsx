@@ -1,4 +1,4 @@
-/** What happened to a deployment, newest first: each episode with its timeline and its steps. */
+/** A deployment's timeline, newest first. Each incident has a chart and a list of steps. */
 import { useEffect, useState } from "preact/hooks";
 import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
 import type { Problem } from "../../../../model/problem.ts";
@@ -23,7 +23,7 @@ export function Story({ row, picture, nowMs }: Props) {
   const [isAll, setAll] = useState(false);
   const [whole, setWhole] = useState<readonly Episode[]>();
   const [problem, setProblem] = useState<Problem>();
-  // The watch has only the end of a history.
+  // The watch has only the latest events, so the full history is requested separately.
   useEffect(() => {
     let isLate = false;
     if (isAll)
@@ -52,12 +52,12 @@ export function Story({ row, picture, nowMs }: Props) {
       </ol>
       {picture.hasGap(row.name) && !isAll && (
         <p>
-          <small>Some events were lost on the way here.</small>
+          <small>Some events were missed during a disconnect.</small>
         </p>
       )}
       {(isAll || !isFromStart) && (
         <button type="button" class="more" onClick={() => setAll(!isAll)}>
-          {isAll ? "Show only the latest" : "Show all that is kept"}
+          {isAll ? "Show only the latest" : "Show the full history"}
         </button>
       )}
       {isAll && problem !== undefined && (
@@ -77,7 +77,7 @@ interface ToldProps {
 }
 
 function Told({ episode, isNewest, isWrong, nowMs }: ToldProps) {
-  // A later episode does not close the one that is being read.
+  // The open state is kept here, so that a newer incident does not close the one being read.
   const [isOpen, setOpen] = useState(isNewest);
   return (
     <li>
@@ -106,9 +106,12 @@ function Told({ episode, isNewest, isWrong, nowMs }: ToldProps) {
 const lanesMax = 12;
 const tickSeconds = [0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 30, 60, 120, 300, 600];
 
-/** A lane for each replica, with time from left to right. The steps say the same to a screen reader. */
+/**
+ * A chart with one lane per replica and time running left to right. Screen readers get the same information
+ * from the steps.
+ */
 function Timeline({ episode: { lanes, spanMs } }: { readonly episode: Episode }) {
-  // The last state begins at the last step, and needs some room.
+  // Add space for the last state, which begins at the last step.
   const widthMs = spanMs * 1.18;
   const tick = tickSeconds.find((seconds) => widthMs / 1000 / seconds <= 6);
   if (spanMs < 100 || tick === undefined || lanes.length === 0 || lanes.length > lanesMax) return null;

@@ -1,4 +1,7 @@
-/** xterm.js, which is larger than all the rest of the page: only a shell loads this file. */
+/**
+ * The xterm.js terminal. It is larger than the rest of the page, so this file is loaded only when a shell
+ * opens.
+ */
 import { FitAddon } from "@xterm/addon-fit";
 import { Terminal, type ITheme } from "@xterm/xterm";
 import type { Ending, ShellSize, ShellWanted } from "../../page-messages.ts";
@@ -9,7 +12,7 @@ export interface ShellPlace {
   readonly onEnd: (ending: Ending) => void;
 }
 
-/** The returned function kills the shell. */
+/** Runs a shell in the element. Returns a function that kills the shell. */
 export function runShell(
   wanted: Omit<ShellWanted, keyof ShellSize>,
   { element, onEnd }: ShellPlace,
@@ -19,7 +22,7 @@ export function runShell(
     fontSize: 13,
     lineHeight: 1.25,
     screenReaderMode: true,
-    // Programs choose their colours for a dark background.
+    // Programs assume a dark background when they choose colours, so enforce a minimum contrast.
     minimumContrastRatio: 4.5,
     theme: theme(),
   });
@@ -40,7 +43,7 @@ export function runShell(
       },
     },
   );
-  // Programs need Tab and Esc, so Shift+Tab is the key that is left to the browser.
+  // Programs need Tab and Esc, so Shift+Tab is the key that moves the focus out of the terminal.
   terminal.attachCustomKeyEventHandler(({ key, shiftKey }) => !isOver && !(key === "Tab" && shiftKey));
   terminal.onData((typed) => shell.write(typed));
   terminal.onBinary((bytes) => shell.write(Uint8Array.from(bytes, (byte) => byte.charCodeAt(0))));

@@ -1,4 +1,4 @@
-/** The first page: a sentence, what needs somebody, and all else in one picture. */
+/** The start page: a summary, the deployments that need attention, and the matrix of all deployments. */
 import { useLayoutEffect, useState } from "preact/hooks";
 import type { DeploymentRow } from "../../picture/deployment-row.ts";
 import type { Sight } from "../../picture/sight.ts";
@@ -35,7 +35,7 @@ export function FleetPage({ sight, find, onFind }: Props) {
       {sight.needing > 0 && <Needs rows={rows.slice(0, sight.needing)} />}
       {rows.length === 0 ? (
         <p class="muted">
-          The first deployment shows here as soon as it is declared:{" "}
+          Deployments appear here as soon as you create one:{" "}
           <Command text={aimed("muster run nginx --name web -p 8080:80")} />
         </p>
       ) : (
@@ -53,7 +53,7 @@ function Needs({ rows }: { readonly rows: readonly DeploymentRow[] }) {
   const [isAll, setAll] = useState(false);
   return (
     <>
-      <ul class="needs" aria-label="Deployments that need you">
+      <ul class="needs" aria-label="Deployments that need attention">
         {rows.slice(0, isAll ? undefined : needsFew).map((row) => (
           <li key={row.name}>
             <i class="dot fails" />
@@ -75,7 +75,7 @@ function Needs({ rows }: { readonly rows: readonly DeploymentRow[] }) {
   );
 }
 
-/** As in the style sheets. */
+/** Must match the breakpoint in the style sheets. */
 const narrow = matchMedia("(max-width: 720px)");
 
 function useIsNarrow(): boolean {

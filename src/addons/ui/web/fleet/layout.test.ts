@@ -11,7 +11,7 @@ test.each([
   [5, 1, true, "machine few 5"],
   [6, 2, true, "zone few 2"],
   [32, 1, true, "fleet few 1"],
-])("%d machines in %d zones, narrow: %p", (count, zones, isNarrow, expected) => {
+])("the layout of %d nodes in %d zones (narrow screen: %p)", (count, zones, isNarrow, expected) => {
   const machines = Array.from({ length: count }, (_, at) => ({ name: `n${at}`, zone: `z${at % zones}` }));
   const { by, width, columns } = layoutOf(machines, isNarrow);
   expect(`${by} ${width} ${columns.length}`).toBe(expected);

@@ -1,4 +1,7 @@
-/** The columns of the matrix: one for each machine while they fit, then one for each zone, then one for all. */
+/**
+ * Chooses the columns of the matrix: one per node if they fit, otherwise one per zone, otherwise a single
+ * column.
+ */
 import { counted } from "../../../../format/counting.ts";
 import { byName } from "../../picture/deployment-row.ts";
 import type { MachineRow } from "../../picture/sight.ts";
@@ -7,16 +10,16 @@ export type Columned = Pick<MachineRow, "name" | "zone">;
 
 export interface Column<Machine = MachineRow> {
   readonly name: string;
-  /** `at` is the machine's place among a row's cells. */
+  /** `at` is the node's index in a row's cells. */
   readonly members: readonly { readonly at: number; readonly machine: Machine }[];
 }
 
 export interface Layout<Machine = MachineRow> {
   readonly by: "machine" | "zone" | "fleet";
-  /** With `many`, names stand upright. */
+  /** With `many`, the column names are written vertically. */
   readonly width: "few" | "several" | "many";
   readonly columns: readonly Column<Machine>[];
-  /** The heads of the columns show what each machine uses. */
+  /** Whether the column headers show each node's usage. */
   readonly hasMeters: boolean;
 }
 
@@ -35,7 +38,7 @@ export function layoutOf<Machine extends Columned>(
     .toSorted(([a], [b]) => byName(a, b))
     .map(([zone, members]) => ({ name: zone === "" ? "no zone" : zone, members }));
   if (zones.length > 1 && zones.length <= columnsMax) return laidOut("zone", zones);
-  return laidOut("fleet", [{ name: counted(machines.length, "machine"), members }]);
+  return laidOut("fleet", [{ name: counted(machines.length, "node"), members }]);
 }
 
 function laidOut<Machine>(by: Layout["by"], columns: readonly Column<Machine>[]): Layout<Machine> {

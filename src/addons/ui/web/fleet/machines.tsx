@@ -1,12 +1,12 @@
-/** What machines use, and what they have promised. */
+/** Meters for each node's used and promised resources. */
 import { bytesWords } from "../../../../format/bytes.ts";
 import type { MachineRow, Share } from "../../picture/sight.ts";
 
-/** Below the matrix, where its heads have no room for meters. */
+/** The node list, shown below the matrix if its headers are too narrow for meters. */
 export function Machines({ machines }: { readonly machines: readonly MachineRow[] }) {
   return (
     <section class="machines">
-      <h2>Machines</h2>
+      <h2>Nodes</h2>
       <ul>
         {machines.map((machine) => (
           <li key={machine.id} class={machine.isAway ? "bad" : undefined}>

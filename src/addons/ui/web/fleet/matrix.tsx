@@ -1,4 +1,7 @@
-/** Deployments by machines: a dot is a replica, a shaded cell a vote, an underline the leader. */
+/**
+ * The matrix of deployments by nodes. A dot is a replica, a shaded cell is a voter, and an underline marks
+ * the leader.
+ */
 import { useMemo, useState } from "preact/hooks";
 import { bytesWords } from "../../../../format/bytes.ts";
 import { counted } from "../../../../format/counting.ts";
@@ -21,7 +24,8 @@ const rowsFew = 100;
 export function Matrix({ rows, layout, find, onFind }: Props) {
   const [isAll, setAll] = useState(false);
   const wanted = find.trim().toLowerCase();
-  // By name alone: a row stays where it is, under the pointer and with the focus, when its health changes.
+  // Sort by name only, so that a row does not move from under the pointer or the focus when its health
+  // changes.
   const found = rows
     .filter(({ label, images, labels, on, names }) =>
       [label, ...images, ...labels, ...on, ...names.map(({ name }) => name)].some((one) =>
@@ -36,14 +40,14 @@ export function Matrix({ rows, layout, find, onFind }: Props) {
           class={`matrix ${layout.width} by-${layout.by}`}
           style={{ "--columns": layout.columns.length }}
         >
-          <caption class="unseen">Deployments by machine</caption>
+          <caption class="unseen">Deployments by node</caption>
           <thead>
             <tr>
               <td>
                 <input
                   type="search"
                   placeholder="Find"
-                  aria-label="Find by name, image, label or machine"
+                  aria-label="Find by name, image, label or node"
                   value={find}
                   onInput={({ currentTarget }) => onFind(currentTarget.value)}
                 />
@@ -72,13 +76,13 @@ export function Matrix({ rows, layout, find, onFind }: Props) {
       <More count={found.length} few={rowsFew} isAll={isAll} onChange={setAll} />
       <p class="legend" aria-hidden="true">
         <span>
-          <i class="dot" /> runs
+          <i class="dot" /> running
         </span>
         <span>
-          <i class="dot starts" /> starts
+          <i class="dot starts" /> starting
         </span>
         <span>
-          <i class="dot fails" /> fails
+          <i class="dot fails" /> failed
         </span>
         {rows.some(({ cells }) => cells.some(hasOnlyData)) && (
           <span>
@@ -88,10 +92,10 @@ export function Matrix({ rows, layout, find, onFind }: Props) {
         {layout.by !== "fleet" && (
           <>
             <span>
-              <i class="seat votes" /> votes
+              <i class="seat votes" /> voter
             </span>
             <span>
-              <i class="seat votes leads" /> leads
+              <i class="seat votes leads" /> leader
             </span>
           </>
         )}
@@ -110,8 +114,8 @@ function Head({ column: { name, members }, layout }: { readonly column: Column; 
         <Meters machine={machine} />
       ) : (
         <small class={layout.width === "many" ? "unseen" : undefined}>
-          {layout.by === "zone" && counted(members.length, "machine")}{" "}
-          {away > 0 && <span class="bad">{layout.by === "machine" ? machine?.status : `${away} away`}</span>}
+          {layout.by === "zone" && counted(members.length, "node")}{" "}
+          {away > 0 && <span class="bad">{layout.by === "machine" ? machine?.status : `${away} down`}</span>}
         </small>
       )}
     </th>
@@ -120,7 +124,7 @@ function Head({ column: { name, members }, layout }: { readonly column: Column; 
 
 function Row({ row, layout }: { readonly row: DeploymentRow; readonly layout: Layout }) {
   const seats = layout.columns.map((column) => seatOf(row, column, layout));
-  // Figures change every two seconds, and thousands of cells hardly ever.
+  // Memoized, because usage values change every two seconds but the thousands of cells rarely do.
   const cells = useMemo(
     () => (
       <>
@@ -140,7 +144,7 @@ function Row({ row, layout }: { readonly row: DeploymentRow; readonly layout: La
           </a>
           <small class={row.needsYou ? "bad" : undefined}>
             {row.runs}
-            {row.needsYou && <span class="unseen">, needs you</span>}
+            {row.needsYou && <span class="unseen">, needs attention</span>}
           </small>
         </div>
       </th>
@@ -156,12 +160,12 @@ type Mark = ReplicaRow["mark"] | "data";
 const hasOnlyData = ({ hasAwaitedData, replicas }: DeploymentRow["cells"][number]): boolean =>
   hasAwaitedData && replicas.length === 0;
 
-/** What a deployment has on the machines of a column. */
+/** A deployment's replicas and roles on the nodes of one column. */
 interface Seat {
   readonly style: string;
   readonly marks: readonly Mark[];
   readonly words: string;
-  /** In place of the underline, where one column has all machines. */
+  /** The leader's name, shown instead of the underline if one column holds all nodes. */
   readonly leader: string | undefined;
 }
 
@@ -183,7 +187,7 @@ function seatOf(row: DeploymentRow, { members }: Column, { by }: Layout): Seat {
   };
 }
 
-/** More replicas in a cell are counted. */
+/** Maximum number of dots in a cell. More replicas are shown as a count. */
 const dotsMax = { few: 6, several: 4, many: 2 } as const;
 const gravestFirst: readonly Mark[] = ["fails", "data", "starts", "runs", "ends"];
 

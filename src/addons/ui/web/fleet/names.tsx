@@ -1,4 +1,4 @@
-/** The entrance: its table on the first page, and a deployment's names on its own. */
+/** The ingress table on the start page, and the host links on a deployment's page. */
 import { useState } from "preact/hooks";
 import { leadsToWords, namesTable } from "../../../../client/entrance/cells.ts";
 import type { NameRow } from "../../../../client/entrance/overview.ts";
@@ -8,7 +8,7 @@ import { sentence } from "../sentences.ts";
 import { Next } from "../trouble.tsx";
 import { More } from "../words.tsx";
 
-/** A name that leads elsewhere, or nowhere, is no link. */
+/** A host name. It is not a link if the host is closed or routes to another deployment. */
 export function Name({ row: { url, name, kind, takenBy } }: { readonly row: NameRow }) {
   if (url === undefined || kind === "closed" || takenBy !== undefined) return <>{name}</>;
   return (
@@ -25,14 +25,14 @@ export function Names({ sight: { entrance, rows: deployments, nowMs } }: { reado
   if (entrance === undefined) return null;
   const { titles, figureTitles, rows } = namesTable(entrance.names, nowMs);
   const troubled = new Set(entrance.troubles.map(({ deployment, host }) => `${deployment} ${host}`));
-  // With one namespace in sight, the entrance has no row that could tell them.
+  // If only one namespace is visible, the ingress has no row on which these problems could appear.
   const untold = entrance.troubles.filter((one) => !deployments.some(({ name }) => name === one.deployment));
   return (
     <section class="names">
-      <h2 id="names">Entrance</h2>
+      <h2 id="names">Ingress</h2>
       {rows.length === 0 ? (
         <p class="muted">
-          No deployment has a name yet. A manifest gives one with <code>hosts: [shop.example.org]</code>.
+          No deployment has a host yet. Add one to a manifest with <code>hosts: [shop.example.org]</code>.
         </p>
       ) : (
         <div class="scrolls">
@@ -51,7 +51,7 @@ export function Names({ sight: { entrance, rows: deployments, nowMs } }: { reado
                 <tr key={`${row.name} ${row.deployment}`}>
                   <th scope="row">
                     {(row.kind === "closed" || troubled.has(`${row.deployment} ${row.host}`)) && (
-                      <i class="dot fails" role="img" aria-label="Has a trouble:" />
+                      <i class="dot fails" role="img" aria-label="Has a problem:" />
                     )}
                     <Name row={row} />
                   </th>
