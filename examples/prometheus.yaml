@@ -41,14 +41,14 @@ files:
   # A copy of monitoring/alerts.yml.
   - path: /etc/prometheus/alerts.yml
     content: |
-      # Alerts for a fleet. They expect the job "muster", with the machine's name as "instance".
-      # A deployment is told by its steward, so its series move in a failover: the windows of a minute bridge that gap.
+      # Prometheus alerts for a fleet. They expect a scrape job named "muster", with the node's name in the "instance" label.
+      # A deployment's leader exports its metrics, so the series move to another node on failover. The 1m windows bridge that gap.
       groups:
         - name: muster
           rules:
             - alert: MusterMachineDead
-              # By the word of the others. A machine that still answers Prometheus is cut off, or cannot write.
-              # The fleet drops a machine that is dead for an hour. If it was a target, the alert then keeps itself up for a day, with the value 2.
+              # Fires when other nodes report a node as dead. If Prometheus can still scrape it, MusterMachineCutOff fires instead.
+              # The fleet drops a node that has been dead for an hour. If it was a scrape target, the alert keeps firing for a day, with the value 2.
               expr: |
                 (
                   max by (instance) (label_replace(max by (member) (muster_member_dead), "instance", "$1", "member", "(.+)"))
@@ -61,7 +61,7 @@ files:
               for: 1m
               labels: { severity: critical }
               annotations:
-                summary: "{{ $labels.instance }} is dead. Start it, or {{ if eq $value 2.0 }}silence this alert and give it up by its id: muster node forget ID{{ else }}give it up: muster node forget {{ $labels.instance }}{{ end }}"
+                summary: "{{ $labels.instance }} is dead. Start it, or {{ if eq $value 2.0 }}silence this alert and remove the node by its ID: muster node forget ID{{ else }}remove it from the fleet: muster node forget {{ $labels.instance }}{{ end }}"
             - alert: MusterMachineCutOff
               expr: |
                 max by (instance) (label_replace(max by (member) (muster_member_dead), "instance", "$1", "member", "(.+)"))
@@ -69,7 +69,7 @@ files:
               for: 2m
               labels: { severity: critical }
               annotations:
-                summary: "{{ $labels.instance }} runs, and other machines count it as dead. Run there: muster doctor"
+                summary: "{{ $labels.instance }} is running, but other nodes consider it dead. Run on that node: muster doctor"
             - alert: MusterMachineNotScraped
               expr: |
                 max by (instance) (up{job="muster"}) == 0
@@ -77,19 +77,19 @@ files:
               for: 3m
               labels: { severity: warning }
               annotations:
-                summary: "{{ $labels.instance }} does not answer Prometheus. See whether it lives: muster nodes"
+                summary: "{{ $labels.instance }} cannot be scraped by Prometheus. Check its status: muster nodes"
             - alert: MusterNoMachines
               expr: absent(up{job="muster"})
               for: 5m
               labels: { severity: warning }
               annotations:
-                summary: "Prometheus finds no machine. Start the agents with: muster up --metrics-listen '[::]:9440'"
+                summary: "Prometheus has no nodes to scrape. Start the agents with: muster up --metrics-listen '[::]:9440'"
             - alert: MusterDeploymentNeedsPerson
               expr: max by (namespace, deployment, kind) (max_over_time(muster_deployment_troubles{needs="person"}[1m]))
               for: 2m
               labels: { severity: warning }
               annotations:
-                summary: "{{ $labels.namespace }}/{{ $labels.deployment }} needs a person ({{ $labels.kind }}): muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
+                summary: "{{ $labels.namespace }}/{{ $labels.deployment }} needs manual intervention ({{ $labels.kind }}): muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
             - alert: MusterJobFailed
               expr: |
                 max by (namespace, deployment) (max_over_time(muster_job_last_failure_timestamp_seconds[1m]))
@@ -97,7 +97,7 @@ files:
                   and min by (namespace, deployment) (min_over_time(muster_deployment_well[1m])) == 0
               labels: { severity: warning }
               annotations:
-                summary: "The last run of {{ $labels.namespace }}/{{ $labels.deployment }} has failed: muster runs {{ $labels.namespace }}/{{ $labels.deployment }}"
+                summary: "The last run of {{ $labels.namespace }}/{{ $labels.deployment }} failed: muster runs {{ $labels.namespace }}/{{ $labels.deployment }}"
             - alert: MusterJobMissed
               expr: max by (namespace, deployment) (max_over_time(muster_deployment_troubles{kind=~"run-missed|run-overdue"}[1m]))
               for: 1m
@@ -111,7 +111,7 @@ files:
               annotations:
                 summary: "{{ $labels.namespace }}/{{ $labels.deployment }} reports a problem ({{ $labels.id }}): muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
             - alert: MusterCertificateExpiring
-              # Renewal is due with a quarter of the lifetime left at the latest, so this is quiet for short-lived certificates too.
+              # Renewal is due at the latest when a quarter of the lifetime is left, so a threshold of a sixth also suits short-lived certificates.
               expr: |
                 min by (host) (
                   muster_program_certificate_expiry_timestamp_seconds{namespace="muster", deployment="entrance"} - time()
@@ -120,9 +120,9 @@ files:
               for: 2m
               labels: { severity: critical }
               annotations:
-                summary: "The certificate of {{ $labels.host }} {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}: muster entrance '{{ $labels.host }}'"
+                summary: "The certificate of {{ $labels.host }} {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}: muster ingress '{{ $labels.host }}'"
             - alert: MusterDeploymentDown
-              # A stopped or completed deployment runs nothing either, and is well. A job runs nothing most of the time.
+              # Stopped and completed deployments are excluded because they are healthy, and jobs because they usually have no replicas.
               expr: |
                 max by (namespace, deployment) (max_over_time(muster_deployment_running_replicas[1m])) == 0
                   and min by (namespace, deployment) (min_over_time(muster_deployment_well[1m])) == 0
@@ -132,7 +132,7 @@ files:
               annotations:
                 summary: "No replica of {{ $labels.namespace }}/{{ $labels.deployment }} is ready: muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
             - alert: MusterDeploymentUnwell
-              # One restart, or one hit of a limit, is a trouble for ten minutes at most. Another alert says more than this one.
+              # A single restart or limit hit counts as a problem for at most ten minutes. This alert is suppressed if a more specific one fires.
               expr: |
                 min by (namespace, deployment) (min_over_time(muster_deployment_well[1m])) == 0
                   unless on (namespace, deployment)
@@ -144,22 +144,22 @@ files:
               for: 15m
               labels: { severity: warning }
               annotations:
-                summary: "{{ $labels.namespace }}/{{ $labels.deployment }} has been unwell for 15 minutes: muster events {{ $labels.namespace }}/{{ $labels.deployment }}"
+                summary: "{{ $labels.namespace }}/{{ $labels.deployment }} has been unhealthy for 15 minutes: muster events {{ $labels.namespace }}/{{ $labels.deployment }}"
             - alert: MusterDeploymentNoSteward
               expr: max by (namespace, deployment) (max_over_time(muster_deployment_troubles{kind="no-steward"}[1m]))
               for: 2m
               labels: { severity: critical }
               annotations:
-                summary: "{{ $labels.namespace }}/{{ $labels.deployment }} has no steward, so it neither heals nor changes: muster cohort show {{ $labels.namespace }}/{{ $labels.deployment }}"
+                summary: "{{ $labels.namespace }}/{{ $labels.deployment }} has no leader, so it cannot replace replicas or be updated: muster cohort show {{ $labels.namespace }}/{{ $labels.deployment }}"
             - alert: MusterDeploymentUntold
-              # An agent of 0.2.0 also lists stores, which have no other series.
+              # Stores are excluded: a 0.2.0 agent lists them as deployments, but they have no other series.
               expr: |
                 max by (namespace, deployment) (muster_deployment_declared{deployment!~"store:.*"})
                   unless on (namespace, deployment) muster_deployment_well
               for: 3m
               labels: { severity: warning }
               annotations:
-                summary: "No scraped machine tells of {{ $labels.namespace }}/{{ $labels.deployment }}: muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
+                summary: "No scraped node exports the health of {{ $labels.namespace }}/{{ $labels.deployment }}: muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
             - alert: MusterStoreNoLeader
               expr: max by (namespace, store) (muster_value_store_has_leader) == 0
               for: 3m
@@ -167,14 +167,14 @@ files:
               annotations:
                 summary: "The store {{ $labels.namespace }}/{{ $labels.store }} has no leader, so reads, writes and locks fail: muster store ls {{ $labels.namespace }}/{{ $labels.store }}"
             - alert: MusterCrashLoop
-              # Restarts that somebody asked for, or that follow a power cut, are no trouble.
+              # The second condition excludes restarts that a user requested or that follow a power failure.
               expr: |
                 max by (namespace, deployment) (increase(muster_container_restarts_total[30m])) >= 3
                   and on (namespace, deployment) max_over_time(muster_deployment_troubles{kind=~"backoff|restarted"}[1m])
               for: 2m
               labels: { severity: warning }
               annotations:
-                summary: "{{ $labels.namespace }}/{{ $labels.deployment }} ends again and again: muster logs {{ $labels.namespace }}/{{ $labels.deployment }} --previous"
+                summary: "{{ $labels.namespace }}/{{ $labels.deployment }} is in a crash loop: muster logs {{ $labels.namespace }}/{{ $labels.deployment }} --previous"
             - alert: MusterMemoryNearLimit
               expr: |
                 max by (namespace, deployment, container) (
