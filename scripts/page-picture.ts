@@ -48,10 +48,10 @@ try {
   page.setDefaultTimeout(120_000);
   await fleet.lab("kill", dying);
   await page.getByText("volume forget").first().waitFor();
-  await page.getByRole("heading", { name: "Two of six deployments need you." }).waitFor();
+  await page.getByRole("heading", { name: "Two of six deployments need attention." }).waitFor();
   await page.locator("tr", { hasText: "worker" }).getByText("4/4").waitFor();
   // By then the figures are those of the replicas in their new places.
-  await page.getByText(/last heard \d\d+s ago/).waitFor();
+  await page.getByText(/last seen \d\d+s ago/).waitFor();
 
   const shot = join(fleet.directory, "page.png");
   await page.screenshot({ path: shot, fullPage: true, style: "main { padding-block: 36px !important }" });

@@ -135,7 +135,7 @@ describe.skipIf(missing.length > 0)("the entrance in a lab of three", () => {
         .find(({ id }) => id.startsWith("backends:"));
     await declare(8081);
     expect((await waitFor("the problem is reported", problem)).message).toContain(
-      "no replica of default/typo for typo.example.org:443: connection refused",
+      "cannot reach any replica of default/typo for typo.example.org:443: connection refused",
     );
     expect(await lab.fleet.text("n1", "entrance", "typo.example.org")).toContain("down: connection refused");
     await declare(8080);

@@ -92,7 +92,7 @@ test.skipIf(!isPossible)(
     const { fleet, add, shows, push } = lab;
     const first = await push(1);
     await add("other-key");
-    await shows("n1", /stands still.*Host key verification failed/);
+    await shows("n1", /stalled.*Host key verification failed/);
     await shows("n1", /gitops .*the repository cannot be fetched/, "ps");
     await add("host-key");
     await shows("n1", first);
@@ -131,7 +131,7 @@ test.skipIf(!isPossible)(
     const other = voter === "n1" ? "n2" : "n1";
     await fleet.lab("kill", voter);
     const second = await push(2);
-    await shows(other, /stands still.*muster store recover/, "logs gitops");
+    await shows(other, /stalled.*muster store recover/, "logs gitops");
     await shows(other, first);
     await shows(other, /muster store recover/);
     expect((await fleet.inspect(other, "shop/web")).desired).toBe(1);

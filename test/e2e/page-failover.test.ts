@@ -45,12 +45,12 @@ describe.skipIf(missing.length > 0)("the page on a laptop", () => {
       });
     const numbers = async (): Promise<readonly number[]> =>
       [...(await page.locator("body").innerText()).matchAll(/line-(\d+)-/g)].map(([, one]) => Number(one));
-    await untilText("n1 answers");
+    await untilText("connected to n1");
     await page.evaluate('location.hash = "#/default/count/logs"');
     await untilText("line-");
     await fleet.lab("kill", "n1");
     const before = Math.max(...(await numbers()));
-    await untilText("n2 answers");
+    await untilText("connected to n2");
     await untilText(`line-${before + 10}-`);
     const after = await numbers();
     expect(after).toEqual(after.map((_, index) => index + (after[0] ?? 0)));

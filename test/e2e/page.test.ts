@@ -59,7 +59,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
 
   test("an empty fleet says so, and shows what is declared without a click", async () => {
     await shows(page.locator("h1"), "Nothing is deployed yet.");
-    await shows(page.locator("header"), "n1 answers");
+    await shows(page.locator("header"), "connected to n1");
     const shell = (script: string) => ({ image: fleet.image, command: ["sh", "-c", script], init: true });
     const documents = [
       { name: "mailer", restart: "never", ...shell("echo no route to the mail server; exit 3") },
@@ -69,9 +69,9 @@ describe.skipIf(missing.length > 0)("the page", () => {
     const file = join(fleet.directory, "page.yaml");
     await Bun.write(file, documents.map((one) => JSON.stringify(one)).join("\n---\n"));
     await fleet.text("n1", "apply", "-f", file);
-    await shows(page.locator("h1"), "Two of three deployments need you.");
-    await page.getByRole("img", { name: "n1: replica 0 running, leads" }).waitFor();
-    await shows(page.locator("header [aria-live=polite]"), "Two of three deployments need you.");
+    await shows(page.locator("h1"), "Two of three deployments need attention.");
+    await page.getByRole("img", { name: "n1: replica 0 running, leader" }).waitFor();
+    await shows(page.locator("header [aria-live=polite]"), "Two of three deployments need attention.");
     await isAccessible();
   });
 
@@ -81,7 +81,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await page.keyboard.press("Enter");
     await shows(page.locator("h1:focus"), "mailer");
     await shows(page.locator(".troubles"), "exited with 3");
-    await shows(page.locator("main"), "n1 leads it");
+    await shows(page.locator("main"), "leader n1");
     await isAccessible();
     await page.keyboard.press("l");
     await shows(page.getByRole("log"), "no route to the mail server");
@@ -95,7 +95,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await page.keyboard.press("r");
     await hasFocus("dialog button");
     await page.keyboard.press("Enter");
-    await shows(page.locator("footer"), "mailer restarts.");
+    await shows(page.locator("footer"), "Restarting mailer.");
     expect((await fleet.inspect("n1", "mailer")).templateHash).not.toBe(before);
 
     await page.getByRole("button", { name: "Last failed run" }).press("Enter");
@@ -177,24 +177,24 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await hasFocus("select");
     await page.keyboard.press("Tab");
     await page.keyboard.type("exit 7\n");
-    await shows(page.locator(".tools"), "The shell has ended with 7.");
+    await shows(page.locator(".tools"), "The shell exited with code 7.");
   });
 
   test("a used link says what to do, a page that only looks has no buttons, and a phone needs no wider page", async () => {
     const phone = await browser.open(link, { viewport: { width: 360, height: 740 } });
     await shows(phone.locator("main"), "This page needs a new link.");
     await phone.goto(await serve("--read-only"));
-    await shows(phone.locator("header"), "you only look");
+    await shows(phone.locator("header"), "read-only");
     const overhang = "document.documentElement.scrollWidth - innerWidth";
     await shows(phone.locator(".needs"), "muster restart default/mailer");
     expect(await phone.evaluate<number>(overhang)).toBeLessThanOrEqual(0);
     await phone.locator(".matrix").getByRole("link", { name: "odd" }).click();
     await shows(phone.locator("main"), "What happened");
-    expect(await phone.locator(".tabs").locator("a, button").allInnerTexts()).toEqual(["Story", "Logs"]);
+    expect(await phone.locator(".tabs").locator("a, button").allInnerTexts()).toEqual(["Timeline", "Logs"]);
     expect(await phone.evaluate<number>(overhang)).toBeLessThanOrEqual(0);
 
     servers.at(-1)?.kill();
-    await shows(phone.locator("header"), "no answer since");
+    await shows(phone.locator("header"), "no response since");
     await phone.locator("main.stale").waitFor();
     expect(await accessibilityFaults(phone)).toEqual([]);
   });

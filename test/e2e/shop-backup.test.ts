@@ -70,7 +70,7 @@ describe.skipIf(!isLong || !canRun("an application with all add-ons", programs))
     test("a failing certificate, a refused commit and a missed backup are reported everywhere, and clear by themselves", async () => {
       const problems = {
         "muster/entrance": /new\.example\.org/,
-        "shop/gitops": /refused/,
+        "shop/gitops": /rejected/,
         "shop/backup": /missed/,
       };
       await lab.repository.commit({ "web.yaml": webManifest([site, "new.example.org"]) });

@@ -83,18 +83,18 @@ describe.skipIf(missing.length > 0)("the terminal view", () => {
 
   test("a trouble, its log and a restart; a shell, scaling and a new size", async () => {
     const view = start([binaryPath, "ui"]);
-    await view.after("", /One of two deployments needs you[^]*! mailer[^]*l shows what it wrote/);
+    await view.after("", /One of two deployments needs attention[^]*! mailer[^]*l for its logs/);
     await view.after("l", /no such host <b>日本<\/b>/);
     expect(view.sent).not.toContain("\u001b]");
-    await view.after("r", /Restart mailer, replica by replica\?/);
+    await view.after("r", /Restart mailer, one replica at a time\?/);
     await view.after("y", /mailer is being restarted/);
     await view.after("l/web\r", /web +3\/3 .*\[●\]\*/);
     await view.after("s", /A shell in web\/0[^]*# /);
     await view.after("stty size; echo $((6 * 7))\r", /24 80\r\n42/);
-    await view.after("exit\r", /The shell has ended/);
+    await view.after("exit\r", /The shell exited/);
     await view.after("+y", /web +4\/4/);
     view.child.terminal?.resize(200, 50);
-    await view.after("", /^.{190}n1 answers/);
+    await view.after("", /^.{194}via n1/);
     await view.after("q", /^$/);
     expect(await view.child.exited).toBe(0);
   });
@@ -104,10 +104,10 @@ describe.skipIf(missing.length > 0)("the terminal view", () => {
     // Without a job of its own for the view, so that the shell does not mend the modes.
     const script = `a=$(stty -g); sh -c 'echo pid $$; exec ${binaryPath} ui'; [ $a = $(stty -g) ] && echo as-$((1))-was`;
     for (const end of ["\u0003", "SIGTERM", "SIGHUP"] as const) {
-      await shell.after(`(${script})\r`, /n1 answers/);
+      await shell.after(`(${script})\r`, /via n1/);
       if (end === "\u0003") {
         await shell.after("\u001a", /Stopped/);
-        await shell.after("fg\r", /n1 answers/);
+        await shell.after("fg\r", /via n1/);
       } else process.kill(Number([...shell.sent.matchAll(/pid (\d+)/g)].at(-1)?.[1]), end);
       await shell.after(end === "\u0003" ? end : "", /as-1-was/);
     }
@@ -117,16 +117,16 @@ describe.skipIf(missing.length > 0)("the terminal view", () => {
   test("a machine dies, and then the agent that is asked", async () => {
     const view = start([binaryPath, "ui", "-n", "default"]);
     const lines = start([binaryPath, "ui"], { TERM: "dumb" });
-    await view.after("", /n1 answers/);
+    await view.after("", /via n1/);
     await view.after("/web\r", /\/web +esc all/);
-    await lines.after("", /Machine n3 is alive/);
+    await lines.after("", /Node n3 is alive/);
     await fleet.lab("kill", "n3");
     await view.after("", /!n3[^]*n3 died: /);
-    await lines.after("", /Machine n3 is dead/);
+    await lines.after("", /Node n3 is dead/);
     expect(lines.sent).not.toContain("\u001b");
     await fleet.lab("kill-agent", "n1");
-    await view.after("", /Nobody has answered[^]*web/);
+    await view.after("", /No node has responded[^]*web/);
     await fleet.lab("start-agent", "n1");
-    await view.after("", /n1 answers/);
+    await view.after("", /via n1/);
   });
 });

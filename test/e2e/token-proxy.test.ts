@@ -34,7 +34,7 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
   beforeAll(async () => {
     lab = await EntranceLab.up("token", 2);
     await Promise.all([lab.pushProxy(), lab.point(host)]);
-    expect((await lab.fleet.on("n1", "add", "ui", `host=${host}`)).errors).toContain("muster add entrance");
+    expect((await lab.fleet.on("n1", "add", "ui", `host=${host}`)).errors).toContain("muster add ingress");
     const authority = [`authority=${authorityUrl}`, `authority-ca=@${lab.authorityCaFile}`];
     await root("add", "entrance", "mail=ann@example.org", ...authority);
     for (const [name, role] of [
@@ -121,7 +121,7 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
 
   test("a viewer's link opens the page, changes nothing, and ends with its token", async () => {
     page = await browser.open(`${origin}/#${tokens.wall}`, { ignoreHTTPSErrors: true });
-    await shows(page, "answers for shop; you only look");
+    await shows(page, "for shop; read-only");
     expect(page.url()).toBe(`${origin}/`);
     expect(await page.locator(".matrix").innerText()).not.toContain("entrance");
     await page.goto(`${origin}/#/shop/web/logs`);
@@ -160,7 +160,7 @@ describe.skipIf(missing.length > 0)("the page and the API at the entrance", () =
     });
     await page.bringToFront();
     await page.goto(`${origin}/#/`);
-    await shows(page, "n1 answers");
+    await shows(page, "connected to n1");
     await shows(page, "dead");
     await root("access", "rm", "ci");
     await shows(page, "This page needs another token.");

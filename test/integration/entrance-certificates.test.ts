@@ -124,10 +124,10 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     feeder(hosts);
     await isServed("shop.test");
     await isNoted("late.test", "late.test has no address in DNS");
-    await isNoted("other.test", "127.0.0.2 answers for other.test, but is not of this fleet");
+    await isNoted("other.test", "127.0.0.2 responds for other.test, but is not part of this fleet");
     await isNoted("closed.test", "127.0.0.3:80 refuses connections");
     await isNoted("nas.local", "no public authority signs");
-    await isNoted("*.nohook.test", "no hook");
+    await isNoted("*.nohook.test", "no DNS hook");
     expect(cost()).toEqual([1, 1]);
     await point("late.test");
     await isServed("late.test");
@@ -191,7 +191,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     const cost = costs();
     await Promise.all([point("split.test"), point("next.test")]);
     const first = feeder(["split.test"]);
-    await isNoted("split.test", "from outside the name leads elsewhere");
+    await isNoted("split.test", "the name points elsewhere on the Internet");
     await first.kill();
     feeder(["split.test", "next.test"]);
     await isServed("next.test");
@@ -286,7 +286,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     };
     await Promise.all([point("cdn.test"), point("moved.test")]);
     expect(await look("cdn.test", looking)).toEqual({ hasAddress: true });
-    expect((await look("moved.test", looking)).obstacle?.message).toContain("is not of this fleet");
+    expect((await look("moved.test", looking)).obstacle?.message).toContain("is not part of this fleet");
   });
 
   function frontOfPebble(intercept: Parameters<typeof startAcmeFront>[1]): Values {
@@ -348,8 +348,8 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
         "contact" in payload ? acmeProblem(400, "invalidContact", refusal) : undefined,
       ),
     );
-    await isNoted("contact.test", `refuses the contact address in mail: ${refusal}`);
-    expect(served.notes.get("contact.test")?.next).toContain("muster add entrance mail=");
+    await isNoted("contact.test", `rejected the contact address in the mail parameter: ${refusal}`);
+    expect(served.notes.get("contact.test")?.next).toContain("muster add ingress mail=");
   });
 
   test("another authority is asked for new certificates, and its Retry-After is stored for a successor", async () => {
@@ -366,7 +366,7 @@ describe.skipIf(!canRun("certificates by ACME", pebblePrograms))("certificates b
     feeders.push(() => busy.stop(true));
     const values = { authority: `https://127.0.0.1:${busy.port}/dir` };
     const first = feeder(["shop.test"], values);
-    await isNoted("shop.test", "the authority answers 503: come later");
+    await isNoted("shop.test", "the certificate authority returned 503: come later");
     await first.kill();
     feeder(["shop.test", "late.test"], values);
     await isNoted("late.test", "come later");

@@ -210,7 +210,7 @@ describe("a fleet of two", () => {
     const isRead = ({ sight }: ReturnType<Watching["fleet"]>): boolean =>
       (sight.entrance?.notes.length ?? 0) > 0;
     const fleet = await watched(isRead);
-    expect(fleet.sight.headline).toBe("Three of three deployments need you.");
+    expect(fleet.sight.headline).toBe("Three of three deployments need attention.");
     const size = { columns: 140, rows: 40 };
     const { state } = step(firstState(fleet), { kind: "key", key: "e" }, size);
     const screen = frameOf(state, size).lines.map(textOf).join("\n");
@@ -219,11 +219,11 @@ describe("a fleet of two", () => {
     const narrow = frameOf(state, { ...size, columns: 80 }).lines.map(textOf);
     expect(narrow.join("\n")).toMatch(/\n! shop.example.org +300 +2 +3 +17 ms +1.4 s/);
     const lines = new Teller().news(fleet).join("\n");
-    expect(lines).toContain("shop.example.org leads to shop/web:80; its certificate ends on");
-    expect(lines).toContain("blog/web needs you: shop.example.org does not lead to blog/web");
+    expect(lines).toContain("shop.example.org routes to shop/web:80; its certificate expires on");
+    expect(lines).toContain("blog/web needs attention: shop.example.org does not lead to blog/web");
     expect(screen + lines).not.toContain("\u001b");
     expect(new Teller().news(await watched(isRead, "blog")).join("\n")).toContain(
-      "The entrance needs you: on n1",
+      "The ingress needs attention: on n1",
     );
   });
 

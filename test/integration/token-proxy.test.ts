@@ -307,11 +307,11 @@ test("muster add ui declares a deployment that only the entrance reaches, and sa
     "add ui host=Fleet.Example.org. addresses=192.0.2.0/24 --no-wait",
   );
   expect(code, errors).toBe(0);
-  for (const words of ["muster add entrance", "DNS", "--token", `https://${host}/#TOKEN`])
+  for (const words of ["muster add ingress", "DNS", "--token", `https://${host}/#TOKEN`])
     expect(errors).toContain(words);
   const { spec } = JSON.parse(await must("inspect ui -n muster --json"));
   expect(spec).toMatchObject({ private: true, replicas: 2 });
   expect(JSON.stringify(spec.programs)).toContain(`"host":"${host}"`);
   for (const wrong of [`https://${host}`, `${host}/ui`, `${host}:8443`, "*.example.org"])
-    expect((await node.muster(`add ui host=${wrong}`)).errors).toContain("expected one name");
+    expect((await node.muster(`add ui host=${wrong}`)).errors).toContain("expected one host name");
 });

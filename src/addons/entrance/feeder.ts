@@ -197,7 +197,10 @@ class Feeder {
       } catch (error) {
         readMs = -Infinity;
         if (signal.aborted || (error instanceof ProblemError && error.problem.code === "changed")) continue;
-        this.#sayOnce("store", `new hosts are served, but their owners cannot be saved: ${errorMessage(error)}`);
+        this.#sayOnce(
+          "store",
+          `new hosts are served, but their owners cannot be saved: ${errorMessage(error)}`,
+        );
         await sleep(2_000, signal);
       }
     }

@@ -24,8 +24,8 @@ const working = { fault: undefined, hasRefused: () => false };
 const unreachable = [
   {
     id: "backends:shop.test/api/",
-    message: "the proxy reaches no replica of shop/web for shop.test/api: connection refused",
-    next: expect.stringContaining("port 80 of all addresses; muster entrance shop.test shows"),
+    message: "the proxy cannot reach any replica of shop/web for shop.test/api: connection refused",
+    next: expect.stringContaining("port 80 on all addresses; muster ingress shop.test shows"),
   },
 ];
 

@@ -80,7 +80,7 @@ test("a commit is applied once, drift is reverted, and only managed deployments 
   await applied();
   expect(await names()).toEqual(["db", "gitops", "mine"]);
   expect((await node.muster("gitops -n shop")).out).toMatch(
-    /^commit .* is applied\nput back \(\d+s ago\): db, which was deleted\n/,
+    /^commit .* is applied\nreverted \(\d+s ago\): db, which was deleted\n/,
   );
 });
 
@@ -99,7 +99,7 @@ test.each([
   [{ "a.yaml": service("a"), "b.yaml": "name: b\nimage: web\nreplicas: many" }, /^b\.yaml:3:11: replicas: /],
   [{ "README.md": "" }, /holds no \.yaml/],
   [{ "compose.yaml": "services: {}" }, /no (deployment|service)/],
-  [{ "a.yaml": service("gitops") }, /name of this program/],
+  [{ "a.yaml": service("gitops") }, /name of the GitOps add-on/],
   [{ "a.yaml": service("a", "namespace: blog") }, /not in the namespace shop/],
   [{ "a.yaml": service("a", "resources: { memory: 900Gi }") }, /shop\/a/],
 ])(
@@ -211,7 +211,7 @@ test("an unreachable repository is logged once, and drift is not reverted meanwh
   await byHand("scale web 2");
   said = [];
   for (const _ of [1, 2]) await look({}, () => Promise.reject(new Error("no route")));
-  expect([said, (await view("web")).desired]).toEqual([["stands still: no route"], 2]);
+  expect([said, (await view("web")).desired]).toEqual([["stalled: no route"], 2]);
 });
 
 test("a Compose file can use files from the repository, but not the add-on's environment", async () => {
@@ -345,9 +345,7 @@ test("a service is kept if a profile disables it or its path is dropped", async 
   await push(files(""));
   await look({ path: "app,jobs" });
   await push(files("profiles: [dev]"));
-  expect((await look({ path: "app,jobs" })).notes).toContainEqual(
-    expect.stringContaining("db is switched off"),
-  );
+  expect((await look({ path: "app,jobs" })).notes).toContainEqual(expect.stringContaining("db is disabled"));
   expect(await look({ path: "app" })).toMatchObject({
     outcome: "refused",
     faults: [expect.stringContaining("mail")],
@@ -441,7 +439,7 @@ test("a renamed deployment is deleted only after its replacement runs", async ()
   await until("web", ({ replicas }) => replicas.some(({ message }) => message?.includes("misspelt")));
   expect(await look()).toMatchObject({
     outcome: "partly",
-    faults: [expect.stringContaining("front is deleted once")],
+    faults: [expect.stringContaining("front will be deleted once")],
   });
   expect(await names()).toEqual(["front", "web"]);
   await push({ "web.yaml": service("web") });
@@ -453,7 +451,7 @@ test("a rejected commit, a failed version and an unreachable repository are prob
   const problems = (status: Status, laterMs = 0) =>
     problemsOf(self, status, Date.now() + laterMs).map(({ message }) => message);
   await push({ "web.yaml": service("web", "replicas: hunter2") });
-  const refused = `commit ${head.commit.slice(0, 12)} is refused`;
+  const refused = `commit ${head.commit.slice(0, 12)} was rejected`;
   expect(problems(await look())).toEqual([refused]);
   const unreachable = await look({}, () => Promise.reject(new Error("hunter2 has expired")));
   expect(problems(unreachable)).toEqual(["the repository cannot be fetched", refused]);
@@ -463,13 +461,13 @@ test("a rejected commit, a failed version and an unreachable repository are prob
   const waiting = await look();
   expect([problems(waiting), problems(waiting, 600_000)]).toEqual([
     [],
-    [expect.stringContaining("only in part")],
+    [expect.stringContaining("only partly applied")],
   ]);
   await applied();
   await push({ "web.yaml": service("web", "entrypoint: [exit, 3]") });
   await look();
   await until("web", ({ rollout }) => rollout?.failure !== undefined);
-  expect(problems(await look())).toEqual([expect.stringContaining("only in part")]);
+  expect(problems(await look())).toEqual([expect.stringContaining("only partly applied")]);
 });
 
 const sitesOf = async (name: string) => claimsOfSpec((await view(name)).spec).map(({ site }) => site);

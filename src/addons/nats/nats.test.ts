@@ -79,7 +79,9 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
   /** Waits until the stream has this subject, and returns all messages that a late subscriber would get. */
   async function stored(subject: string): Promise<readonly { subject: string; cause: string }[]> {
     // nats-server 2.9.10 crashes if a message is requested from a stream that is still being created.
-    await waitFor("the stream is there", async () => said.find((line) => line.includes("tells the stream")));
+    await waitFor("the stream is there", async () =>
+      said.find((line) => line.includes("publishing to the stream")),
+    );
     const connection = await reach();
     const { streams } = await jetstreamManager(connection);
     await waitFor(subject, () =>
@@ -121,7 +123,7 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
 
     server.kill();
     await server.exited;
-    await waitFor("it has noticed", async () => said.find((line) => line.includes("takes no events")));
+    await waitFor("it has noticed", async () => said.find((line) => line.includes("so events are queued")));
     await node.world.startAgent(node.world.node(3));
     await node.muster("scale web 4 --wait");
     await serve();
@@ -193,13 +195,13 @@ describe.skipIf(!canRun("the program nats", ["nats-server"]))("with a server", (
 
   test("wrong credentials stop the add-on with a helpful error", async () => {
     await serve([]);
-    expect(await start({ token: "wrong" }).catch(String)).toContain("refuses the credentials");
+    expect(await start({ token: "wrong" }).catch(String)).toContain("rejected the credentials");
   });
 
   test("an existing stream for other subjects is not modified", async () => {
     await serve();
     await makeStream(["orders.>"]);
-    expect(await start().catch(String)).toContain("does not take the subjects muster.>");
+    expect(await start().catch(String)).toContain("does not include the subjects muster.>");
     expect(await start({ stream: "OTHER", prefix: "orders" }).catch(String)).toContain("overlap");
   });
 });

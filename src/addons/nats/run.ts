@@ -49,7 +49,9 @@ export async function publishEvents(running: Running): Promise<void> {
         if (failures++ === 0) say(`cannot publish to ${values["server"]}, so events are queued: ${why}`);
         const message = `events are not published to ${values["server"]}: ${why}`;
         if (failures >= failuresReported)
-          reporter.report([{ id: "server", message, next: "check the NATS server; events are queued until it is back" }]);
+          reporter.report([
+            { id: "server", message, next: "check the NATS server; events are queued until it is back" },
+          ]);
       } finally {
         broken.abort();
         await stream?.close();

@@ -56,14 +56,14 @@ const until = (lines: () => readonly string[], words: string) =>
 
 test("a restarted add-on delivers pending messages without repeats, even if another receiver hangs", async () => {
   start();
-  await until(() => taken, "Muster tells");
+  await until(() => taken, "Muster will report");
   await waitFor("its store says that only Slack is owed the greeting", async () => {
     const value = await new MusterClient(node.socketPath).stores.get(self, "told.1");
     return /"to":\["slack-\w+"\]/.test(new TextDecoder().decode(value?.bytes)) || undefined;
   });
   isBusy = true;
   node.world.powerOff(node.world.node(3));
-  await until(() => said, "json answers 429; next try in 2 s");
+  await until(() => said, "json returned 429; retrying in 2 s");
   await stop();
   isBusy = false;
   start();
@@ -81,8 +81,8 @@ test("notifications are sent even if the store can be neither read nor written",
   node.world.powerOff(node.world.node(3));
   start(client);
   await until(() => taken, "n3 died");
-  await until(() => said, "its store takes no writes");
-  expect(taken).toEqual([expect.stringContaining("Muster tells"), "n3 died"]);
+  await until(() => said, "cannot write to the store");
+  expect(taken).toEqual([expect.stringContaining("Muster will report"), "n3 died"]);
 });
 
 test("a receiver that rejects messages is reported as a problem until it accepts one", async () => {
@@ -100,8 +100,8 @@ test("a receiver that rejects messages is reported as a problem until it accepts
   );
   refusals = 1;
   start(client);
-  await until(() => taken, "muster/notify: problem: messages are not delivered: json answers 400");
-  await until(() => taken, "muster/notify is well again");
+  await until(() => taken, "muster/notify: problem: messages are not delivered: json returned 400");
+  await until(() => taken, "muster/notify is healthy again");
   await program.close();
 });
 
@@ -116,7 +116,7 @@ test("each reported problem is followed by its own hint", async () => {
   );
   const problems = ["a", "b"].map((id) => ({ id, message: `${id} fails`, next: `repair ${id}` }));
   start();
-  await until(() => taken, "Muster tells");
+  await until(() => taken, "Muster will report");
   await program.client.reportProblems({ problems, ttlMs: problemTtlMs.max });
   await until(() => taken, "problem: a fails\n  next: repair a\n  problem: b fails\n  next: repair b");
   await program.close();
@@ -125,7 +125,7 @@ test("each reported problem is followed by its own hint", async () => {
 test("the parameters are rejected without a receiver, or with a token that has no URL", () => {
   const fault = (...secrets: string[]) => notify.fault?.({ self, values: {}, secrets });
   expect([fault(), fault("slack", "ntfy-token"), fault("slack")]).toEqual([
-    expect.stringContaining("nobody"),
+    expect.stringContaining("no receiver"),
     "ntfy-token needs the URL in ntfy",
     undefined,
   ]);

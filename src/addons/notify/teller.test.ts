@@ -54,13 +54,13 @@ test("the death of a node with fifty deployments is reported in one message, onc
   const all = Array.from({ length: 50 }, (_, at) => `{name: web${at}, image: web, replicas: 3}`);
   await fleet.muster("apply -f - --wait", all.join("\n---\n"));
   const first = await listen();
-  expect(await first.within(1)).toEqual(["Muster tells here what happens to 3 machines and 50 deployments"]);
+  expect(await first.within(1)).toEqual(["Muster will report here on 3 nodes and 50 deployments"]);
   const ledger = first.ledger();
   await fleet.powerOff(3);
 
   const second = await listen(ledger);
   const [death, ...others] = await second.within(35);
-  expect(death).toMatch(/^n3 died\n {2}default\/web\d+, .* others: of each, 1 replica moved to n[12]/);
+  expect(death).toMatch(/^n3 died\n {2}default\/web\d+, .* others: for each, 1 replica moved to n[12]/);
   expect(others).toEqual([]);
 
   const third = await listen(second.ledger());
@@ -79,10 +79,10 @@ test("a death that ended while the add-on was down is reported, except on its fi
   await clock.within(5);
   const [successor, beginner] = [await listen(ledger), await listen()];
   expect(await successor.within(30)).toEqual([
-    expect.stringMatching(/^n3 was dead for a while\n {2}default\/web: 1 replica/),
+    expect.stringMatching(/^n3 was temporarily dead\n {2}default\/web: 1 replica/),
     "n3 is back",
   ]);
-  expect(await beginner.within(1)).toEqual([expect.stringContaining("Muster tells")]);
+  expect(await beginner.within(1)).toEqual([expect.stringContaining("Muster will report")]);
 });
 
 test("a flapping node is suppressed until it stays up", async () => {
@@ -108,7 +108,7 @@ test("a crash loop and its recovery are one message each, only for the configure
     expect.stringMatching(/^default\/app: .*with 3.*\n {2}next: muster logs/),
   ]);
   await fleet.muster("apply -f -", "{name: app, image: web}");
-  expect(await all.within(40)).toEqual(["default/app is well again"]);
+  expect(await all.within(40)).toEqual(["default/app is healthy again"]);
   expect(await other.within(1)).toHaveLength(1);
 });
 
@@ -127,6 +127,6 @@ test("a rolled-back update is reported, and so is a failed run even if the next 
   await fleet.muster("apply -f -", "{name: copy, image: web, entrypoint: [/job], job: {tries: 1}}");
   expect(await within(40)).toEqual([
     expect.stringMatching(/^default\/copy: run 1 failed: .*7/),
-    "default/copy is well again",
+    "default/copy is healthy again",
   ]);
 });

@@ -169,7 +169,7 @@ test("the image `muster` in a Compose file refers to a registry image", async ()
 
 test("add --help and add --manifest work without an agent", async () => {
   const ask = (words: string) => runAgainst(join(node.directory, "none.sock"), words.split(" "));
-  expect((await ask("add tasks --help")).out).toMatch(/port +the port on every machine \(default: 8000\)/);
+  expect((await ask("add tasks --help")).out).toMatch(/port +port on every node \(default: 8000\)/);
   expect((await ask("add tasks --manifest")).out).toContain("127.0.0.1:8000:8000");
   for (const address of ["0.0.0.0", "::", "192.0.2.7"])
     expect((await ask(`add tasks address=${address} --manifest`)).errors).toBe("");

@@ -59,17 +59,17 @@ test("a key in PKCS#1 is read", () => {
 });
 
 test.each([
-  ["it is empty", "\n"],
-  ["it is not PEM", "0\u0082\u0004"],
+  ["the input is empty", "\n"],
+  ["the input is not PEM", "0\u0082\u0004"],
   ["no private key", leaf + middle],
   ["no certificate", key],
-  ["belongs to none", file("root.key") + leaf + middle],
+  ["does not match any", file("root.key") + leaf + middle],
   ["the key is encrypted", openssl("pkey -aes128 -passout pass:word -in leaf.key") + leaf],
   ["the key is encrypted", openssl("ec -aes128 -passout pass:word -in leaf.key") + leaf],
-  ["part 3 (CERTIFICATE) is damaged", clean.slice(0, -100)],
+  ["PEM block 3 (CERTIFICATE) is corrupt", clean.slice(0, -100)],
   ["no subjectAltName", make("bare", "")],
   ["only 1024 bits", make("weak", names, "rsa:1024")],
-  ["no key of the kind ed25519", make("edwards", names, "ed25519")],
+  ["keys of type ed25519", make("edwards", names, "ed25519")],
 ])("refused: %s", (cause, text) => {
   expect(readPair(text, host, Date.now())).toMatchObject({ fault: expect.stringContaining(cause) });
 });
@@ -79,7 +79,7 @@ test("a wildcard covers one label, and a certificate is accepted only within its
     fault: `the certificate is for example.org, *.example.org, not for a.${host}`,
   });
   expect(readPair(clean, host, Date.now() + 31 * 86_400_000)).toMatchObject({
-    fault: expect.stringContaining("has expired on"),
+    fault: expect.stringContaining("expired on"),
   });
   expect(readPair(clean, host, 0)).toMatchObject({ fault: expect.stringContaining("not valid before") });
 });

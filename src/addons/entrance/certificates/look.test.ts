@@ -15,23 +15,23 @@ test.each<[Record<string, Answer>, string]>([
   [{}, "shop.test has no address in DNS; add A or AAAA records for 192.0.2.1"],
   [
     { "192.0.2.9": "stranger" },
-    "is not of this fleet (DNS answers 192.0.2.9); point the A record at 192.0.2.1",
+    "is not part of this fleet (DNS returns 192.0.2.9); point the A record at 192.0.2.1",
   ],
   [
     { "192.0.2.1": "refused" },
-    "192.0.2.1:80 refuses connections (DNS answers 192.0.2.1); the proof needs port 80",
+    "192.0.2.1:80 refuses connections (DNS returns 192.0.2.1); HTTP-01 validation needs port 80",
   ],
   [
     { "192.0.2.1": "ours", "2001:db8::9": "refused" },
-    "[2001:db8::9]:80 refuses connections, and the authority tries IPv6 first",
+    "[2001:db8::9]:80 refuses connections, and the certificate authority tries IPv6 first",
   ],
   [
     { "192.0.2.1": "ours", "192.0.2.9": "stranger" },
-    "(DNS answers 192.0.2.1, 192.0.2.9); remove that A record",
+    "(DNS returns 192.0.2.1, 192.0.2.9); remove that A record",
   ],
-  [{ "192.0.2.2": "silent" }, "belongs to the dead machine n2"],
-  [{ "192.0.2.9": "silent" }, "192.0.2.9:80 does not answer"],
-  [{ "10.0.0.1": "unfit" }, "10.0.0.1 is no address that the authority can reach"],
+  [{ "192.0.2.2": "silent" }, "belongs to the dead node n2"],
+  [{ "192.0.2.9": "silent" }, "192.0.2.9:80 does not respond"],
+  [{ "10.0.0.1": "unfit" }, "the certificate authority cannot reach the address 10.0.0.1"],
 ])("the results %j produce the expected message", (answers, expected) => {
   expect(words(answers)).toContain(expected);
 });
@@ -50,8 +50,8 @@ test("an unresponsive address next to a working one is attributed to a dead node
       ]),
       { machines, isPublic: true },
     ).deadAddress?.message;
-  expect(cause("192.0.2.2")).toContain("192.0.2.2, which belongs to the dead machine n2");
-  expect(cause("198.51.100.2")).toContain("may belong to the dead machine n2");
+  expect(cause("192.0.2.2")).toContain("192.0.2.2, which belongs to the dead node n2");
+  expect(cause("198.51.100.2")).toContain("may belong to the dead node n2");
 });
 
 test("link-local addresses are never probed, and private addresses only for a private CA", () => {

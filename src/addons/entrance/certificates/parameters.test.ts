@@ -17,6 +17,6 @@ test.each([
 
 test("the short authority names refer to Let's Encrypt, which needs no authority-ca", () => {
   expect(settingsOf({ authority: "staging" }).authority).toContain("acme-staging-v02");
-  expect(certificateFault({ values: { "authority-ca": "x" } })).toContain("private authority");
+  expect(certificateFault({ values: { "authority-ca": "x" } })).toContain("private CA");
   expect(certificateFault({ values: {} })).toBeUndefined();
 });

@@ -43,7 +43,7 @@ test.concurrent("a session that stays open delays this ack and the next one unti
 });
 
 test.concurrent("an unresponsive proxy is awaited until the timeout", async () => {
-  const draining = new Draining(() => Promise.reject(new Error("it has no worker")));
+  const draining = new Draining(() => Promise.reject(new Error("no worker process is running")));
   const beganMs = performance.now();
   draining.begin(["shop/a"]);
   await draining.done();

@@ -119,8 +119,8 @@ test("an extra hop is added only if a host uses TLS passthrough on port 443", ()
   expect(["x.test", { ...passed, listen: 993 }, passed].map(hasHop)).toEqual([false, false, true]);
   expect(
     claimsOf("shop/web", routeOf([{ ...passed, listen: 993 }], 80, []), listening).invalid[0]?.fault,
-  ).toContain("muster add entrance tls-ports=993");
-  expect(listeningFault(listeningOf({ "tls-ports": "993, 80" }))).toContain("80 is named twice");
+  ).toContain("muster add ingress tls-ports=993");
+  expect(listeningFault(listeningOf({ "tls-ports": "993, 80" }))).toContain("80 is used more than once");
 });
 
 test("the pool keyword matches the worker's HAProxy version", () => {

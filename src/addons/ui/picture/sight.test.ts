@@ -12,12 +12,12 @@ import { sightOf, type Sight } from "./sight.ts";
 
 test("the fleet is not called healthy before the initial sync, and a deployment without state needs attention", () => {
   const picture = new Picture();
-  expect(sightOf(picture, 0).headline).toBe("Asking the fleet…");
+  expect(sightOf(picture, 0).headline).toBe("Connecting to the fleet…");
   picture.take({ synced: true, unsure: [] });
   expect(sightOf(picture, 0).headline).toBe("Nothing is deployed yet.");
   picture.take({ synced: true, unsure: ["shop/db"] });
   expect(sightOf(picture, 0)).toMatchObject({
-    headline: "One deployment needs you.",
+    headline: "One deployment needs attention.",
     rows: [{ label: "shop/db", runs: "?", status: "no member of its cohort answers" }],
   });
 });
@@ -57,10 +57,10 @@ test("after a node is lost, the view model agrees with ps and contains no secret
       "all run",
       ({ headline, promises }) => headline === "All is well." && promises.length === 6,
     );
-    expect(well).toMatchObject({ answering: "n1", runWords: "6 replicas run on 3 machines", awayWords: "" });
-    expect(well.rows[1]?.leadWords).toBe("n1 leads it, n1 n2 n3 vote; changes go on without one of them");
+    expect(well).toMatchObject({ answering: "n1", runWords: "6 replicas run on 3 nodes", awayWords: "" });
+    expect(well.rows[1]?.leadWords).toBe("leader n1, voters n1 n2 n3; tolerates the loss of one of them");
     expect(well.rows.map(({ dataWords }) => dataWords)).toEqual([
-      "its replicas have their data on n1, n2 and n3, and each replica is down while its machine is",
+      "its replicas keep their data on n1, n2 and n3, so each replica is down while its node is down",
       undefined,
     ]);
     expect(JSON.stringify([...picture.deployments])).not.toContain("hunter2");
@@ -72,8 +72,8 @@ test("after a node is lost, the view model agrees with ps and contains no secret
         db?.troubles[0]?.kind === "data-away" && web?.status === "ok" && web.on.length === 2,
     );
     expect(hurt).toMatchObject({
-      headline: "One of two deployments needs you.",
-      awayWords: "n3 does not answer",
+      headline: "One of two deployments needs attention.",
+      awayWords: "n3 is not responding",
       needing: 1,
     });
     const [db, web] = hurt.rows;
@@ -81,11 +81,11 @@ test("after a node is lost, the view model agrees with ps and contains no secret
     expect(db?.status).toBe(statusWords(view, troublesOf(view, { nowMs: hurt.nowMs })));
     expect(db?.status).toContain("(volume data); start n3 again");
     expect(db?.cells.map(({ words }) => words.replace(/replica \d /, ""))).toEqual([
-      "running, leads",
-      "running, votes",
-      "lost, has the data, votes",
+      "running, leader",
+      "running, voter",
+      "lost, has the data, voter",
     ]);
-    expect(web?.leadWords).toBe("n1 leads it, n1 n2 n3 vote; n3 is dead, and one more loss pauses changes");
+    expect(web?.leadWords).toBe("leader n1, voters n1 n2 n3; n3 is dead, and one more loss pauses changes");
     expect(hurt.promises[0]).toMatchObject({ label: "shop/db", assessment: "broken", mark: "fails" });
     await seen(
       "its story",

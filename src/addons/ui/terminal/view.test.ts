@@ -128,17 +128,17 @@ class Bench {
 test("a problem is listed first with its hint, and the other deployments form a matrix", () => {
   const bench = new Bench(usual);
   expect(bench.lines.slice(0, 12)).toEqual([
-    "One of three deployments needs you.  4 replicas run on 3 machines     n1 answers",
+    "One of three deployments needs attention.  4 replicas run on 3 nodes      via n1",
     "",
     "  DEPLOYMENT  RUNS     CPU    MEMORY    n1    n2    n3",
     "! mailer      0/1                      starts again and again: exited with 1 (r…",
     "  api         1/1                      [  ]* [● ]  [  ]",
     "  web         3/3                      [●●]* [  ]  [● ]",
-    "                                       ● replica  [ ] votes  * leads",
+    "                                       ● replica  [ ] voter  * leader",
     "mailer  page:1",
     "! starts again and again: exited with 1 (replica 0 on n3)",
-    "→ the key l shows what it wrote",
-    "n1 leads it, n1 n2 n3 vote; changes go on without one of them",
+    "→ press l for its logs",
+    "leader n1, voters n1 n2 n3; tolerates the loss of one of them",
     "  0  n3  restarting    6m  3 restarts  exited with 1",
   ]);
   expect(bench.atCursor).toStartWith("! mailer");
@@ -164,18 +164,18 @@ test("a change needs one confirmation with y, and applies exactly what was shown
 
 test("a shell opens in the selected replica, and an unavailable action explains why", () => {
   const bench = new Bench(usual);
-  expect(bench.press("s").lines.at(-1)).toBe("! No replica of mailer runs; l shows what they wrote.");
+  expect(bench.press("s").lines.at(-1)).toBe("! No replica of mailer is running; press l for the logs.");
   expect(bench.press("G", "left", "s").effects).toMatchObject([{ kind: "shell", replica: 2 }]);
   const viewer = new Bench(usual, { self: { caller: "eve", role: "viewer", node: "n1" } });
   for (const key of ["r", "s", "+", "-"])
-    expect(viewer.press(key).lines.at(-1)).toEndWith("needs the role editor, and eve is a viewer.");
+    expect(viewer.press(key).lines.at(-1)).toEndWith("requires the editor role, but eve is a viewer.");
   expect(viewer.press("y").effects).toEqual([]);
   expect(viewer.lines.at(-1)).not.toContain("restart");
 });
 
 test("while no node responds, the last state is dimmed and actions are disabled", () => {
   const bench = new Bench(usual, { silence: { forMs: 7_000, reason: "no agent answers" } });
-  expect(bench.lines[0]).toStartWith("! Nobody has answered for 7s.");
+  expect(bench.lines[0]).toStartWith("! No node has responded for 7s.");
   const styles = frameOf(bench.state, bench.size)
     .lines.slice(2, 12)
     .flat()
@@ -204,7 +204,7 @@ test("with 500 deployments on 32 nodes, every row and node can be reached", () =
     ...Array.from({ length: 500 }, (_, at) => deployment(`d${at}`, [`n${(at % 32) + 1}`])),
   ]);
   expect(bench.press("G").atCursor).toMatch(/^ {2}d499 .* n20$/);
-  expect(bench.text).toMatch(/500 of 500 +m shows who votes and leads/);
+  expect(bench.text).toMatch(/500 of 500 +m shows voters and leaders/);
   expect(bench.press("m", ...manyMachines.map(() => "right")).lines[2]).toEndWith("n31  n32");
   expect(bench.press("n", "G").text).toContain("n32");
   expect(bench.press("p", "G").text).toContain("d499/0");
@@ -279,10 +279,12 @@ test("line mode prints the fleet once, and then only changes", () => {
   const teller = new Teller();
   const news = (...lines: readonly WatchLine[]) => teller.news(bench.hear(...lines).state.fleet);
   expect(news().slice(0, 6)).toEqual([
-    "One of three deployments needs you.",
-    "n1 answers.",
-    ...["n1", "n2", "n3"].map((name) => `Machine ${name} is alive.`),
-    expect.stringMatching(/^mailer needs you: starts again and again: exited with 1 .* Next: muster logs /),
+    "One of three deployments needs attention.",
+    "Connected to n1.",
+    ...["n1", "n2", "n3"].map((name) => `Node ${name} is alive.`),
+    expect.stringMatching(
+      /^mailer needs attention: starts again and again: exited with 1 .* Next: muster logs /,
+    ),
   ]);
   expect(
     news(
@@ -291,15 +293,15 @@ test("line mode prints the fleet once, and then only changes", () => {
     ),
   ).toEqual([]);
   expect(news({ deployment: "default/api", gone: true })).toEqual([
-    "One of two deployments needs you.",
-    "api is deleted.",
+    "One of two deployments needs attention.",
+    "api was deleted.",
   ]);
-  expect(news(machine("n2", "dead"))).toContain("Machine n2 is dead.");
+  expect(news(machine("n2", "dead"))).toContain("Node n2 is dead.");
   const silent = { ...bench.state.fleet, silence: { forMs: 0, reason: "it is off" } };
   expect([teller.news(silent), teller.news(silent), news()]).toEqual([
-    ["Nobody answers: it is off. Trying again."],
+    ["No node responds: it is off. Retrying."],
     [],
-    ["n1 answers."],
+    ["Connected to n1."],
   ]);
 });
 
@@ -313,9 +315,9 @@ test("line mode describes a job by its runs, and prints each failed run", () => 
     const job = { last: { number, result, cause: "schedule" as const, dueMs: nowMs, ...counts } };
     return teller.news(bench.hear({ ...line, is: { ...line.is, job } }).state.fleet).join("\n");
   };
-  expect(after(1, "ok")).toContain("report: run 1 ok; n1 leads it");
-  expect(after(2, "failed")).toContain("report needs you: run 2 failed");
-  expect(after(3, "failed")).toContain("report needs you: run 3 failed");
+  expect(after(1, "ok")).toContain("report: run 1 ok; leader n1");
+  expect(after(2, "failed")).toContain("report needs attention: run 2 failed");
+  expect(after(3, "failed")).toContain("report needs attention: run 3 failed");
 });
 
 test("a job between its runs shows its schedule, its next run and its results", () => {
@@ -351,7 +353,7 @@ test("each problem that the replicas report is shown once, with its hint", () =>
   ];
   const bench = new Bench([...three, deployment("web", ["n1", "n2"], { problems })]);
   expect(bench.text).toContain(
-    "! problem: mail is refused\n→ renew the key\n! problem: the queue is full\n→ the key l shows what it wrote\nn1 leads",
+    "! problem: mail is refused\n→ renew the key\n! problem: the queue is full\n→ press l for its logs\nleader n1",
   );
 });
 
@@ -359,6 +361,6 @@ test("a replica that ended without an exit code is shown as failed", () => {
   const ended = { phase: "completed", ready: false, restarts: 0 };
   const containers = [{ ...ended, name: "main", isInit: false }];
   const bench = new Bench([...three, deployment("once", ["n1"], { ...ended, containers })]);
-  expect(bench.text).toContain("needs you");
+  expect(bench.text).toContain("needs attention");
   expect(bench.text).not.toContain("completed");
 });
