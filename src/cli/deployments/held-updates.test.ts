@@ -40,7 +40,7 @@ test("a failed job cancels dependent updates, completed updates are reported, an
   ]);
   const { code, errors } = await node.muster("apply -f - --wait", release(2, 9));
   expect(code).toBe(1);
-  expect(errors).toContain("default/web was taken back: default/migrate has failed: exited with 9");
+  expect(errors).toContain("default/web was rolled back: default/migrate has failed: exited with 9");
   expect(errors).toContain(
     "default/web: version 2 was taken back before it began: default/migrate has failed",
   );

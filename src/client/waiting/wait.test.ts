@@ -264,7 +264,7 @@ test("a pause is told at once, and ends a wait", async () => {
   await muster("rollout pause web");
   const { code, errors } = await muster("apply -f - --wait", "{name: web, image: web, env: {A: 1}}");
   expect(code).toBe(1);
-  expect(errors).toContain("note: default/web: updates are paused: muster rollout resume default/web");
+  expect(errors).toContain("note: default/web: updates are paused: run muster rollout resume default/web");
   expect(errors).toContain("muster: default/web: updates are paused\nnext: muster rollout resume");
 });
 
