@@ -1,4 +1,4 @@
-/** One attempt to have a change made, by a node that may be the steward. */
+/** A single attempt to send a change to a node that may be the deployment's leader. */
 import type { WriteAnswer } from "../../api/writes.ts";
 import type { UserChange } from "../../core/cohort/commands.ts";
 import { errorMessage } from "../../model/error-message.ts";
@@ -19,7 +19,7 @@ export interface ChangeRequest {
   readonly by?: string;
 }
 
-/** How a call fails that the other node may have got. */
+/** Transport errors after which the other node may still have received the request. */
 const mayHaveArrived: ReadonlySet<TransportError["info"]["code"]> = new Set(["timeout", "closed"]);
 
 export async function askForChange(
@@ -48,7 +48,10 @@ export function failedAsking(error: unknown): Extract<StewardAnswer<never>, { re
   return { kind: "failed", reason: errorMessage(error), mayBeDone };
 }
 
-/** A refusal is remembered with the id of what it refused: each further attempt has its own, the same when a request is repeated. */
+/**
+ * Returns the request ID for one attempt. The cohort remembers a refusal by request ID, so each retry needs a
+ * new one. The ID is deterministic, so a repeated request yields the same IDs.
+ */
 export function attemptId(requestId: string, attempt: number): string {
   return attempt === 1 ? requestId : sha256Hex(`${requestId} ${attempt}`);
 }

@@ -1,4 +1,4 @@
-/** One node's word on a cohort that it may be the steward of. */
+/** The RPC that fetches a deployment or cohort view from a node that may be the leader. */
 import type * as v from "valibot";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { methods } from "../../wire/calls.ts";
@@ -9,7 +9,7 @@ import type { StewardAnswer } from "./steward-route.ts";
 
 const schemas = { deployment: deploymentViewSchema, cohort: cohortViewSchema } as const;
 
-/** Rejects as `Peers.call` does. */
+/** Rejects with the same errors as `Peers.call`. */
 export async function askForView<What extends keyof typeof schemas>(
   peers: Peers,
   node: NodeId,

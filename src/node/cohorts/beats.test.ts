@@ -28,7 +28,7 @@ const answer = (term: number, more: Partial<typeof rest> = {}): Message => ({
   ...more,
 });
 
-/** Two ends over a wire that delivers at once, and time that moves when told. */
+/** Connects a sender and a receiver with instant delivery and a manual clock. */
 function rig() {
   const timers = new Set<{ readonly when: number; readonly callback: () => void }>();
   let now = 1_234;
@@ -88,7 +88,7 @@ function rig() {
   };
 }
 
-test("the beats of many groups go in one message soon after the shared tick", () => {
+test("heartbeats of many groups are batched into one message soon after the shared tick", () => {
   const { sender, posts, delivered, advanceTo } = rig();
   advanceTo(1_300.5);
   for (let n = 0; n < 40; n++) expect(sender.take(groupOf(n), beat(n))).toBe(true);
@@ -100,7 +100,7 @@ test("the beats of many groups go in one message soon after the shared tick", ()
   expect(delivered[3]).toEqual({ from: self, group: groupOf(3), message: beat(3) });
 });
 
-test("answers do not wait, and only the newest of a group is sent", () => {
+test("heartbeat responses are sent immediately, and only the newest one per group", () => {
   const { sender, posts, delivered, advanceTo } = rig();
   sender.take(groupOf(1), answer(4));
   sender.take(groupOf(1), answer(5));
@@ -113,7 +113,7 @@ test("answers do not wait, and only the newest of a group is sent", () => {
   ]);
 });
 
-test("a message is bounded, and what cannot wait is not taken", () => {
+test("large batches are split, and messages other than heartbeats are not batched", () => {
   const { sender, posts, delivered, advanceTo } = rig();
   for (let n = 0; n < 1_100; n++) sender.take(groupOf(n), beat(1));
   advanceTo(1_305);
@@ -122,7 +122,7 @@ test("a message is bounded, and what cannot wait is not taken", () => {
   expect(sender.take(groupOf(1), { kind: "timeout-now", from: self, to: peer, term: 1 })).toBe(false);
 });
 
-test("what waits to be answered is answered at the end, and nothing goes out after it", () => {
+test("close flushes pending responses and sends nothing afterwards", () => {
   const { sender, posts, delivered, timers, advanceTo } = rig();
   sender.take(groupOf(1), beat(1));
   sender.take(groupOf(1), answer(1));
@@ -133,7 +133,7 @@ test("what waits to be answered is answered at the end, and nothing goes out aft
   expect(posts).toEqual([1_234]);
 });
 
-test("the word that a group rests comes over", () => {
+test("the quiescence flag survives batching", () => {
   const { sender, delivered, advanceTo } = rig();
   sender.take(groupOf(1), beat(1, rest));
   sender.take(groupOf(2), beat(1));

@@ -1,14 +1,14 @@
 /**
- * Heartbeats of all groups, and the answers to them, in one message per peer. A node shares most of its peers
- * with many groups: what an idle node sends depends on how many peers it has, not on how many groups.
+ * Heartbeat batching: the Raft heartbeats and heartbeat responses of all groups travel in one message per
+ * peer. A node shares most of its peers with many groups, so idle traffic grows with the number of peers, not
+ * of groups.
  *
- * All groups tick at the same instants, and a heartbeat waits until those are over (`afterTickMs`).
- * One that was made later waits for the next: it is late by at most `gridMs`,
- * which is small beside the shortest election timeout.
- * Answers go as soon as the turn that made them is over.
- * Only the newest beat of a group counts; a later one says all that an earlier one did.
+ * All groups tick at the same instants, and heartbeats are held until that tick is over (`afterTickMs`). A
+ * heartbeat created later waits for the next tick. The delay is at most `gridMs`, which is small compared
+ * with the shortest election timeout. Responses are sent as soon as the turn that created them ends. Only a
+ * group's newest heartbeat is sent, because it supersedes earlier ones.
  *
- * Groups with nothing to do rest, and send none: then the watch over their members' nodes stands in for them.
+ * Idle groups quiesce and send no heartbeats. `Watch` monitors the nodes of their members instead.
  */
 import { defaultConsensusOptions } from "../../core/consensus/consensus-machine.ts";
 import type { Message } from "../../core/consensus/message.ts";
@@ -20,10 +20,10 @@ import { Watch, type WatchPorts } from "./watch.ts";
 
 export const beatsChannel = "beats";
 
-/** The groups' tick. */
+/** The tick interval that all groups share. */
 const gridMs = defaultConsensusOptions.tickMs;
 const afterTickMs = 5;
-/** Of each kind in one message: some tens of kilobytes. */
+/** Maximum number of heartbeats, and of responses, in one message. This amounts to tens of kilobytes. */
 const beatsPerMessageMax = 512;
 
 type Beat = Extract<Message, { readonly kind: "heartbeat" | "heartbeat-response" }>;
@@ -51,7 +51,7 @@ export class Beats {
     this.#watch = new Watch({ ...ports, greet }, { self: ports.peers.self });
   }
 
-  /** Takes the message when it is one of those that can wait. */
+  /** Queues the message if it is a heartbeat or a heartbeat response. Returns false for any other message. */
   take(group: GroupId, message: Message): boolean {
     const { clock } = this.#ports;
     if (message.kind === "heartbeat") {
@@ -84,12 +84,12 @@ export class Beats {
       deliver(from, group, { kind: "heartbeat-response", ...envelope, term, readSequence, ...restOf(rests) });
   }
 
-  /** Somebody may be in doubt. */
+  /** Rechecks peer health after a membership change. */
   fleetChanged(): void {
     this.#watch.look();
   }
 
-  /** Answers still go out: they may be the last words of groups that end with this node. */
+  /** Flushes pending responses, because they may be the final messages of groups that stop with this node. */
   close(): void {
     this.#watch.close();
     this.#beatTimer?.();
@@ -98,7 +98,7 @@ export class Beats {
     this.#held.clear();
   }
 
-  /** Answers that wait ride along. */
+  /** Sends the queued heartbeats, together with any pending responses. */
   #flush(): void {
     for (const [to, { beats, answers }] of this.#held) this.#post(to, [...beats], [...answers]);
     this.#held.clear();

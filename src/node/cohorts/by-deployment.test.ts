@@ -5,7 +5,7 @@ import { ByDeployment } from "./by-deployment.ts";
 const [one, other] = ["1".repeat(32), "2".repeat(32)] as const;
 const lineage = "3".repeat(32);
 
-test("the groups of a deployment are found among all, until they go", () => {
+test("groups can be looked up by deployment until they are deleted", () => {
   const groups = new ByDeployment<number>();
   const ids = [groupIdOf(one, 1, lineage), groupIdOf(one, 2, lineage), groupIdOf(other, 1, lineage)] as const;
   for (const [at, id] of ids.entries()) groups.set(id, at);

@@ -1,8 +1,11 @@
 import { deploymentOf, type DeploymentId, type GroupId } from "../../model/ids.ts";
 
-/** A map by group that also finds those of one deployment, however many others there are. */
+/** A map keyed by group ID, with a secondary index for fast lookup by deployment. */
 export class ByDeployment<T> extends Map<GroupId, T> {
-  /** Mostly one; more while lineages meet, or an epoch follows another. */
+  /**
+   * A deployment usually has one group. It has several while lineages merge or a new epoch replaces the old
+   * one.
+   */
   readonly #groups = new Map<DeploymentId, Set<GroupId>>();
 
   override set(group: GroupId, value: T): this {

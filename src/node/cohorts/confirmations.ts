@@ -1,8 +1,11 @@
-/** A steward asks its majority whether it still leads, before it answers from its state without an entry. */
+/**
+ * Leadership confirmation (Raft ReadIndex). A leader checks with a quorum that it still leads before it
+ * serves a read from local state without a log entry.
+ */
 import type { Clock } from "../../ports/clock.ts";
 
 const prefix = "confirm ";
-/** Whoever asked has given up by then. */
+/** The caller has timed out by then. */
 const timeoutMs = 2_000;
 
 export class Confirmations {
@@ -11,13 +14,13 @@ export class Confirmations {
   readonly #open = new Map<string, (isLeading: boolean) => void>();
   #next = 1;
 
-  /** `confirm` asks the majority; its answer comes by `heard` with the same context. */
+  /** `confirm` starts a ReadIndex request. The result arrives through `heard` with the same context. */
   constructor(clock: Clock, confirm: (context: string) => void) {
     this.#clock = clock;
     this.#confirm = confirm;
   }
 
-  /** True when this member has led at some moment after the call. */
+  /** Resolves to true if this member was the leader at some moment after the call. */
   async ask(): Promise<boolean> {
     const context = `${prefix}${this.#next++}`;
     const { promise, resolve } = Promise.withResolvers<boolean>();
@@ -30,7 +33,7 @@ export class Confirmations {
     });
   }
 
-  /** False for an answer to somebody else's question. */
+  /** Handles a ReadIndex result. Returns false if the request did not come from this class. */
   heard({
     kind,
     context,

@@ -2,8 +2,8 @@ import type { HistoryEvent } from "../../model/event.ts";
 import type { Logger } from "../../ports/logger.ts";
 
 /**
- * A conflict is all that is left of an acknowledged change, and a history can end: with a lineage that yields, or with all voters. So each
- * member has it in its diagnostics, too.
+ * Logs a conflict event on every member. The event is the only remaining trace of an acknowledged change, and
+ * the history can be lost when its lineage yields or all voters are lost.
  */
 export function logConflict(logger: Logger, { kind, deployment, cause }: HistoryEvent): void {
   if (kind === "conflict")

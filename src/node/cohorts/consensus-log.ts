@@ -1,10 +1,16 @@
-/** What people are told of a group's consensus: what a disk has lost is a warning, all else is for who looks for a fault. */
+/**
+ * Logging of Raft events. Data loss on a disk is logged as a warning or an error, and other events are for
+ * debugging.
+ */
 import type { ConsensusEvent } from "../../core/consensus/event.ts";
 import type { Charter } from "../../model/charter.ts";
 import { deploymentName } from "../../model/spec.ts";
 import type { Logger } from "../../ports/logger.ts";
 
-/** `isResumed`: the member began with a log from the disk. Otherwise all that it has came from the leader since. */
+/**
+ * `isResumed` is true if the member started with a log from disk. Otherwise its whole log came from the
+ * leader.
+ */
 export function logConsensus(
   logger: Logger,
   charter: Charter,

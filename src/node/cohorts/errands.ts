@@ -1,4 +1,4 @@
-/** Carries a steward's errands to other nodes and brings the answers back to its group. */
+/** Executes a leader's RPCs to other nodes and feeds the responses back to its group. */
 import { TransportError } from "../../ports/transport.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/calls.ts";
@@ -12,19 +12,28 @@ import { replicasMax } from "../../model/spec.ts";
 export interface ErrandPorts {
   readonly peers: Peers;
   readonly logger: Logger;
-  /** Resolves once new connections go by the group's state as it is now, on all nodes that live, or after the time given. */
+  /**
+   * Resolves once all live nodes route new connections according to the group's current state, or after the
+   * timeout.
+   */
   readonly settled: (group: Group, timeoutMs: number) => Promise<void>;
 }
 
 const callTimeoutMs = 1_000;
-/** So long a replica that is to be stopped is kept for nodes that still lead connections to it. */
+/** Maximum time that stopping a replica waits for nodes that still route connections to it. */
 const settledTimeoutMs = 2_000;
-/** An award makes a book entry durable on the other side. */
+/** Longer than other calls, because the receiver of an award writes to its promise table on disk. */
 const awardTimeoutMs = 5_000;
-/** A machine under load is slow to answer. Shorter than the time between two looks, so no answer counts for the next one. */
+/**
+ * A loaded machine responds slowly. The timeout is shorter than the polling interval, so a late response is
+ * never counted for the next poll.
+ */
 const loadTimeoutMs = 5_000;
 
-/** Never rejects: what fails is said to the group where it wants to know, and is otherwise repeated by it. */
+/**
+ * Never rejects. A failed request for offers is reported to the group as a refusal. The group retries all
+ * other calls.
+ */
 export async function runErrand(ports: ErrandPorts, group: Group, errand: Errand): Promise<void> {
   try {
     await carryOut(ports, group, errand);
@@ -85,7 +94,7 @@ async function carryOut({ peers, settled }: ErrandPorts, group: Group, errand: E
     case "inquire": {
       const { kind: _kind, to: _to, inquiry: _inquiry, ...request } = errand;
       const { reports, isPartial } = await peers.call(node, methods.inquire, request, callTimeoutMs);
-      // What a partial answer lacks is not gone: the inquiry stays open.
+      // A promise that is missing from a partial response may still exist, so the inquiry stays open.
       group.feed({
         kind: "report",
         node,

@@ -18,7 +18,7 @@ async function indexes(lines: AsyncIterable<HistoryEvent>): Promise<number[]> {
   return seen;
 }
 
-test("a follower gets every line from its start on, in order, until it goes", async () => {
+test("a subscriber receives every later event in order until it aborts", async () => {
   const hub = new EventHub();
   const abort = new AbortController();
   hub.publish(event(1));
@@ -31,7 +31,7 @@ test("a follower gets every line from its start on, in order, until it goes", as
   expect((await lines.next()).done).toBe(true);
 });
 
-test("the end comes after what is waiting, also to one that follows later", async () => {
+test("end delivers the backlog first, and also ends later subscriptions", async () => {
   const hub = new EventHub();
   const { signal } = new AbortController();
   const lines = hub.follow(signal);
@@ -44,7 +44,7 @@ test("the end comes after what is waiting, also to one that follows later", asyn
   expect(await indexes(hub.follow(signal))).toEqual([]);
 });
 
-test("a reader that lags too far behind is cut off", async () => {
+test("a subscriber that lags too far behind is disconnected", async () => {
   const hub = new EventHub();
   const lines = hub.follow(new AbortController().signal);
   const first = lines.next();

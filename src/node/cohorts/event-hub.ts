@@ -1,7 +1,10 @@
-/** Hands history lines to whoever listens; a slow listener loses its place, not the node its memory. */
+/**
+ * Publishes history events to subscribers. A slow subscriber is disconnected so that memory use stays
+ * bounded.
+ */
 import type { HistoryEvent } from "../../model/event.ts";
 
-/** Most lines one listener may lag behind before it is cut off. */
+/** Maximum number of events that a subscriber may lag behind before it is disconnected. */
 const backlogMax = 4_096;
 
 export class EventHub {
@@ -13,13 +16,13 @@ export class EventHub {
     for (const listener of this.#listeners) listener(event);
   }
 
-  /** Nothing more comes: whoever follows gets what is waiting, and the end. */
+  /** Ends all subscriptions. Each subscriber still receives its backlog. */
   end(): void {
     this.#isEnded = true;
     for (const listener of this.#listeners) listener(undefined);
   }
 
-  /** Lines from now on, until the signal aborts, the reader lags too far behind, or nothing more comes. */
+  /** Yields future events until the signal aborts, the reader lags too far behind, or the hub ends. */
   async *follow(signal: AbortSignal): AsyncGenerator<HistoryEvent> {
     const backlog: HistoryEvent[] = [];
     let wake: () => void = () => {};

@@ -1,6 +1,7 @@
 /**
- * What cohorts hear of the fleet. Who is in it they are told at once; how much each node has to do changes all the time, and is told to those
- * who look for a place, and once in a while to all others, as long as some nodes have much more to do than others, or hardly any room.
+ * Delivery of fleet changes to cohorts. Membership changes are delivered immediately. Node load changes
+ * constantly, so it goes immediately only to cohorts that are scheduling a replica. The others get it
+ * periodically, and only while the load is unbalanced or a node is nearly full.
  */
 import { isNearlyFull } from "../../core/cohort/leadership.ts";
 import type { Members } from "../../core/cohort/messages.ts";
@@ -8,7 +9,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Group } from "./group.ts";
 
 const unevenPauseMs = 30_000;
-/** Promises; with less between them nobody moves anything. */
+/** Minimum difference in promise count between nodes. Below it, no cohort rebalances. */
 const unevenMin = 3;
 
 export interface FleetNewsPorts {
@@ -19,14 +20,14 @@ export interface FleetNewsPorts {
 export class FleetNews {
   readonly #ports: FleetNewsPorts;
   #cancel: (() => void) | undefined;
-  /** The members as all cohorts know them. */
+  /** The membership that was last delivered to all cohorts, serialized without load. */
   #told = "";
 
   constructor(ports: FleetNewsPorts) {
     this.#ports = ports;
   }
 
-  /** Nothing else is new since they were told of it. */
+  /** Returns true if only node load has changed since the last delivery. */
   isOfWork(fleet: Members): boolean {
     return textWithoutWork(fleet) === this.#told;
   }
@@ -58,7 +59,7 @@ function isUneven({ alive }: Members): boolean {
   return Math.max(...counts) - Math.min(...counts) >= unevenMin || alive.some(isNearlyFull);
 }
 
-/** The same for the same members, however much they have to do. */
+/** Serializes the members without their load fields. */
 function textWithoutWork(members: Members): string {
   const isOfWork = (key: string): boolean => key === "free" || key === "promises";
   return JSON.stringify(members, (key, value: unknown) => (isOfWork(key) ? undefined : value));

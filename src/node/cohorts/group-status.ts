@@ -1,8 +1,8 @@
-/** What consensus says of a group, as its cohort and its users are told. */
+/** The Raft status of a group, in the form that the cohort and the API use. */
 import type { RaftStatus } from "../../core/consensus/raw-node.ts";
 import type { NodeId } from "../../model/ids.ts";
 
-/** What consensus knows that the cohort's state does not. */
+/** Raft state that is not part of the cohort's replicated state. */
 export interface GroupStatus {
   readonly term: number;
   readonly leader: NodeId | undefined;
@@ -11,7 +11,7 @@ export interface GroupStatus {
   /** The old voters while the configuration is joint; otherwise empty. */
   readonly votersOutgoing: readonly NodeId[];
   readonly learners: readonly NodeId[];
-  /** Empty unless this member leads. */
+  /** The match index of each member. Empty unless this member is the leader. */
   readonly match: ReadonlyMap<NodeId, number>;
 }
 

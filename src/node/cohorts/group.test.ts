@@ -120,7 +120,7 @@ async function sentBy(
 const envelope = { from: candidate, to: self, term: 2 } as const;
 const log = { lastIndex: 1, lastTerm: 1, reason: "timeout" } as const;
 
-test("only a member that began with a log from its disk warns that the disk is older", async () => {
+test("the outdated-disk warning is logged only by a member that started with a log from disk", async () => {
   const snapshot = defined(foundedState().snapshot, "the first snapshot");
   const heartbeat = { ...envelope, kind: "heartbeat", commit: 5, readSequence: 0 } as const;
   using warn = spyOn(logger, "warn");
@@ -134,26 +134,26 @@ test("only a member that began with a log from its disk warns that the disk is o
   expect(warn).toHaveBeenCalledWith(expect.stringContaining("this disk is older"), expect.anything());
 });
 
-test.each(["vote", "pre-vote"] as const)("a member without a state gives no %s", async (kind) => {
+test.each(["vote", "pre-vote"] as const)("a member without state does not grant a %s", async (kind) => {
   expect(await answersTo(joiningState(), { ...envelope, kind, ...log })).toEqual([]);
 });
 
-test.each(["vote", "pre-vote"] as const)("a founding voter gives its %s", async (kind) => {
+test.each(["vote", "pre-vote"] as const)("a bootstrap voter grants a %s", async (kind) => {
   const request = { ...envelope, kind, ...log };
   const answersOf = async (isFounding: boolean) =>
     sentBy(foundedState(), isFounding, (member) => member.receive(candidate, [request]));
   expect(await answersOf(true)).toMatchObject([{ kind: `${kind}-response` }]);
-  // In a later life it waits: the disk may be an older one.
+  // After an agent restart the voter waits, because its disk may have been rolled back.
   expect(await answersOf(false)).toEqual([]);
 });
 
-test("a member without a state answers a leader", async () => {
+test("a member without state responds to a leader", async () => {
   const append = { prevIndex: 4, prevTerm: 1, entries: [], commit: 4 } as const;
   const sent = await answersTo(joiningState(), { ...envelope, kind: "append", ...append });
   expect(sent).toMatchObject([{ kind: "append-response", rejected: true }]);
 });
 
-test("the first steward leads the founding term in the process that founded it, and campaigns in a later one", async () => {
+test("the first leader skips the election in the process that bootstrapped the group, and campaigns after a restart", async () => {
   const first = await sentBy(foundedState(), true, (member) => member.lead());
   expect(first).toMatchObject([
     { kind: "append", term: 1 },
@@ -166,9 +166,9 @@ test("the first steward leads the founding term in the process that founded it, 
   ]);
 });
 
-test("elected over a founding that nobody spoke for, a steward takes no change before the guardians have let it in", async () => {
+test("a leader elected after an unconfirmed bootstrap accepts changes only once the directory nodes confirm it", async () => {
   for (const isSettled of [true, false]) {
-    // An only voter wins its election at once.
+    // A sole voter wins its election immediately.
     const { member, turn } = started(foundedState([self]), false, async () => isSettled);
     await turn.idle();
     expect(member.isSteward).toBe(true);
@@ -179,8 +179,8 @@ test("elected over a founding that nobody spoke for, a steward takes no change b
   }
 });
 
-describe("written by a newer release", () => {
-  /** A log whose second entry nobody here knows. */
+describe("data written by a newer release", () => {
+  /** Returns a log whose second entry is of a kind that this release does not know. */
   const newer = (): StoredState => {
     const data = encode({ kind: "made-up", atMs: 0, actor: "user", proposal: 1 });
     const stored = foundedState([self]);
@@ -191,7 +191,7 @@ describe("written by a newer release", () => {
     };
   };
 
-  test("an entry quarantines its cohort, and nothing else", async () => {
+  test("an unknown log entry quarantines only its own cohort", async () => {
     const { member, turn } = started(newer(), false);
     await turn.idle();
     expect(member.standing).toEqual({ kind: "set-aside", reason: expect.stringContaining("kind") });
@@ -202,7 +202,7 @@ describe("written by a newer release", () => {
     expect(await stepped.promise).toBe("yes");
   });
 
-  test("what cannot be read on disk quarantines its cohort, and is kept", async () => {
+  test("an unreadable record quarantines its cohort and stays on disk", async () => {
     const { snapshot } = foundedState([self]);
     const writes: StoreWrite[] = [];
     const records = [

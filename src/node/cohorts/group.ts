@@ -1,9 +1,11 @@
 /**
- * One deployment's cohort on one member: its consensus machine and its cohort machine, joined.
- * Committed entries go up, proposals go down, and what the steward wants of other nodes becomes calls.
+ * The local member of one deployment's cohort. It connects the Raft state machine to the cohort state
+ * machine: committed entries go to the cohort, proposals go to Raft, and the leader's effects become RPCs to
+ * other nodes.
  *
- * Bulkhead: what fails on behalf of this group quarantines it, loudly; the node goes on. So does what cannot be read: a
- * newer release may have written it, and the next start of one that knows it takes the group up again.
+ * The group is a bulkhead. An exception quarantines the group and is logged as an error, while the node keeps
+ * running. Unreadable data has the same effect: a newer release may have written it, and the group resumes
+ * when such a release starts.
  */
 import { errorMessage } from "../../model/error-message.ts";
 import { LockAsks } from "./lock-asks.ts";
@@ -48,7 +50,7 @@ import { Snapshots } from "./snapshots.ts";
 import { WaitingRequests } from "./waiting-requests.ts";
 import { Confirmations } from "./confirmations.ts";
 
-/** What the steward's wishes become outside; answers come back through the group's methods. */
+/** An RPC that the leader sends to another node. The response is fed back through the group's methods. */
 export type Errand = Extract<CohortEffect, { readonly to: NodeId }>;
 
 export interface GroupPorts {
@@ -59,11 +61,17 @@ export interface GroupPorts {
   readonly errand: (group: Group, errand: Errand) => void;
   readonly publishCharter: (charter: Charter) => void;
   readonly retire: (group: Group) => void;
-  /** Its state or its role may have changed. */
+  /** Called when the group's state or role may have changed. */
   readonly stepped: (group: Group) => void;
-  /** The member on this node has forgotten what others count on. `isOverruled`: rather most others have. */
+  /**
+   * Called when the local member has lost log entries that others rely on. If `isOverruled` is true, a
+   * majority of the other voters lost entries instead.
+   */
   readonly beginAnew: (group: Group, isOverruled: boolean) => void;
-  /** Whether the guardians let a member lead that was elected before it was confirmed. Never rejects. */
+  /**
+   * Asks the directory nodes whether a member that was elected before the bootstrap was confirmed may lead.
+   * Never rejects.
+   */
   readonly confirm: (group: Group) => Promise<boolean>;
   readonly policy: PlacementPolicy;
 }
@@ -71,12 +79,15 @@ export interface GroupPorts {
 export interface GroupOptions {
   readonly self: NodeId;
   readonly seed: number;
-  /** Counts the members that this life of the agent has made. */
+  /** Sequence number of this member among all that this agent run has created. */
   readonly serial: number;
   readonly charter: Charter;
   readonly fleet: Members;
   readonly log: LogOptions;
-  /** Founded in this life of the process: it may lead without an election when its founder says so. */
+  /**
+   * True if the group was bootstrapped in this process. The member may then lead without an election when the
+   * bootstrap node instructs it to.
+   */
   readonly isFounding: boolean;
 }
 
@@ -98,7 +109,7 @@ export class Group {
   readonly #role: MemberRole;
   readonly #snapshots: Snapshots;
   readonly mates: Mates;
-  /** The newest picture of the fleet, where the cohort has yet to be told. */
+  /** The newest fleet state, if the cohort has not received it yet. */
   #untold: Members | undefined;
 
   constructor(ports: GroupPorts, options: GroupOptions, stored: StoredState) {
@@ -175,7 +186,7 @@ export class Group {
     return this.#charter;
   }
 
-  /** The steward as this member knows it. */
+  /** The leader according to this member. */
   get steward(): NodeId | undefined {
     return this.#role.leader;
   }
@@ -188,7 +199,7 @@ export class Group {
     this.#standing = standingAfter(this.#standing, news);
   }
 
-  /** Nobody leads it as far as this member knows, or who does has been silent for long. */
+  /** True if this member knows no leader, or the leader has been unresponsive for a long time. */
   get isHeadless(): boolean {
     return this.#role.leader === undefined || (!this.#role.isLeading && this.mates.isLeaderSilent);
   }
@@ -198,15 +209,14 @@ export class Group {
   }
 
   /**
-   * Leads, and its state holds all that was ever acknowledged.
-   * One that was elected a moment ago may have applied only a part of its log:
-   * what it says then is older than what users were told.
+   * True if this member leads and its state includes every acknowledged change. A newly elected leader may
+   * have applied only part of its log, so its state can be older than earlier responses to users.
    */
   get isCurrentSteward(): boolean {
     return this.#role.isLeading && this.#standing.kind !== "yielding" && this.#cohort.isActiveSteward;
   }
 
-  /** Has just been elected, and waits a moment for the holders' word on their replicas. */
+  /** True while a newly elected leader briefly waits for status reports from the replicas' nodes. */
   get isBeingBriefed(): boolean {
     return this.#cohort.isBeingBriefed(this.#ports.clock.now());
   }
@@ -224,7 +234,10 @@ export class Group {
     return groupStatusOf(this.#consensus.status(), this.#role.isLeading);
   }
 
-  /** All that is left of the cohort here; undefined where that is nothing, or cannot be trusted. */
+  /**
+   * Returns the cohort data on this node, for recovery. Returns undefined if there is none or the group is
+   * quarantined.
+   */
   remains(): Remains | undefined {
     const isWhole = this.state !== undefined && this.#standing.kind !== "set-aside";
     return isWhole ? remainsOf(this.state, this.#consensus.newest()) : undefined;
@@ -235,7 +248,7 @@ export class Group {
     this.#configChanged(this.#consensus.status().conf);
     this.#consensusLane.feed({ kind: "timeout" });
     const { voters } = this.status();
-    // Alone there is nobody to wait for, but for the founder.
+    // A sole voter campaigns immediately, except during bootstrap, when it waits for the bootstrap node.
     const isAlone = voters.length === 1 && voters[0] === this.#options.self;
     if (isAlone && !this.#options.isFounding) this.#consensusLane.feed({ kind: "campaign" });
   }
@@ -247,7 +260,7 @@ export class Group {
     this.#ports.stepped(this);
   }
 
-  /** Others may rest, and count on this member. */
+  /** Stops the member and notifies its peers, which may be quiescent and would not notice otherwise. */
   #end(): void {
     this.#ports.send(this.id, this.#consensus.lastWords());
     this.#role.end();
@@ -256,8 +269,8 @@ export class Group {
   }
 
   /**
-   * A member without a state gives no votes. It may have been a voter before, and have forgotten that: its vote
-   * would help one that was away for long to a majority among the voters of long ago.
+   * A member without state grants no votes. It may be a former voter that lost its data, and its vote could
+   * give a long-absent node a majority in an outdated configuration.
    */
   receive(from: NodeId, messages: readonly Message[]): void {
     for (const message of messages) {
@@ -273,7 +286,7 @@ export class Group {
     this.#consensusLane.feedWith(() => void this.#role.trackProgress());
   }
 
-  /** Only the steward answers; others refuse with `no-steward`. */
+  /** Proposes a change. A member that is not the leader refuses with `no-steward`. */
   async change(requestId: string, change: UserChange, by?: string): Promise<Outcome<WriteReceipt, Problem>> {
     const answered = this.#requests.answered(requestId);
     if (this.#standing.kind === "set-aside") this.#requests.fail(this.#standing.reason);
@@ -281,7 +294,7 @@ export class Group {
     return answered;
   }
 
-  /** It is answered in the state, or on its way through the log. */
+  /** Returns true if the request is being replicated, or its result is already in the state. */
   hasRequest(requestId: string): boolean {
     return this.#requests.has(requestId) || this.state?.requests.has(requestId) === true;
   }
@@ -295,13 +308,16 @@ export class Group {
     this.feed({ kind: "report", node, reports });
   }
 
-  /** Only what is free somewhere has changed: it can wait for the next thing that this cohort has to do. */
+  /**
+   * Handles a change that affects only free capacity. Unless the cohort is scheduling, delivery is deferred
+   * until its next input.
+   */
   freeChanged(fleet: Members): void {
     if (this.#cohort.isSearching) this.fleetChanged(fleet);
     else this.#untold = fleet;
   }
 
-  /** What has yet to be told of the fleet. */
+  /** Delivers the deferred fleet state, if any. */
   hearNews(): void {
     if (this.#untold !== undefined) this.fleetChanged(this.#untold);
   }
@@ -311,13 +327,17 @@ export class Group {
     this.#untold = undefined;
     this.#cohortLane.feed({ kind: "wall-clock", offsetMs: clock.wallMs() - clock.now() });
     this.#cohortLane.feed({ kind: "members", ...fleet });
-    // Both are certain enough to let go of the lease: membership has waited for a refutation, or the leader says so itself.
+    // Both cases are certain enough to drop the leader lease: membership has already waited for a refutation,
+    // or the leader itself reports the stall.
     const cannotLead = [...fleet.dead, ...fleet.suspect.filter(({ isStalled }) => isStalled === true)];
     if (this.#role.leader !== undefined && cannotLead.some(({ id }) => id === this.#role.leader))
       this.leaderDied();
   }
 
-  /** Membership has declared the steward's node dead: no need to wait for the election timeout. */
+  /**
+   * Starts an election without waiting for the election timeout, because membership has declared the leader's
+   * node dead.
+   */
   leaderDied(): void {
     if (this.#role.isLeading) return;
     this.#consensusLane.feed({ kind: "leader-suspected" });
@@ -325,8 +345,8 @@ export class Group {
   }
 
   /**
-   * The founder's word: a majority of the voters has the founding on disk, with votes for this one.
-   * Resolves when it has been heard.
+   * Takes leadership once the bootstrap node confirms that a majority of voters have persisted the initial
+   * state with a vote for this member. Resolves when Raft has processed the input.
    */
   async lead(): Promise<void> {
     this.#consensusLane.feed({ kind: this.#standing.kind === "founded-here" ? "founded" : "campaign" });
@@ -454,7 +474,7 @@ export class Group {
     return { kind: "do", run };
   }
 
-  /** Quarantines it: nothing is taken, said or written for it any more by this life of the agent. */
+  /** Quarantines the group. It receives, sends and writes nothing until the agent restarts. */
   setAside(error: unknown): void {
     if (this.#standing.kind === "set-aside") return;
     const cause = errorMessage(error);

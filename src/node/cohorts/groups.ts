@@ -1,4 +1,4 @@
-/** The cohorts that this node is a member of: made, loaded, found, dropped. */
+/** The registry of cohorts that this node is a member of. It creates, loads, finds and drops them. */
 import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import * as v from "valibot";
@@ -26,12 +26,12 @@ export interface GroupsPorts extends Omit<GroupPorts, "beginAnew"> {
   readonly store: Store;
   readonly entropy: Entropy;
   readonly fleet: () => Members;
-  /** Most voters of the cohort have forgotten what this node knew of it. */
+  /** Called when a majority of the cohort's voters have lost state that this node had. */
   readonly overruled: (known: CohortState) => void;
 }
 
 const storedCharterSchema = v.object({ charter: charterSchema });
-/** A learner has no snapshot yet; its charter says what it waits for. */
+/** A learner has no snapshot yet, only the directory record of the group that it is joining. */
 const storedSnapshotSchema = v.object({ snapshot: v.optional(snapshotSchema) });
 
 export class Groups {
@@ -39,9 +39,9 @@ export class Groups {
   readonly #ports: GroupsPorts;
   readonly #options: { readonly self: NodeId; readonly log: LogOptions };
   readonly #groups = new ByDeployment<Group>();
-  /** Those that are being made. */
+  /** Groups that are being created. */
   readonly #joining = new Map<GroupId, Joining>();
-  /** On disk, and nobody can tell what they are: whoever began them anew would forget what was acknowledged. */
+  /** Groups whose records on disk cannot be decoded. Recreating one would lose acknowledged entries. */
   readonly #unreadable = new Set<GroupId>();
   #made = 0;
   #isClosed = false;
@@ -52,7 +52,7 @@ export class Groups {
     this.news = new FleetNews({ clock: ports.clock, groups: () => this.#groups.values() });
   }
 
-  /** Takes up every group that is on disk. */
+  /** Opens every group that is on disk. */
   async load(): Promise<void> {
     for (const { key, value } of await this.#ports.store.scan("snapshots")) {
       let charter: Charter | undefined;
@@ -96,14 +96,17 @@ export class Groups {
     return this.#joining.has(group);
   }
 
-  /** Waits for one that is being made, which is done at once then. */
+  /** Returns the group. If it is still being created, expedites the creation and waits for it. */
   async joined(group: GroupId): Promise<Group | undefined> {
     const joining = this.#joining.get(group);
     joining?.feed({ kind: "needed" });
     return joining?.made ?? this.#groups.get(group);
   }
 
-  /** A majority has what this node founded. `isUrgent`: there is more to do than what was awarded already. */
+  /**
+   * Lets the local member lead, once a majority has persisted the bootstrap. `isUrgent` means that there is
+   * work beyond the initial awards.
+   */
   lead(group: GroupId, isUrgent: boolean): void {
     const made = this.#groups.get(group);
     if (made === undefined) this.#joining.get(group)?.feed({ kind: "founded", isUrgent });
@@ -114,13 +117,13 @@ export class Groups {
     return [...this.#groups.values()];
   }
 
-  /** Once those are made that are being made. */
+  /** Returns all groups after pending creations have finished. */
   async allMade(): Promise<readonly Group[]> {
     await Promise.allSettled([...this.#joining.keys()].map((id) => this.joined(id)));
     return this.all();
   }
 
-  /** Of the lineages of a deployment here, the one that ranks highest. */
+  /** Returns the highest-ranking lineage of the deployment on this node. */
   of(deployment: DeploymentId): Group | undefined {
     let newest: Group | undefined;
     for (const group of this.#groups.of(deployment))
@@ -128,14 +131,14 @@ export class Groups {
     return newest;
   }
 
-  /** As `of`, once those are made that are being made. */
+  /** Like `of`, but waits for pending creations first. */
   async madeOf(deployment: DeploymentId): Promise<Group | undefined> {
     for (const id of this.#joining.keys())
       if (id.startsWith(`${deployment}.`)) await this.joined(id).catch(() => undefined);
     return this.of(deployment);
   }
 
-  /** A founding voter: durable when this resolves. Repeating it changes nothing. */
+  /** Creates a bootstrap voter, and resolves once it is durable. Idempotent. */
   async found(charter: Charter, snapshot: Snapshot, lead: NodeId): Promise<void> {
     const hardState = { term: snapshot.term, vote: lead, commit: snapshot.index };
     const writes: StoreWrite[] = [
@@ -146,7 +149,7 @@ export class Groups {
     await this.#join(charter, writes, stored, true)?.acknowledged;
   }
 
-  /** A learner: empty until the steward sends it the log. */
+  /** Creates a learner, which stays empty until the leader sends it the log. */
   async enlist(charter: Charter): Promise<Group> {
     const value = encode({ charter });
     const writes: StoreWrite[] = [{ kind: "put", table: "snapshots", key: charter.group, value }];
@@ -155,8 +158,9 @@ export class Groups {
   }
 
   /**
-   * Forgets the group, on disk too. Only for one that is dead for good or that counts this node out: a voter
-   * that forgets its vote can give it twice, and what it has acknowledged counts as kept.
+   * Deletes the group from memory and disk. Call this only if the group has ended permanently or has removed
+   * this node: a voter that forgets its vote can vote twice, and others rely on the entries that it
+   * acknowledged.
    */
   async drop(id: GroupId): Promise<void> {
     const group = this.#groups.get(id);
@@ -168,8 +172,9 @@ export class Groups {
   }
 
   /**
-   * Forgets what is here of a group, which is less than this node has acknowledged, and waits as a learner does. In one commit: a disk that
-   * holds half of it would be taken for a voter again.
+   * Discards the local state of a group, which is behind what this node acknowledged, and rejoins as a
+   * learner. Both steps share one commit, because a partial write would make the node look like a voter
+   * again.
    */
   #beginAnew({ id, charter, state }: Group, isOverruled: boolean): void {
     const group = this.#groups.get(id);
@@ -185,9 +190,8 @@ export class Groups {
   }
 
   /**
-   * Takes a founding back that came to nothing, one too whose first writes have yet to become durable.
-   * Who has voted in an election waits for the word of the steward that may have come of it:
-   * that one counts on this voter.
+   * Cancels a failed bootstrap, even if its first writes are not durable yet. A member that has voted in an
+   * election waits for the possible winner instead, because that leader relies on this voter.
    */
   async abandon(id: GroupId, by: NodeId): Promise<void> {
     const group = this.#groups.get(id);
@@ -197,7 +201,7 @@ export class Groups {
     if (isTakenBack({ isUntouched: isUntouched(standing), hasVoted, steward }, by)) await this.drop(id);
   }
 
-  /** The agent ends. */
+  /** True once the agent is shutting down. */
   get isClosed(): boolean {
     return this.#isClosed;
   }
@@ -208,7 +212,10 @@ export class Groups {
     for (const group of this.#groups.values()) group.close();
   }
 
-  /** Whoever asks for a group that is being made gets the same one: what is on disk is what runs. Undefined once it is made. */
+  /**
+   * Starts creating a group. Concurrent callers share one creation, so the running group matches the disk.
+   * Returns undefined if the group already exists.
+   */
   #join(
     charter: Charter,
     writes: readonly StoreWrite[],
@@ -242,7 +249,7 @@ export class Groups {
     await this.#write(forgetting(id));
   }
 
-  /** In the order of the turn, so that nothing a dropped group still had to write comes after its deletion. */
+  /** Writes in turn order, so that a dropped group's pending writes cannot land after its deletion. */
   async #write(writes: readonly StoreWrite[]): Promise<void> {
     const { turn } = this.#ports;
     await new Promise<void>((done) => {

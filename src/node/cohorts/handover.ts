@@ -1,4 +1,7 @@
-/** Before a node leaves its fleet: a deployment that cannot decide anything without it gets other voters, and another steward if need be. */
+/**
+ * Handover before a node leaves the fleet. A deployment that would lose quorum without the node gets other
+ * voters and, if necessary, another leader.
+ */
 import { advise, briefly } from "../../model/advice-words.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { deploymentName } from "../../model/spec.ts";
@@ -21,19 +24,19 @@ export interface HandoverPorts {
   readonly fleet: { member(id: NodeId): MemberRecord | undefined };
 }
 
-/** The other node has to catch up, and to miss this one's heartbeats before it stands for election. */
+/** Allows the other node to catch up, and then to miss this node's heartbeats and start an election. */
 const handoverMs = 8_000;
 const lookPauseMs = 50;
 const askTimeoutMs = 400;
 
 /**
- * The stewards have been told that this node leaves, and replace it; those on this node have another voter succeed them. Resolves when they have
- * been succeeded and the deployments that could not decide anything without this node do not count it any more, or when that takes too long:
- * with the names of those that would stand still for good.
+ * Waits until this node leads no group and is no longer a voter of any group that needs it for quorum. The
+ * leaders already know that the node is leaving: they replace it as a voter, and local leaders transfer
+ * leadership. On timeout, returns the names of the deployments that would lose quorum permanently.
  */
 export async function handOver(ports: HandoverPorts): Promise<readonly string[]> {
   const { clock, logger, groups, peers, fleet } = ports;
-  // One that stands still may have nothing of it yet.
+  // A stalled node does not count as up, because it may not have stored any of the log yet.
   const isUp = (node: NodeId): boolean => judged(fleet.member(node), peers.self)?.status === "alive";
   const isLed = (group: Group): boolean =>
     group.isSteward && group.status().voters.some((node) => node !== peers.self && isUp(node));
@@ -53,7 +56,7 @@ export async function handOver(ports: HandoverPorts): Promise<readonly string[]>
   return left.filter((group) => needed.has(group)).map(({ charter }) => cohortWords(charter));
 }
 
-/** Why a node stays in its fleet. */
+/** Returns the error for a node that cannot leave because deployments need its vote. */
 export function neededProblem(node: string, deployments: readonly string[]): Problem {
   const [first = ""] = deployments;
   const which = deployments.length === 1 ? first : `${first} and ${deployments.length - 1} more`;
@@ -64,14 +67,14 @@ export function neededProblem(node: string, deployments: readonly string[]): Pro
   };
 }
 
-/** Without its vote the others are no majority. */
+/** Returns true if the group has no quorum without this node's vote. */
 function isNeededBy(group: Group, self: NodeId, isUp: (node: NodeId) => boolean): boolean {
   const { voters } = group.status();
   const others = voters.filter((node) => node !== self && isUp(node));
   return group.state?.status === "active" && voters.includes(self) && others.length <= voters.length / 2;
 }
 
-/** Some steward says that this node has no vote. */
+/** Returns true if a leader reports that this node is not a voter. */
 async function isDoneWith(group: Group, peers: Peers): Promise<boolean> {
   const others = group.status().voters.filter((node) => node !== peers.self);
   const question = { group: group.id, what: "cohort" } as const;

@@ -8,7 +8,7 @@ const charter: Charter = {
   ...{ epoch: 1, version: 1, founder: "a", voters: ["a", "b", "c"], deleted: false },
 };
 
-/** Of a node outside the cohort. A voter without a time is dead. */
+/** Opens the history from a node outside the cohort. A voter that is missing from `needsMs` is dead. */
 async function opened(needsMs: Readonly<Record<NodeId, number>>) {
   const asked: NodeId[] = [];
   const open = async (voter: NodeId, _method: string, _header: unknown, timeoutMs: number) => {
@@ -28,11 +28,11 @@ async function opened(needsMs: Readonly<Record<NodeId, number>>) {
   return { asked, isOk: outcome?.ok };
 }
 
-test("a slow voter is passed over where another one answers", async () => {
+test("a slow voter is skipped when another voter responds", async () => {
   expect(await opened({ a: 1_500, b: 1 })).toEqual({ asked: ["a", "b"], isOk: true });
 });
 
-test("where none has answered, a slow voter is waited for, and no dead one", async () => {
+test("when no voter responds, slow voters are retried and dead ones are not", async () => {
   expect(await opened({ b: 1_500 })).toEqual({ asked: ["a", "b", "c", "b"], isOk: true });
   expect(await opened({})).toEqual({ asked: ["a", "b", "c"], isOk: false });
 });

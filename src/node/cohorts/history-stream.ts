@@ -1,4 +1,4 @@
-/** One cohort's history as a stream: what is kept, then what comes, each line once. */
+/** A cohort's history as a stream: stored events first, then live events, without duplicates. */
 import * as v from "valibot";
 import type { HistoryQuery } from "../../api/deployments.ts";
 import { advise } from "../../model/advice-words.ts";
@@ -17,12 +17,15 @@ import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
 import { mayAnswer, type FleetView } from "./views.ts";
 
-/** Of one member: what is kept, then what comes, until the member ends or the reader lags too far behind. */
+/**
+ * Yields the local member's stored events, then live events until the member stops or the reader lags too far
+ * behind.
+ */
 export async function* followHistory(
   group: Group,
   { follow, sinceIndex, tail, signal }: HistoryQuery,
 ): AsyncGenerator<HistoryEvent> {
-  // Listening begins before the kept lines are read, so that nothing falls in between.
+  // Subscribe before reading the stored events, so that no event is missed.
   const coming = follow ? group.events.follow(signal) : undefined;
   const first = coming?.next();
   let last = 0;
@@ -33,7 +36,7 @@ export async function* followHistory(
   }
   if (coming === undefined || first === undefined) return;
   for (let next = await first; next.done !== true; next = await coming.next()) {
-    // An entry's lines are kept before they are published: what was among the kept ones comes once more.
+    // Events are stored before they are published, so skip those that were already yielded.
     if (next.value.index > last && next.value.index >= sinceIndex) yield next.value;
   }
 }
@@ -48,17 +51,21 @@ export interface HistoryPorts {
   readonly peers: Peers;
   readonly logger: Logger;
   readonly view: FleetView;
-  /** The deployment's as it is at the call; undefined when there is none, or no longer. */
+  /** Returns the deployment's current directory record, or undefined if the deployment does not exist. */
   readonly charter: () => Promise<Charter | undefined>;
 }
 
-/** Briefly at first, because the next voter will do as well. Where none has answered, those that live may just be slow. */
+/**
+ * The first timeout is short, because any voter will do. If none responds, the live voters may just be slow
+ * and get more time.
+ */
 const openTimeoutsMs = { first: 1_000, again: 3_000 };
 const reopenPauseMs = 100;
 
 /**
- * From this node's own member when it has one, else from the first voter that answers. Who follows is led to another
- * one when that ends, until the deployment is deleted. Undefined when there is no such deployment.
+ * Opens the history from the local member if there is one, otherwise from the first voter that responds. A
+ * following stream reconnects to another member when its source ends, until the deployment is deleted.
+ * Returns undefined if the deployment does not exist.
  */
 export async function openHistory(
   ports: HistoryPorts,
@@ -67,7 +74,7 @@ export async function openHistory(
   const charter = await ports.charter();
   if (charter === undefined) return undefined;
   const { tail } = query;
-  // One line at least, which says where the history ends.
+  // Fetch at least one event, to learn the index at which the history ends.
   const first = tail === undefined ? query : { ...query, follow: false, tail: Math.max(1, tail) };
   const opened = await openMember(ports, charter, first);
   if (!opened.ok) return opened;
@@ -100,7 +107,8 @@ async function* followMembers(
 ): AsyncGenerator<HistoryEvent> {
   const { clock, groups, logger } = ports;
   let { source } = begin;
-  // An entry may have several lines: the next member tells the last entry again, whole.
+  // One log entry can produce several events. After a reconnect the new member resends all events of the last
+  // entry, so count those already yielded.
   let index = query.sinceIndex;
   let told = 0;
   while (!query.signal.aborted && !groups.isClosed) {
@@ -120,7 +128,7 @@ async function* followMembers(
     }
     await pause(clock, reopenPauseMs);
     const charter = await ports.charter();
-    // One of the same name that came after it has a history of its own.
+    // A later deployment with the same name has a separate history.
     if (charter?.group !== begin.group) return;
     const next = await openMember(ports, charter, { ...query, sinceIndex: index });
     source = next.ok ? next.value : undefined;

@@ -1,4 +1,4 @@
-/** What the voters of a cohort say of it: whether some node leads it, and whether they know it. */
+/** Polls a cohort's voters to learn whether the group has a leader and whether they know it. */
 import type { VoterWord } from "../../core/founding/recovery/protocol.ts";
 import { isLedBy } from "../../core/founding/recovery/voter-words.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
@@ -8,14 +8,14 @@ import { askForView } from "./ask-for-view.ts";
 const askMs = 300;
 
 /**
- * So that it is not for others to take what is promised to it. Who was elected and has yet to hear whether it may lead does not say that it
- * does.
+ * Returns true if the group has a leader, in which case no other group may take over its promises. An elected
+ * member that is still waiting for confirmation does not count as a leader.
  */
 export async function isLed(peers: Peers, group: GroupId, voters: readonly NodeId[]): Promise<boolean> {
   return isLedBy(await pollVoters(peers, { group, voters }));
 }
 
-/** One word for each voter. Never rejects. */
+/** Returns one result per voter. Never rejects. */
 export async function pollVoters(
   peers: Peers,
   { group, voters }: { readonly group: GroupId; readonly voters: readonly NodeId[] },

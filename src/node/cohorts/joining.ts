@@ -1,4 +1,4 @@
-/** Drives a voter machine: this node on its way to be a member of a cohort. */
+/** The driver of `VoterMachine`, which takes this node through the steps of joining a cohort. */
 import { VoterMachine, type VoterEffect, type VoterInput } from "../../core/founding/voter.ts";
 import type { GroupId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -22,12 +22,15 @@ export class Joining {
     this.#ports = ports;
     this.#group = group;
     this.#machine = new VoterMachine({ isFounding });
-    // Not everybody who begins it waits for both.
+    // Avoid unhandled rejections: not every caller awaits both promises.
     this.#made.promise.catch(() => undefined);
     this.#acknowledged.promise.catch(() => undefined);
   }
 
-  /** On disk. Rejects when the founding was taken back, once nothing of it is left. */
+  /**
+   * Resolves once the member is on disk. If the bootstrap is cancelled, rejects after the member's data has
+   * been deleted.
+   */
   get acknowledged(): Promise<void> {
     return this.#acknowledged.promise;
   }

@@ -1,13 +1,13 @@
 /**
- * Leases that nodes ask of a steward. A majority is asked first whether it still leads, so that one that was succeeded without hearing
- * of it grants nothing; then the cohort decides, from its state as it is by then.
+ * Lease requests from nodes to a leader. The leader first confirms its leadership with a quorum, so a deposed
+ * leader grants nothing. The cohort then decides from its current state.
  */
 import type { CohortInput } from "../../core/cohort/messages.ts";
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 
 export interface Deciders {
-  /** Asks the majority; its answer comes by `heard` with the same context. */
+  /** Starts a ReadIndex request. The result arrives through `heard` with the same context. */
   readonly confirm: (context: string) => void;
   readonly decide: (input: Extract<CohortInput, { readonly kind: "lease-asked" }>) => void;
 }
@@ -18,7 +18,7 @@ interface Ask {
   readonly answer: (granted: readonly PromiseId[]) => void;
 }
 
-/** Whoever asked has given up by then. */
+/** The caller has timed out by then. */
 const askTimeoutMs = 2_000;
 
 export class LeaseAsks {
@@ -32,7 +32,7 @@ export class LeaseAsks {
     this.#deciders = deciders;
   }
 
-  /** Those of the promises that this node may run on. */
+  /** Returns the subset of `promises` for which `node` is granted a lease. */
   async ask(node: NodeId, promises: readonly PromiseId[]): Promise<readonly PromiseId[]> {
     const clock = this.#clock;
     const ask = this.#next++;

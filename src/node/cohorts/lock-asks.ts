@@ -1,4 +1,6 @@
-/** Claims to locks at a steward. As with leases, a majority says first that it still leads; then the cohort decides. */
+/**
+ * Lock claims sent to a leader. As with leases, a quorum confirms the leadership before the cohort decides.
+ */
 import type { CohortInput } from "../../core/cohort/messages.ts";
 import { lockBeatMs, waitersMax, type Claim, type ClaimAnswer, type Locks } from "../../model/lock.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
@@ -15,7 +17,7 @@ export class LockAsks {
   readonly #clock: Clock;
   readonly #deciders: Deciders;
   readonly #open = new Map<number, { claim: Claim; resolve: (answer: ClaimAnswer | undefined) => void }>();
-  /** By the id of the claim. */
+  /** Waiting claims, keyed by claim ID. */
   readonly #waiting = new Map<string, AbortController>();
   #locks: Locks | undefined;
   #next = 1;
@@ -25,7 +27,7 @@ export class LockAsks {
     this.#deciders = deciders;
   }
 
-  /** Undefined: no majority has said that this member leads. */
+  /** Resolves to undefined if no quorum has confirmed that this member leads. */
   async ask(claim: Claim, isWaiting: boolean): Promise<ClaimAnswer | undefined> {
     if (isWaiting) await this.#turnOf(claim);
     const ask = this.#next++;
@@ -36,7 +38,7 @@ export class LockAsks {
     return promise.finally(cancel);
   }
 
-  /** False: the answer of consensus is to another question. */
+  /** Handles a ReadIndex result. Returns false if the request did not come from this class. */
   heard({
     kind,
     context,
@@ -57,7 +59,7 @@ export class LockAsks {
     this.#open.delete(ask);
   }
 
-  /** Only the new holders are woken. */
+  /** Wakes the waiting claims that have acquired their lock. */
   stepped(locks: Locks | undefined): void {
     if (locks === this.#locks) return;
     this.#locks = locks;

@@ -1,4 +1,4 @@
-/** What a cohort says to its consensus group, as the group's log carries it and the disk keeps it. */
+/** The encoding of cohort commands and snapshots in the Raft log and on disk. */
 import * as v from "valibot";
 import type { CohortCommand } from "../../core/cohort/commands.ts";
 import type { VoterChange } from "../../core/cohort/messages.ts";
@@ -14,7 +14,10 @@ import { decodeAs, encode } from "../../wire/codec.ts";
 
 const proposalSchema = v.object({ proposal: v.number() });
 
-/** Undefined for entries of the consensus group's own. Throws for one that this release does not know. */
+/**
+ * Decodes an entry's command. Returns undefined for Raft's internal entries, and throws for a command that
+ * this release does not know.
+ */
 export function commandOf(entry: Entry): CohortCommand | undefined {
   if (entry.kind !== "normal" || entry.data.byteLength === 0) return undefined;
   return decodeAs(cohortCommandSchema, entry.data);
@@ -32,7 +35,7 @@ export function snapshotDataOf(state: CohortState): Uint8Array {
   return encode(encodeState(state));
 }
 
-/** The number of a proposal that consensus refused is inside what was proposed. */
+/** Extracts the proposal number from a proposal that Raft dropped. */
 export function proposalOf(
   refused: Extract<ConsensusEffect, { kind: "proposal-dropped" }>["proposal"],
 ): number {
@@ -41,7 +44,7 @@ export function proposalOf(
     : decodeAs(proposalSchema, refused.change.context).proposal;
 }
 
-/** `proposal` comes back when consensus refuses the change. */
+/** Builds a Raft configuration change. It carries `proposal`, so that a dropped change can be identified. */
 export function confChangeOf(change: VoterChange, proposal: number): ConfChange {
   const changes: MemberChange[] = [
     ...change.addLearners.map((member): MemberChange => ({ kind: "add-learner", member })),
@@ -51,7 +54,7 @@ export function confChangeOf(change: VoterChange, proposal: number): ConfChange 
   return { transition: "auto", changes, context: encode({ proposal }) };
 }
 
-/** What a member of the group wants durable. */
+/** Returns the store writes for a Raft persist effect. */
 export function persistWrites(charter: Charter, effect: PersistEffect): readonly StoreWrite[] {
   const { group } = charter;
   const { snapshot, discardTo, truncateFrom, entries, hardState } = effect;

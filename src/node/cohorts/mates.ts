@@ -1,11 +1,14 @@
-/** The other members of one group, as this one needs them while nobody has anything to say. */
+/** The other members of one group, and the liveness information that a quiescent group needs about them. */
 import type { ConsensusMachine } from "../../core/consensus/consensus-machine.ts";
 import type { ConsensusInput } from "../../core/consensus/effect.ts";
 import type { ConfState } from "../../core/consensus/entry.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 
-/** Many heartbeats: a learner never stops believing in a leader by itself. */
+/**
+ * Time without a leader message after which the leader counts as unresponsive. This spans many heartbeats,
+ * and is needed because a learner has no election timeout.
+ */
 const silenceMs = 5_000;
 
 export interface MatesPorts {
@@ -19,7 +22,7 @@ export class Mates {
   #ids: readonly NodeId[] = [];
   #well: ReadonlySet<NodeId> | undefined;
   #isResting = false;
-  /** When a leader's message came last, or the group ceased to rest. */
+  /** Time of the last leader message, or of the end of quiescence. */
   #heardAt: number;
 
   constructor(ports: MatesPorts) {
@@ -27,12 +30,12 @@ export class Mates {
     this.#heardAt = ports.clock.now();
   }
 
-  /** Voters and learners, this node among them. */
+  /** All voters and learners, including this node. */
   get ids(): readonly NodeId[] {
     return this.#ids;
   }
 
-  /** The leader has said nothing for long, although the group does not rest. */
+  /** True if the leader has sent nothing for `silenceMs` although the group is not quiescent. */
   get isLeaderSilent(): boolean {
     return !this.#isResting && this.#ports.clock.now() - this.#heardAt > silenceMs;
   }
@@ -45,7 +48,7 @@ export class Mates {
     this.#heardAt = this.#ports.clock.now();
   }
 
-  /** After each step of the group's member here. */
+  /** Called after each step of the local member. */
   stepped(): void {
     const { isResting } = this.#ports.consensus;
     if (isResting === this.#isResting) return;
@@ -53,7 +56,7 @@ export class Mates {
     this.leaderSpoke();
   }
 
-  /** Those that this node watches over (`Watch`): the group may rest among them. */
+  /** Passes Raft the peers that `Watch` considers healthy. The group may quiesce among these peers. */
   watched(well: ReadonlySet<NodeId>): void {
     if (well === this.#well) return;
     this.#well = well;

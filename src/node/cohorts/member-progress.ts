@@ -1,15 +1,21 @@
-/** Which members have come close enough to the leader's log to be made voters, or to be left as those that keep it. */
+/**
+ * Tracks which members are close enough to the leader's log to be promoted to voters, or to remain as the
+ * voters when others leave.
+ */
 import type { NodeId } from "../../model/ids.ts";
 import type { RaftStatus } from "../../core/consensus/raw-node.ts";
 
-/** Who is this close to the commit index needs no more than a moment. */
+/** A member within this many entries of the commit index counts as caught up. */
 const caughtUpEntries = 64;
 
 export class MemberProgress {
-  /** What the steward was told last. */
+  /** The status that was last reported to the leader, per member. */
   readonly #caughtUp = new Map<NodeId, boolean>();
 
-  /** Who falls behind is seen when the next entries are applied. */
+  /**
+   * True if all members have caught up. A member that falls behind is detected when the next entries are
+   * applied.
+   */
   get isWhole(): boolean {
     return this.#caughtUp.size > 0 && [...this.#caughtUp.values()].every(Boolean);
   }
@@ -18,7 +24,7 @@ export class MemberProgress {
     this.#caughtUp.clear();
   }
 
-  /** Those that have caught up since the last time, or fell behind. */
+  /** Returns the members that have caught up or fallen behind since the last call. */
   news({
     progress,
     conf,

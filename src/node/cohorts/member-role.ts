@@ -1,4 +1,4 @@
-/** Whether Raft has made this member the leader, and when its cohort is told to act as the steward. */
+/** Tracks this member's Raft role, and decides when the cohort state machine starts acting as the leader. */
 import { foundingTerm } from "../../core/cohort/founding.ts";
 import type { CohortInput } from "../../core/cohort/messages.ts";
 import type { ConsensusMachine } from "../../core/consensus/consensus-machine.ts";
@@ -14,7 +14,7 @@ export interface MemberRolePorts {
     learn(news: StandingNews): void;
     feed(input: CohortInput): void;
   };
-  /** Whether the guardians let the member lead. Never rejects. */
+  /** Asks the directory nodes whether the member may lead. Never rejects. */
   readonly confirm: () => Promise<boolean>;
 }
 
@@ -36,7 +36,7 @@ export class MemberRole {
     return this.#isLeading;
   }
 
-  /** It leads, and some member has yet to catch up. */
+  /** True if this member leads and another member has not caught up yet. */
   get awaitsProgress(): boolean {
     return this.#isLeading && !this.#progress.isWhole;
   }
@@ -66,7 +66,7 @@ export class MemberRole {
     });
   }
 
-  /** Tells the steward when a member's log has come close enough to count on it, and when it fell behind. */
+  /** Notifies the leader when a member catches up with the log or falls behind. */
   trackProgress(): void {
     const { consensus, member } = this.#ports;
     if (!this.#isLeading) return;

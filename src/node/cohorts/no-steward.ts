@@ -1,4 +1,4 @@
-/** What is said of a cohort whose steward does not answer. */
+/** Errors and fallback views for a cohort whose leader does not respond. */
 import { advise, briefly } from "../../model/advice-words.ts";
 import type { Advice } from "../../model/advice.ts";
 import type { Charter } from "../../model/charter.ts";
@@ -10,7 +10,7 @@ import type { UnknownDeployment } from "../../model/listed-deployment.ts";
 import type { RouteFailure } from "./steward-route.ts";
 import { nodeNameOf, type FleetView } from "./views.ts";
 
-/** Returns the facts that the directory record has of a deployment whose members do not respond. */
+/** Returns a view built from the directory record alone, for a deployment whose members do not respond. */
 export function unknownDeployment(charter: Charter, self: NodeId, view: FleetView): UnknownDeployment {
   const { deployment: id, namespace, name, epoch, voters } = charter;
   return {
@@ -29,7 +29,7 @@ export function unknownDeployment(charter: Charter, self: NodeId, view: FleetVie
   };
 }
 
-/** Why no steward could be asked, or did not answer. */
+/** Returns the error that explains why no leader was reached. */
 export function noSteward(
   charter: Charter,
   view: FleetView,

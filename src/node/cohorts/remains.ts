@@ -1,4 +1,6 @@
-/** What one member has of a cohort by its log, committed or not. */
+/**
+ * A member's surviving cohort state, including uncommitted log entries. Used for recovery after quorum loss.
+ */
 import { applyCommand } from "../../core/cohort/apply.ts";
 import { foundingIndex } from "../../core/cohort/founding.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
@@ -6,11 +8,11 @@ import type { Newest } from "../../core/consensus/consensus-machine.ts";
 import type { StoredState } from "../../core/consensus/entry-log.ts";
 import { commandOf } from "./log-form.ts";
 
-/** By term and index of the last entry, committed or not, members tell whose is the newest. */
+/** Members compare the term and index of their last entry, committed or not, to find the newest state. */
 export interface Remains {
   readonly term: number;
   readonly index: number;
-  /** The last entry that it knows to be committed. */
+  /** Index of the last entry that the member knows to be committed. */
   readonly decided: number;
   readonly state: CohortState;
 }
@@ -24,7 +26,7 @@ export function remainsOf(applied: CohortState, { term, index, decided, entries 
   return { term, index, decided, state };
 }
 
-/** Whether there is more than the founding and the empty entries of elected leaders. */
+/** Returns true if the log has more than the bootstrap snapshot and the empty entries of elected leaders. */
 export function isBeyondFounding({ snapshot, entries }: Pick<StoredState, "snapshot" | "entries">): boolean {
   if ((snapshot?.index ?? 0) > foundingIndex) return true;
   return entries.some((entry) => entry.kind !== "normal" || entry.data.byteLength > 0);

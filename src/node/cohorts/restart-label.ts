@@ -1,6 +1,6 @@
 /**
- * The first release restarted a deployment by declaring a template that differs in one label, and stored specs still have it.
- * What was restarted so counts as what its manifest declares.
+ * The label that the first release added to a template to restart a deployment. Stored specs still have it. A
+ * deployment with this label counts as equal to its manifest.
  */
 import { hashAlone } from "../../model/spec-version.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
@@ -8,7 +8,10 @@ import { templateHashOf } from "../../wire/digest.ts";
 
 const restartLabel = "muster.restarted";
 
-/** The declaration to make so that a restart of the one that holds is not undone by declaring the same again. */
+/**
+ * Returns the spec to declare. It keeps the current restart label if nothing else in the template changed, so
+ * that reapplying a manifest does not undo the restart.
+ */
 export function keepingRestart(
   declared: DeploymentSpec,
   held: { readonly spec: DeploymentSpec; readonly templateHash: string },
@@ -19,7 +22,7 @@ export function keepingRestart(
   return templateHashOf(labelled.template) === hashAlone(held.templateHash) ? labelled : declared;
 }
 
-/** As its users declared it. */
+/** Returns the spec without the restart label, as the user declared it. */
 export function withoutRestart(spec: DeploymentSpec): DeploymentSpec {
   if (spec.template.labels[restartLabel] === undefined) return spec;
   const { [restartLabel]: _restarted, ...labels } = spec.template.labels;

@@ -7,7 +7,7 @@ import { restoreFleet } from "./restoring.ts";
 
 const key = { namespace: "shop", name: "web" };
 
-test("a deployment of a backup is founded once, in the next epoch, and does not come back after its deletion", async () => {
+test("a deployment from a backup is created once, in the next epoch, and is not restored again after its deletion", async () => {
   const node = await createMemoryNode();
   try {
     const { deployments } = node.agent;
@@ -21,7 +21,7 @@ test("a deployment of a backup is founded once, in the next epoch, and does not 
   }
 });
 
-test("it is founded where nothing has room for it, unlike what a user declares", async () => {
+test("a restored deployment is created even if no node has capacity, unlike a declared one", async () => {
   const node = await createMemoryNode();
   try {
     const { deployments } = node.agent;
@@ -36,7 +36,7 @@ test("it is founded where nothing has room for it, unlike what a user declares",
   }
 });
 
-test("quotas come back, also one that is exceeded or has no deployment, and an open namespace stays open", async () => {
+test("restore keeps quotas, even exceeded or unused ones, and an open namespace stays open", async () => {
   const node = await createMemoryNode();
   try {
     const { deployments, access, quotas, namespaces } = node.agent;
@@ -54,7 +54,7 @@ test("quotas come back, also one that is exceeded or has no deployment, and an o
       saved,
       node.directory,
     );
-    // The steward publishes the charter, and with it the namespace.
+    // Wait for the leader to publish the directory record, and with it the namespace.
     for (let looks = 0; looks < 100 && namespaces.open?.length !== 1; looks++) await pause(ports.clock, 100);
     expect(await quotas.namespaces()).toMatchObject([
       { name: "blog", isOpen: false, quota: { replicas: 1 } },

@@ -1,4 +1,7 @@
-/** Founds the deployments of a restored fleet, many at a time: they share the commits of the disk. */
+/**
+ * Recreates the deployments of a restored fleet. They are created concurrently, so that they share disk
+ * commits.
+ */
 import type { AccessView } from "../../model/rights/access.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
@@ -9,24 +12,30 @@ import { forgetRestored, type Restored, type SavedDeployment } from "../identity
 import type { SavedStore } from "../../model/store.ts";
 
 const atOnce = 32;
-/** Longer than a node looks for a fleet that it may have met before it was cut short. */
+/**
+ * Longer than the time for which a node, after an interrupted start, searches for a fleet that it may have
+ * met.
+ */
 const patienceMs = 15_000;
 const againMs = 200;
 
 export interface RestoringPorts {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Answers undefined for what the fleet has already. */
+  /** Resolves to undefined if the fleet already has the deployment. */
   readonly restore: (one: SavedDeployment) => Promise<Outcome<unknown, Problem> | undefined>;
-  /** Changes nothing for what the fleet has already. */
+  /** Does nothing if the fleet already has the store. */
   readonly stores: { restore(one: SavedStore): Promise<Outcome<unknown, Problem>> };
   readonly access: { restore(saved: AccessView): Promise<void> };
   readonly quotas: { restore(saved: readonly NamedQuota[], founded: ReadonlySet<string>): Promise<void> };
-  /** Looks for machines of the fleet there, from now on and after a restart. */
+  /** Adds addresses at which to search for the fleet's machines. They persist across restarts. */
   readonly lookAt: (addresses: readonly string[]) => Promise<void>;
 }
 
-/** Rejects with ProblemError when a deployment is refused for good; the next start goes on. */
+/**
+ * Rejects with ProblemError if a deployment is still refused after all retries. The next agent start resumes
+ * the restore.
+ */
 export async function restoreFleet(
   ports: RestoringPorts,
   { deployments, missing, addresses, people, quotas, stores = [] }: Restored,
@@ -37,7 +46,7 @@ export async function restoreFleet(
     for (const one of rest) await untilFounded(ports.clock, () => ports.restore(one));
   };
   await Promise.all(Array.from({ length: atOnce }, work));
-  // After the deployments, which say whether a namespace is open.
+  // Restore stores after the deployments, which determine whether a namespace is open.
   for (const one of stores) await untilFounded(ports.clock, () => ports.stores.restore(one));
   if (people !== undefined) await ports.access.restore(people);
   if (quotas !== undefined)

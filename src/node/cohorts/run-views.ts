@@ -1,4 +1,4 @@
-/** A job's runs as people are shown them. */
+/** API views of a job and its runs. */
 import { isLine, isOpen, runThatIs } from "../../core/cohort/jobs/runs.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { jobDefaults, type JobView, type RunsView, type RunView } from "../../model/jobs/job.ts";

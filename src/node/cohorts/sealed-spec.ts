@@ -1,4 +1,7 @@
-/** What a declaration says of secret files, as the log is to hold it: sealed, and with what was left out. */
+/**
+ * Seals the secret files of a declared spec before it enters the log, and fills in omitted content from the
+ * current spec.
+ */
 import { programsDigestOf } from "../../model/programs.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Confinement } from "../../model/rights/confinement.ts";
@@ -11,20 +14,25 @@ import type { SpecVersion } from "../../model/spec-version.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 
-/** Of a deployment as it was read. */
+/** The spec of a deployment at the time it was read. */
 export type HeldSpec = Pick<DeploymentView, "spec" | "templateHash">;
 
-/** No deployment is declared so: what builds on it is refused as changed, unless it was answered before. */
+/**
+ * A version that matches no deployment. A request conditional on it is refused with `changed`, unless it
+ * repeats a request that already has a result.
+ */
 export const nobodysVersion: SpecVersion = { templateHash: "none", replicas: 0 };
 
-/** Some content is to stay as it is. */
+/** Returns true if a file omits its content, which means that the current content is kept. */
 export function leavesContent({ template }: DeploymentSpec): boolean {
   return [...template.initContainers, ...template.containers].some(({ files }) =>
     files.some(({ content, from }) => content === undefined && from === undefined),
   );
 }
 
-/** `held` is what is declared now, for what is to stay. */
+/**
+ * Returns the spec with its secret files sealed. `held` is the current spec, which supplies omitted content.
+ */
 export function sealedSpec(
   spec: DeploymentSpec,
   held: DeploymentSpec | undefined,
@@ -55,14 +63,15 @@ export function sealedSpec(
       return file;
     }
     const sealed = seal.seal(plain, `${name} ${container.name} ${file.path}`);
-    // Sealed texts stand in repositories. Whoever declared one of others as their own would read it in their container.
+    // Sealed values are committed to repositories. Without this check, a user could declare another
+    // deployment's value and read it in their own container.
     if (isConfined === true && file.content !== undefined && isSealed(content) && sealed !== content)
       faults.push({
         code: "forbidden",
         message: `the content of ${file.path} of ${name} was sealed for another deployment, container or path, and only an operator may move a sealed file`,
         next: "say what is in it, as content of the file",
       });
-    // The bytes decide, so that a content which stays or was sealed before keeps its flag.
+    // Derive the binary flag from the bytes, so that kept or already sealed content retains it.
     const { binary: _binary, ...rest } = file;
     return { ...rest, ...contentOfBytes(plain), content: sealed };
   });

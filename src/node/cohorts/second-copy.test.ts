@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import type { GroupStatus } from "./group-status.ts";
 import { untilCopied } from "./second-copy.ts";
 
-/** A clock that goes on by itself, from one thing that is waited for to the next. */
+/** A fake clock that jumps to each timer automatically. */
 class HastyClock {
   #now = 0;
   readonly looks: (() => void)[] = [];
@@ -41,7 +41,7 @@ async function waited(states: readonly GroupStatus[], isUp = true): Promise<numb
   return clock.now();
 }
 
-test("of two machines the other one has it, too, before a write is answered", async () => {
+test("in a two-node fleet a write is acknowledged only after the other node has it", async () => {
   expect(await waited([status(7)])).toBe(0);
   expect(await waited([status(5), status(6), status(7)])).toBeGreaterThan(0);
   expect(await waited([status(5)], false)).toBe(0);

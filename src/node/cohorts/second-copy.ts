@@ -1,13 +1,14 @@
 /**
- * In a fleet of two machines one has the vote, and the other one follows the log. What a user is told to be done is to outlive either of them:
- * the answer waits until the other machine has it, too, while that is up.
+ * Synchronous replication for two-node fleets, where one node is the voter and the other a learner. An
+ * acknowledged write should survive the loss of either, so the response waits until the learner has the
+ * entry, provided that it is up.
  */
 import { type Clock, pause } from "../../ports/clock.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Group } from "./group.ts";
 
 const lookPauseMs = 2;
-/** So long a machine that is up may take. */
+/** Maximum wait for a learner that is up. */
 const copyMs = 1_000;
 
 export async function untilCopied(

@@ -1,4 +1,4 @@
-/** The snapshots of one member: when they are taken, which entry they stand for, and that they were sent. */
+/** Raft snapshots of one member: when to take them, which index they cover, and reporting them as sent. */
 import type { CohortMachine } from "../../core/cohort/machine.ts";
 import type { ConsensusInput } from "../../core/consensus/effect.ts";
 import type { Entry, Snapshot } from "../../core/consensus/entry.ts";
@@ -14,7 +14,7 @@ export interface SnapshotsPorts {
 export class Snapshots {
   readonly #ports: SnapshotsPorts;
   readonly #entriesPerSnapshot: number;
-  /** Of the last entry that was handed to the cohort, whatever its kind. */
+  /** Index of the last entry of any kind that was passed to the cohort. */
   #appliedIndex: number;
   #appliedSinceLast = 0;
 
@@ -27,7 +27,7 @@ export class Snapshots {
     this.#appliedIndex = options.appliedIndex;
   }
 
-  /** These were handed to the cohort. */
+  /** Records that these entries were passed to the cohort. */
   applied(entries: readonly Entry[]): void {
     this.#appliedIndex = entries.at(-1)?.index ?? this.#appliedIndex;
     this.#appliedSinceLast += entries.length;
@@ -39,8 +39,9 @@ export class Snapshots {
   }
 
   /**
-   * The image is taken by the cohort's lane, after everything that was applied before this. It stands for changes
-   * of members up to here too, which leave no mark in the state: a new learner waits for an image that knows it.
+   * Takes a snapshot in the cohort's lane, after all entries applied so far. Its index also covers
+   * configuration changes, which do not alter the state, because a new learner needs a snapshot whose
+   * configuration includes it.
    */
   take(): void {
     const { consensusLane, cohortLane, cohort } = this.#ports;
@@ -54,7 +55,10 @@ export class Snapshots {
     });
   }
 
-  /** A post tells nothing of its arrival: counting it as sent makes the leader ask the follower what it has. */
+  /**
+   * Reports snapshots as sent. Delivery is not acknowledged, so this makes the leader probe the follower for
+   * its progress.
+   */
   sent(messages: readonly Message[]): void {
     for (const { kind, to } of messages)
       if (kind === "snapshot") this.#ports.consensusLane.feed({ kind: "snapshot-sent", peer: to, ok: true });

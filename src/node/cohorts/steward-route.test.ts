@@ -16,7 +16,7 @@ const charter: Charter = {
   deleted: false,
 };
 
-/** Every pause is over at once, and takes its time. */
+/** A fake clock on which every pause ends immediately and advances the time. */
 class QuickClock implements Clock {
   time = 0;
 
@@ -58,20 +58,20 @@ async function route(
   return { asked, outcome };
 }
 
-test("the local member's steward is asked first", async () => {
+test("the leader known to the local member is tried first", async () => {
   const { asked, outcome } = await route("c", () => ({ kind: "done", value: "yes" }));
   expect(asked).toEqual(["c"]);
   expect(outcome).toEqual({ ok: true, value: "yes" });
 });
 
-test("a hint is followed before the next voter", async () => {
+test("a leader hint is followed before the next voter is tried", async () => {
   const { asked } = await route(undefined, (node) =>
     node === "z" ? { kind: "done", value: "yes" } : { kind: "not-steward", steward: "z" },
   );
   expect(asked).toEqual(["a", "z"]);
 });
 
-test("hints in a circle end, and an election is waited for", async () => {
+test("circular hints terminate, and routing waits for an election", async () => {
   const { asked, outcome } = await route(undefined, (node, count) => {
     if (count > 7) return { kind: "done", value: node };
     return { kind: "not-steward", steward: node === "a" ? "b" : "a" };
@@ -80,13 +80,13 @@ test("hints in a circle end, and an election is waited for", async () => {
   expect(outcome.ok).toBe(true);
 });
 
-test("when nobody knows the group the charter is old", async () => {
+test("the directory record is reported as stale when no voter knows the group", async () => {
   const { asked, outcome } = await route(undefined, () => ({ kind: "unknown-group" }));
   expect(asked).toEqual(["a", "b", "c"]);
   expect(outcome).toMatchObject({ ok: false, error: { isStale: true } });
 });
 
-test("the deadline ends it, with what each node said last", async () => {
+test("routing fails at the deadline, with each node's last response", async () => {
   const { outcome } = await route(undefined, (node) =>
     node === "a" ? { kind: "unknown-group" } : { kind: "failed", reason: `${node} is silent` },
   );
@@ -99,7 +99,7 @@ test("the deadline ends it, with what each node said last", async () => {
   ]);
 });
 
-test("who may have got the question and did not answer may act on it", async () => {
+test("a request that may have arrived without a response is reported as possibly applied", async () => {
   const { outcome } = await route(undefined, (node) =>
     node === "b" ? { kind: "failed", reason: "no answer", mayBeDone: true } : { kind: "not-steward" },
   );
@@ -109,17 +109,20 @@ test("who may have got the question and did not answer may act on it", async () 
 test.each([
   [["a", "b"], 4_950],
   [["a"], 1_950],
-])("where %j of three voters answer and none leads, a user waits %d ms", async (answering, waitMs) => {
-  const clock = new QuickClock();
-  const ports = {
-    clock,
-    groups: { get: () => undefined },
-    peers: { leewayMs: 0 },
-    view: { member: () => undefined },
-  };
-  const outcome = await askStewardForUser(ports, charter, async (node) =>
-    answering.includes(node) ? { kind: "not-steward" } : { kind: "failed", reason: "refused" },
-  );
-  expect(outcome.ok).toBe(false);
-  expect(clock.time).toBeWithin(waitMs - 50, waitMs + 1);
-});
+])(
+  "when %j of three voters respond and none leads, a user request waits %d ms",
+  async (answering, waitMs) => {
+    const clock = new QuickClock();
+    const ports = {
+      clock,
+      groups: { get: () => undefined },
+      peers: { leewayMs: 0 },
+      view: { member: () => undefined },
+    };
+    const outcome = await askStewardForUser(ports, charter, async (node) =>
+      answering.includes(node) ? { kind: "not-steward" } : { kind: "failed", reason: "refused" },
+    );
+    expect(outcome.ok).toBe(false);
+    expect(clock.time).toBeWithin(waitMs - 50, waitMs + 1);
+  },
+);

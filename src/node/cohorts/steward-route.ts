@@ -1,39 +1,45 @@
-/** Finds the way to a cohort's steward from any node: the local member, then hints, then the voters. */
+/**
+ * Routes a request from any node to a cohort's leader. It tries the leader known to the local member, then
+ * hints, then the voters.
+ */
 import type { Charter } from "../../model/charter.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import { mayAnswer, type FleetView } from "./views.ts";
 
-/** What one node said when it was asked as a steward. */
+/** A node's response to a request that is meant for the leader. */
 export type StewardAnswer<T> =
   | { readonly kind: "done"; readonly value: T }
   | { readonly kind: "not-steward"; readonly steward?: NodeId | undefined }
   | { readonly kind: "unknown-group" }
-  /** `mayBeDone`: it got the question, or may have, and did not answer. */
+  /** `mayBeDone` is true if the node may have received the request but did not respond. */
   | { readonly kind: "failed"; readonly reason: string; readonly mayBeDone?: boolean };
 
 export interface StewardRoutePorts {
   readonly clock: Clock;
   readonly peers: { readonly leewayMs: number };
-  /** Whom a member here takes for the steward. */
+  /** Provides the leader according to the local member. */
   readonly groups: { get(group: GroupId): { readonly steward: NodeId | undefined } | undefined };
 }
 
 export interface RouteFailure {
-  /** Node and what it said, in the order asked last. */
+  /** The last response of each node that was tried. */
   readonly tried: ReadonlyMap<NodeId, string>;
-  /** A voter did not know the group: the charter may be old. */
+  /** True if no voter knew the group, so the directory record may be outdated. */
   readonly isStale: boolean;
-  /** A node that did not answer may do all the same what it was asked for. */
+  /** True if a node that did not respond may still execute the request. */
   readonly mayBeDone: boolean;
 }
 
 const retryPauseMs = 50;
-/** A node that says nothing for so long is asked again later: perhaps it died with the question. */
+/** Timeout for one attempt. The node may have died during the request, and is retried later. */
 const patienceMs = 500;
-/** A user hears "no quorum" within two seconds. */
+/** A user gets a "no quorum" error within two seconds. */
 const userDeadlineMs = 1_950;
-/** Voters miss a steward whose agent has ended after up to 2.4 s, and a split vote takes 1.9 s more. */
+/**
+ * Extra time for an election. Voters take up to 2.4 s to notice that the leader's agent has stopped, and a
+ * split vote takes another 1.9 s.
+ */
 const userLongerMs = 3_000;
 
 type Route = Pick<Charter, "group" | "voters">;
@@ -42,8 +48,9 @@ type Routed<T> =
   { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: RouteFailure };
 
 /**
- * For a request that fails without a steward's answer. It waits longer while there is a majority: most voters answer and none of them
- * leads, or the only one has the question and lives, as with a disk that stalls.
+ * Routes a user request that fails without a leader. The deadline is extended while a quorum exists: either
+ * most voters respond and none leads, or the sole voter is alive and has the request, for example when its
+ * disk stalls.
  */
 export function askStewardForUser<T>(
   ports: StewardRoutePorts & { readonly view: Pick<FleetView, "member"> },
@@ -59,8 +66,9 @@ export function askStewardForUser<T>(
 }
 
 /**
- * Asks until a steward answers or the deadline comes, which is `longerMs` later by what was heard so far.
- * `ask` gets the time that is left and must be safe to repeat. Where machines are far, a steward's voters may be: both are longer by the leeway.
+ * Retries until a leader responds or the deadline passes. `longerMs` extends the deadline based on the
+ * responses so far. `ask` receives the remaining time and must be idempotent. The deadline and the attempt
+ * timeout both grow by `leewayMs`, because the leader's voters may be on high-latency links.
  */
 export async function askSteward<T>(
   ports: StewardRoutePorts,

@@ -65,7 +65,7 @@ const statusOf = (voters: readonly string[], learners: readonly string[] = []): 
   match: new Map([[a, 7]]),
 });
 
-test("what is to run once and may have, names itself as commands of any namespace take it", () => {
+test("the hint for a run-once replica on a dead node names the deployment with its namespace", () => {
   const { spec, templates, ...state } = stateWith(1, [promise(1, { node: b })]);
   const once = new Map(
     [...templates].map(([hash, template]) => [hash, { ...template, restart: "never" as const }]),
@@ -77,7 +77,7 @@ test("what is to run once and may have, names itself as commands of any namespac
   );
 });
 
-test("only what runs counts as running", () => {
+test("only running replicas count as running", () => {
   const state = stateWith(3, [
     promise(1),
     promise(2, { replica: 1, phase: "backoff" }),
@@ -88,7 +88,7 @@ test("only what runs counts as running", () => {
   expect(view.replicas.map(({ phase }) => phase)).toEqual(["running", "backoff", "awarded"]);
 });
 
-test("what a dead node has promised does not count as running, also before the log says so", () => {
+test("replicas on a dead node do not count as running, even before the log records the death", () => {
   const state = stateWith(3, [
     promise(1),
     promise(2, { replica: 1, node: b }),
@@ -106,7 +106,7 @@ test("what a dead node has promised does not count as running, also before the l
   ]);
 });
 
-test("a broken promise is shown until its slot is served again, and never past the wanted slots", () => {
+test("a broken promise is shown until its slot is filled again, and only for desired slots", () => {
   const broken = promise(1, { stage: "broken" });
   const show = (replicas: number, ...promises: PromiseRecord[]): string[] =>
     deploymentView(stateWith(replicas, promises), everybody, a, freshness).replicas.map(({ phase }) => phase);
@@ -115,14 +115,14 @@ test("a broken promise is shown until its slot is served again, and never past t
   expect(show(0, broken)).toEqual([]);
 });
 
-test("a deployment tells its voters, and how many more of them may die", () => {
+test("a deployment view lists its voters and how many more failures it tolerates", () => {
   const state = stateWith(1, [promise(1)]);
   expect(deploymentView(state, everybody, a, freshness)).toMatchObject({ voters: [a, b, c], tolerates: 1 });
   const fleet = fleetOf(member(a, "alive"), member(b, "dead"), member(c, "alive"));
   expect(deploymentView(state, fleet, a, freshness).tolerates).toBe(0);
 });
 
-test("each obstacle is a reason in one shape, with the replicas that it holds up", () => {
+test("all scheduling problems have the same shape and count the replicas that they block", () => {
   const memory = { reason: "memory", nodes: ["node-a"], needs: 12, most: 9, detail: "too little" } as const;
   const obstacles = [
     { kind: "no-place", reasons: ["words"], isLasting: false, refusals: [memory] },
@@ -139,12 +139,12 @@ test("each obstacle is a reason in one shape, with the replicas that it holds up
   ]);
 });
 
-test("a deployment that is going wants nothing", () => {
+test("a deployment that is being deleted has no desired replicas", () => {
   const view = deploymentView({ ...stateWith(3, []), status: "deleting" }, everybody, a, freshness);
   expect([view.status, view.desired]).toEqual(["deleting", 0]);
 });
 
-test("members have every role they play, and strangers their short ids", () => {
+test("members are listed with all their roles, and unknown nodes by short ID", () => {
   const state = stateWith(1, [promise(1, { node: b })]);
   const view = cohortView(state, statusOf([a, b], [hex("e")]), everybody, freshness);
   const roles = new Map(view.members.map(({ name, roles: own }) => [name, own.join()]));
@@ -154,7 +154,7 @@ test("members have every role they play, and strangers their short ids", () => {
   expect(view.members.find(({ node }) => node === hex("e"))?.status).toBe("unknown");
 });
 
-test("what may still be lost is said when it is nothing", () => {
+test("a cohort view has a note when it tolerates no more failures", () => {
   const three = cohortView(stateWith(1, []), statusOf([a, b, c]), everybody, freshness);
   expect([three.tolerates, three.note]).toEqual([1, undefined]);
   const one = cohortView(stateWith(1, []), statusOf([a]), everybody, freshness);

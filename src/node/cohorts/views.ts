@@ -1,4 +1,4 @@
-/** Turns what a cohort member knows into what people are shown. Pure functions. */
+/** Pure functions that convert a cohort member's state into API views. */
 import { advise } from "../../model/advice-words.ts";
 import { machineAccessOf } from "../../model/rights/machine-access.ts";
 import { helpsField, type Advice } from "../../model/advice.ts";
@@ -40,7 +40,7 @@ export interface FleetView {
   member(id: NodeId): MemberRecord | undefined;
 }
 
-/** Its machine is there as far as anybody knows, though its agent may be slow to answer. */
+/** Returns true if the node is alive or suspect. Its agent may still be slow to respond. */
 export function mayAnswer(fleet: Pick<FleetView, "member">, id: NodeId): boolean {
   const status = fleet.member(id)?.status;
   return status === "alive" || status === "suspect";
@@ -71,7 +71,7 @@ export function nodeView(member: MemberRecord, self: NodeId, own: NodeMarks): No
   };
 }
 
-/** `late`: promised and not running yet, or not any more for the moment. */
+/** The assessment is `late` if the replica is promised but currently not running or not ready. */
 export function promiseView(
   { terms, report }: BookView,
   node: { readonly id: NodeId; readonly name: string },
@@ -95,11 +95,14 @@ export function promiseView(
   };
 }
 
-/** Its node is gone, and the log does not say so yet: without a steward it will not for long. */
+/**
+ * Returns true if the promise's node is gone and the log has not recorded that yet. Without a leader, this
+ * can last a long time.
+ */
 function isOfLostNode(state: CohortState, promise: PromiseRecord, fleet: FleetView): boolean {
   const status = fleet.member(promise.node)?.status;
   if (promise.stage === "broken") return false;
-  // What ran once stays in the log when everybody has forgotten its node.
+  // A run-once promise stays in the log even after membership has forgotten its node.
   if (isSpent(state, promise)) return promise.phase !== "completed" && !isUp(fleet, promise.node);
   return status === "dead" || status === "left";
 }
@@ -153,7 +156,10 @@ function replicaView(state: CohortState, promise: PromiseRecord, fleet: FleetVie
   };
 }
 
-/** Broken promises are shown until their slot has a live one again: they say why something is missing. */
+/**
+ * Returns the promises to display. A broken promise is shown until its slot has a live one, because it
+ * explains why a replica is missing.
+ */
 function shownPromises(state: CohortState): readonly PromiseRecord[] {
   const served = new Set<number>();
   for (const promise of state.promises.values()) if (promise.stage !== "broken") served.add(promise.replica);
@@ -219,7 +225,7 @@ function heldUpdateField(state: CohortState): Pick<DeploymentView, "heldUpdate">
   return { heldUpdate: { templateHash, declaredMs, ...about, awaits: heldFor(state), reasons } };
 }
 
-/** For people an update that was taken back before it began is one that has failed. */
+/** Reports a held update that was cancelled before it started as a failed update. */
 function heldFailure({ heldUpdate }: CohortState): Pick<RolloutView, "failure"> {
   if (heldUpdate?.failure === undefined) return {};
   return { failure: { ...heldUpdate.failure, templateHash: heldUpdate.templateHash, wasHeld: true } };
@@ -240,13 +246,16 @@ function homesField({ homes, spec }: CohortState, fleet: FleetView): Pick<Deploy
   return { homes: all.toSorted((a, b) => a.replica - b.replica) };
 }
 
-/** A job wants replicas only while a run is at work. */
+/** Returns the desired replica count. A job has replicas only during a run. */
 function desiredOf({ status, spec, job }: CohortState): number {
   if (status !== "active") return 0;
   return job === undefined ? spec.replicas : (job.work?.tasks.length ?? 0);
 }
 
-/** Of the first version, which nobody watches. A history that has lost its beginning does not tell; a job's runs speak for the job. */
+/**
+ * Returns true if no replica of the first version has run yet; that version has no rollout record. Returns
+ * false if the history is truncated, and for a job, whose runs show its status.
+ */
 function hasYetToStart({ spec, job, promises, history, historyCount }: CohortState): boolean {
   return (
     job === undefined &&
@@ -329,14 +338,14 @@ export function cohortView(
   };
 }
 
-/** `spare`: how many voters are up beyond a majority; below 0 without one. */
+/** `spare` is the number of live voters beyond a quorum. It is negative if there is no quorum. */
 function lossesOf(
   voters: readonly NodeId[],
   fleet: FleetView,
   { source }: Freshness,
 ): { readonly down: readonly NodeId[]; readonly spare: number } {
-  // Where no steward speaks, only who has been heard counts:
-  // a node that has just started does not know yet who else is up.
+  // Without a leader, count only nodes known to be alive: a node that has just started does not know yet
+  // which others are up.
   const down = voters.filter(
     (id) => !(source === "steward" ? isUp(fleet, id) : fleet.member(id)?.status === "alive"),
   );

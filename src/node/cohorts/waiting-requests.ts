@@ -1,4 +1,4 @@
-/** Users' requests whose entry is on its way through the log; the same one may be asked more than once. */
+/** User requests whose log entry is being replicated. Several callers may wait for the same request ID. */
 import type { WriteReceipt } from "../../core/cohort/state.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
@@ -25,7 +25,7 @@ export class WaitingRequests {
     this.#waiting.delete(requestId);
   }
 
-  /** Nobody here will answer any of them. */
+  /** Fails all waiting requests with `no-steward`. */
   fail(message: string): void {
     for (const requestId of this.#waiting.keys())
       this.answer(requestId, { ok: false, error: { code: "no-steward", message } });

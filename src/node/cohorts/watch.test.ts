@@ -50,7 +50,7 @@ function rig() {
     },
     { self },
   );
-  /** Time goes on in steps of 50 ms; each of `heard` is probed in each of them. */
+  /** Advances time in steps of 50 ms. Each node in `heard` is probed at every step. */
   const pass = (ms: number, ...heard: readonly NodeId[]): void => {
     for (const until = now + ms; now < until;) {
       now += 50;
@@ -63,7 +63,7 @@ function rig() {
   return { watch, is, pass, greeted, told, timers: () => timers };
 }
 
-test("mates that probe each other need no other word, and are well until they fall silent", () => {
+test("peers that probe each other need no keepalives, and are healthy until they stop responding", () => {
   const { watch, pass, greeted, told } = rig();
   watch.heard(a);
   pass(12_000, a, b);
@@ -78,7 +78,7 @@ test("mates that probe each other need no other word, and are well until they fa
   expect(told.at(-1)).toEqual([b]);
 });
 
-test("a mate that is seldom probed is greeted twice in the time that it believes this node to be well", () => {
+test("a rarely probed peer gets two keepalives per health timeout", () => {
   const { watch, pass, greeted, told } = rig();
   for (let n = 0; n < 20; n++) {
     watch.heard(a);
@@ -90,7 +90,7 @@ test("a mate that is seldom probed is greeted twice in the time that it believes
   expect(greetings).toBeLessThanOrEqual(21);
 });
 
-test("a mate that heartbeats go to is greeted only once they end", () => {
+test("a peer gets keepalives only after heartbeats to it stop", () => {
   const { watch, pass, greeted, told } = rig();
   const greetings = (): number => greeted.filter((id) => id === a).length;
   for (let n = 0; n < 50; n++) {
@@ -100,12 +100,12 @@ test("a mate that heartbeats go to is greeted only once they end", () => {
   }
   expect(told.at(-1)).toEqual([a, b]);
   expect(greetings()).toBe(0);
-  // The group rests. The mate must not believe for a moment that this node is gone.
+  // The group is quiescent. The peer must never conclude that this node is gone.
   pass(600, b);
   expect(greetings()).toBe(1);
 });
 
-test("whoever is suspected, stands still or has started anew is in doubt at the next look", () => {
+test("a peer that is suspect, stalled or restarted is unhealthy at the next check", () => {
   const { watch, is, pass, told } = rig();
   watch.heard(a);
   pass(1_000, a, b);
@@ -122,14 +122,14 @@ test("whoever is suspected, stands still or has started anew is in doubt at the 
   watch.look();
   expect(told.at(-1)).toEqual([a, b]);
 
-  // An earlier release, or one that does not know yet whether all know the word.
+  // The peer runs an earlier release, or does not know yet whether all nodes support quiescence.
   is(b, {}, "unknown");
   watch.look();
   watch.look();
   expect(told.at(-1)).toEqual([a]);
 });
 
-test("nothing is left running at the end", () => {
+test("close leaves no timers running", () => {
   const { watch, pass, timers } = rig();
   watch.heard(a);
   pass(1_000, a, b);

@@ -1,10 +1,12 @@
 /**
- * Watches over the nodes that share cohorts with this one, so that groups with nothing to do can rest (`src/core/consensus/rest.ts`): one promise for
- * each pair of nodes stands in the place of the heartbeats of all the groups that they share.
+ * Liveness monitoring of the nodes that share cohorts with this one, which lets idle groups quiesce
+ * (`src/core/consensus/rest.ts`). One check per pair of nodes replaces the heartbeats of all the groups that
+ * they share.
  *
- * A mate is well while it was heard from a moment ago, by the same life of its agent, and membership holds nothing against it. In a small fleet the
- * probes of membership are all that it takes. Mates that seldom probe each other, or reach each other only through a third one, greet each other besides,
- * unless the heartbeats of a group that does not rest say the same.
+ * A peer is healthy if a message from it arrived recently, its agent has not restarted, and membership
+ * reports it as alive. In a small fleet the membership probes are sufficient. Peers that rarely probe each
+ * other, or only reach each other through a third node, also exchange keepalives, unless an active group
+ * already sends heartbeats between them.
  */
 import type { Instant } from "../../core/machine.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -13,22 +15,28 @@ import { judged } from "../fleet/fleet-picture.ts";
 import type { Membership } from "../fleet/membership.ts";
 import type { Mates } from "./mates.ts";
 
-/** No longer than an election timeout: a leader that hears nobody finds out as soon as it would by heartbeats. */
+/**
+ * Health timeout. It does not exceed an election timeout, so an isolated leader notices as quickly as it
+ * would with heartbeats.
+ */
 const wellMs = 1_000;
-/** Membership of a fleet of three probes each mate so often; what a node at rest costs is mostly waking up, so then it looks no more often than it must. */
+/**
+ * The interval at which membership probes each peer in a three-node fleet. Wakeups are the main cost of an
+ * idle node, so no extra checks run while probes arrive this often.
+ */
 const probedMs = 620;
-/** A mate that was not is written to for so long. */
+/** After a peer misses that probe interval, it gets keepalives for this long. */
 const seldomMs = 10_000;
 const greetMs = 500;
 const doubtMs = 250;
-/** Who its mates are it finds out this often: a new group begins to rest a little later for it. */
+/** Interval for refreshing the set of peers. A new group may have to wait this long before it can quiesce. */
 const rollMs = 5_000;
 
 export interface WatchPorts {
   readonly clock: Clock;
   readonly groups: { all(): readonly { readonly mates: Pick<Mates, "ids" | "watched"> }[] };
   readonly membership: Pick<Membership, "record" | "heardAt">;
-  /** Posts a word that means nothing but that this node is there. */
+  /** Sends a keepalive. */
   readonly greet: (to: NodeId) => void;
 }
 
@@ -36,12 +44,12 @@ export class Watch {
   readonly #ports: WatchPorts;
   readonly #self: NodeId;
   readonly #postedAt = new Map<NodeId, Instant>();
-  /** When too long a time without a probe was last seen. */
+  /** The last time that each peer exceeded the probe interval. */
   readonly #seldomAt = new Map<NodeId, Instant>();
-  /** When a greeting or a heartbeat went out last. */
+  /** The last time that a keepalive or heartbeat was sent to each peer. */
   readonly #wroteAt = new Map<NodeId, Instant>();
   readonly #lives = new Map<NodeId, number | undefined>();
-  /** Mates that groups may rest with: the same set for as long as nothing changes. */
+  /** The healthy peers. The set keeps its identity until its contents change. */
   #well: ReadonlySet<NodeId> = new Set();
   #mates: ReadonlySet<NodeId> = new Set();
   #rollAt: Instant = 0;
@@ -53,19 +61,22 @@ export class Watch {
     this.#self = options.self;
   }
 
-  /** A post of its own came. It may be of the first group that this node shares with anybody. */
+  /**
+   * Records a direct message from a peer. Starts the checks if necessary, because this may be the node's
+   * first shared group.
+   */
   heard(from: NodeId): void {
     const { clock } = this.#ports;
     this.#postedAt.set(from, clock.now());
     if (!this.#isClosed) this.#timer ??= clock.at(clock.now() + doubtMs, () => this.look());
   }
 
-  /** A post went to it anyway, which is as good as a greeting. */
+  /** Records a message sent to a peer, which makes a keepalive unnecessary. */
   wrote(to: NodeId): void {
     this.#wroteAt.set(to, this.#ports.clock.now());
   }
 
-  /** Looks after its mates, and again and again for as long as there are any. */
+  /** Checks all peers, and schedules the next check if there are any. */
   look(): void {
     if (this.#isClosed) return;
     this.#timer?.();
@@ -101,7 +112,7 @@ export class Watch {
     const life = record?.meta.life;
     const isSameLife = this.#lives.get(id) === life;
     this.#lives.set(id, life);
-    // It does not know how to rest, or nobody may yet.
+    // Without a boot ID, the peer does not support quiescence or the fleet has not enabled it yet.
     if (life === undefined || record?.status !== "alive") return false;
     this.#greetIfSeldomProbed(id);
     return isSameLife && clock.now() - this.#heardAt(id) < wellMs;

@@ -1,4 +1,4 @@
-/** A cohort's obstacles in the one shape that a view draws. Pure. */
+/** Converts the reasons why replicas cannot be scheduled into the uniform `Why` shape of the API. Pure. */
 import { slotsByHome } from "../../core/cohort/places/homes.ts";
 import { wantedSlots } from "../../core/cohort/slots.ts";
 import { isOccupying, type CohortState } from "../../core/cohort/state.ts";
@@ -44,7 +44,10 @@ export function whyOf(state: CohortState, obstacles: readonly Obstacle[]): reado
   });
 }
 
-/** Counted here: the log is not written anew when one of them finds a place and the reasons stay. */
+/**
+ * Counts the unscheduled replicas. The count is not in the log, because no entry is written when one replica
+ * is scheduled and the reasons stay the same.
+ */
 function countWithoutPlace(state: CohortState): number {
   const taken = new Set([...state.promises.values()].filter(isOccupying).map(({ replica }) => replica));
   const empty = wantedSlots(state).filter((slot) => !taken.has(slot));

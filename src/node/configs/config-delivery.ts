@@ -34,8 +34,9 @@ export class ConfigDelivery {
   }
 
   /**
-   * Returns the effect on each user. An unknown deployment may be a user, and is reported as `untold`.
-   * Call this after the write: a deployment that is declared later reads the store itself.
+   * Returns the effect on each deployment that uses the config. A deployment whose state is unknown may use
+   * it, and is reported as `untold`. Call this after the write: a deployment that is declared later reads the
+   * store itself.
    */
   async deliver(namespace: string, delivery: Delivery): Promise<readonly ToldUser[]> {
     const { deployments, clock } = this.#ports;

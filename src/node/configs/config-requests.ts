@@ -1,4 +1,7 @@
-/** What users ask about configs and secrets. The store has a version first; then the deployments that name it are told. */
+/**
+ * API requests for configs and secrets. A new version is written to the store first, and then delivered to
+ * the deployments that use it.
+ */
 import type { Asked, KindedKey, ConfigWriteOptions, ConfigsApi, ConfigKey } from "../../api/configs.ts";
 import type { WriteOptions } from "../../api/writes.ts";
 import { fleetOf, namesBehind } from "../../core/cohort/fleet.ts";
@@ -49,7 +52,7 @@ export interface ConfigRequestsPorts {
 
 type Content = Pick<ShelvedVersion, "content" | "binary" | "restores">;
 
-/** Each attempt lost to another writer. */
+/** Maximum number of write attempts when racing with other writers. */
 const attemptsMax = 10;
 
 export class ConfigRequests implements ConfigsApi {
@@ -143,7 +146,7 @@ export class ConfigRequests implements ConfigsApi {
       : refused(unknown);
   }
 
-  /** At least one. */
+  /** Returns the stored versions, newest first. Fails if there are none. */
   async #versions(key: KindedKey, stale: boolean): Asked<readonly ShelvedVersion[]> {
     const versions = await this.#ports.shelf.versions(key, configVersionsMax, stale);
     if (!versions.ok) return versions;
@@ -221,7 +224,11 @@ function told({
   return version;
 }
 
-/** The one that runs where the newest was declined: those between may have failed, too. Else the last with another content. */
+/**
+ * Returns the version that an undo restores. If a deployment declined the newest version, this is the one
+ * that it still runs, because the versions in between may have failed too. Otherwise it is the latest version
+ * with different content.
+ */
 function versionToUndoTo(
   [newest, ...earlier]: readonly ShelvedVersion[],
   views: readonly ListedDeployment[],
@@ -258,7 +265,10 @@ function usersIn(views: readonly ListedDeployment[], config: string): readonly C
   });
 }
 
-/** An editor must not decide what is in the files of a deployment that only operators may change. */
+/**
+ * Checks a new version against the deployments that use it. An editor must not control the files of a
+ * deployment that only operators may change.
+ */
 function usersProblem(
   views: readonly ListedDeployment[],
   key: KindedKey,

@@ -1,6 +1,7 @@
 /**
- * The configs of a namespace in its store. Each version is a value of its own, `NAME@VERSION`: a line of JSON, then the content.
- * The greatest number counts, so one write that finds its key free makes a version, and two writers cannot make the same one.
+ * Storage of a namespace's configs in its key-value store. Each version is a separate value under
+ * `NAME@VERSION`: a line of JSON, then the content. The highest number is current. A version is created by a
+ * single put-if-absent, so two writers cannot create the same one.
  */
 import * as v from "valibot";
 import type { ConfigKey } from "../../api/configs.ts";
@@ -38,7 +39,7 @@ export class ConfigShelf {
     this.#seal = seal;
   }
 
-  /** By name, in order; the oldest version first. */
+  /** Returns the version numbers of each config, sorted by name, oldest version first. */
   async numbers(
     namespace: string,
     { name, stale }: { name?: string; stale: boolean },
@@ -57,7 +58,7 @@ export class ConfigShelf {
     return ok(all);
   }
 
-  /** The newest `count` versions, the newest first. */
+  /** Returns the newest `count` versions, newest first. */
   async versions(key: ConfigKey, count: number, stale: boolean): Asked<readonly ShelvedVersion[]> {
     const numbers = await this.numbers(key.namespace, { name: key.name, stale });
     if (!numbers.ok) return numbers;
@@ -65,7 +66,10 @@ export class ConfigShelf {
     return found(wanted.map((version) => this.#read(key, version, stale)));
   }
 
-  /** The newest version of those names that are there; of all without `names`. */
+  /**
+   * Returns the newest version of each config in `names` that exists, or of all configs if `names` is
+   * undefined.
+   */
   async newest(
     namespace: string,
     names: readonly string[] | undefined,
@@ -77,17 +81,17 @@ export class ConfigShelf {
     return found(wanted.map(([name, all]) => this.#read({ namespace, name }, Math.max(...all), stale)));
   }
 
-  /** False when somebody else has made this version. */
+  /** Returns false if another writer has already created this version. */
   async add(namespace: string, { name, version, content, ...head }: ShelvedVersion): Asked<boolean> {
     const bytes = Buffer.from(`${JSON.stringify(head)}\n${content}`);
     const added = await this.#values.add(namespace, `${name}@${version}`, bytes);
-    // What stays behind after a failure here goes with the next version.
+    // If this cleanup fails, the next write repeats it.
     if (added.ok && added.value && version > configVersionsMax)
       await this.remove({ namespace, name }, version - configVersionsMax);
     return added;
   }
 
-  /** The oldest first: a removal that is cut short brings no old version back. */
+  /** Removes versions oldest first, so that an interrupted removal cannot make an old version current. */
   async remove({ namespace, name }: ConfigKey, upTo: number): Asked<undefined> {
     const numbers = await this.numbers(namespace, { name, stale: false });
     if (!numbers.ok) return numbers;
@@ -111,7 +115,8 @@ export class ConfigShelf {
     const end = text.indexOf("\n");
     const head = v.safeParse(v.pipe(v.string(), v.parseJson(), headSchema), text.slice(0, Math.max(0, end)));
     const content = text.slice(end + 1);
-    // A text that was sealed for another place would be opened for whoever has put it here.
+    // Reject a value that was sealed for another name. Otherwise a user could copy it here and have it
+    // decrypted.
     if (
       head.success &&
       (head.output.secret !== true ||

@@ -1,4 +1,7 @@
-/** The store of a namespace's configs, where one that is not there yet has no keys. `stale`: a member without a majority may answer. */
+/**
+ * Key-value access to the store that holds a namespace's configs. A store that does not exist yet reads as
+ * empty. With `stale`, a member without quorum may respond.
+ */
 import type { StoresApi } from "../../api/stores.ts";
 import type { WriteOptions } from "../../api/writes.ts";
 import { configStoreName as name } from "../../model/config.ts";
@@ -29,7 +32,10 @@ export class ConfigValues {
     return found.error.code === "not-found" ? ok(undefined) : found;
   }
 
-  /** False when the key is taken. A secret comes sealed: the store would open its own seal for whoever reads the value. */
+  /**
+   * Returns false if the key exists. The caller seals secrets itself, because the store would decrypt its own
+   * secret values for any reader.
+   */
   async add(namespace: string, key: string, bytes: Uint8Array): Asked<boolean> {
     const value = { key, bytes, secret: false };
     const put = await this.#stores.put({ namespace, name }, value, { ifAbsent: true }, this.#request());

@@ -1,6 +1,7 @@
 /**
- * A steward looks whether the store has newer versions than its deployment: when it begins to lead, after each other version of the
- * deployment, and every ten minutes. So a version that it was not told of comes out all the same.
+ * Polling for new config versions. A leader checks the store when it is elected, after each new version of
+ * the deployment, and every ten minutes. A config version whose delivery failed is therefore still rolled
+ * out.
  */
 import { newsFor } from "../../model/config.ts";
 import type { GroupId } from "../../model/ids.ts";
@@ -18,7 +19,10 @@ export interface CopyWatchPorts {
 }
 
 export const lookEveryMs = 10 * 60_000;
-/** After a look that has failed, doubled each time: after a power cut the store has its steward a moment later. */
+/**
+ * Initial backoff after a failed poll, doubled each time. After a power failure the store may elect its
+ * leader slightly later.
+ */
 const retryMs = 2_000;
 
 interface Watched {
@@ -67,7 +71,7 @@ export class CopyWatch {
     watched.cancel = clock.at(clock.now() + delayMs, () => void look());
   }
 
-  /** Why it has failed. */
+  /** Polls the store once and proposes any newer versions. Returns an error message on failure. */
   async #look(group: Group): Promise<string | undefined> {
     if (group.state === undefined) return undefined;
     const { spec, index } = group.state;
@@ -82,12 +86,12 @@ export class CopyWatch {
   }
 }
 
-/** Undefined: there is nothing to look for here. */
+/** Returns a key that changes whenever the group should poll again, or undefined if it need not poll. */
 function occasionOf({ state, isSteward }: Group): string | undefined {
   const { configs, oneOff } = state?.spec.template ?? {};
   if (state?.status !== "active" || configs === undefined || oneOff !== undefined || !isSteward)
     return undefined;
-  // A lineage that has yielded to this one may have been sent a version that this one has missed.
+  // A lineage that has yielded to this one may have received a version that this one missed.
   const met = state.relations?.met.map(({ group }) => group) ?? [];
   return [state.stewardTerm, state.templateHash, ...met].join(" ");
 }

@@ -1,4 +1,7 @@
-/** The copies that a declaration brings along. Those that it came with do not count: a sealed text may be anybody's. */
+/**
+ * Attaches copies of the referenced configs and secrets to a declared spec. Copies supplied in the request
+ * are ignored, because a sealed value could belong to someone else.
+ */
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { advise } from "../../model/advice-words.ts";
 import {
@@ -41,7 +44,8 @@ export async function withFirstCopies(
   if (source !== undefined && !held.ok) return held;
   const own = held.ok ? (held.value.spec.template.configs ?? []) : [];
   const stored = read.ok ? read.value.map(copyFrom) : [];
-  // A one-off has what its source runs with. Any other does without the store for the names that it has.
+  // A one-off prefers the copies of its source deployment. Other deployments prefer the store, and fall back
+  // to the copies that they already have.
   const known = source === undefined ? [...stored, ...own] : [...own, ...stored];
   const name = names.find((one) => copyOf(known, one) === undefined);
   if (name !== undefined && !read.ok) return read;
@@ -56,7 +60,7 @@ export async function withFirstCopies(
   return problem === undefined ? ok({ ...spec, template: { ...template, configs } }) : refused(problem);
 }
 
-/** Returns why the deployment cannot have these copies. */
+/** Returns an error if the deployment cannot use these copies. */
 export function copiesProblem(spec: DeploymentSpec, copies: readonly ConfigCopy[]): Problem | undefined {
   for (const { name, binary } of copies) {
     const variable = binary === true ? variableFrom(spec.template, name) : undefined;

@@ -1,4 +1,7 @@
-/** The configs and secrets that only an operator may change, because their content can end up in a container that reaches the machine. */
+/**
+ * The configs and secrets that only an operator may change, because their content can end up in a container
+ * with host access.
+ */
 import { configNamesOf } from "../../model/config.ts";
 import type { Problem } from "../../model/problem.ts";
 import { machineProblem } from "../../model/rights/confinement.ts";
@@ -7,8 +10,9 @@ import { deploymentName } from "../../model/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 
 /**
- * Returns why an editor may not change the config `name`, which `subject` describes. A held update goes on by itself, and a rollback
- * brings an earlier version back. Both then get the config's newest content.
+ * Returns why an editor may not change the config `name`, which `subject` describes. Held updates and earlier
+ * versions count too: a held update continues automatically, a rollback restores an earlier version, and both
+ * then get the config's newest content.
  */
 export function reservedProblem(
   views: readonly DeploymentView[],

@@ -1,4 +1,7 @@
-/** Who may do what: one record that every node holds, so that the node that is asked decides alone. */
+/**
+ * Access control. The grants are one record that is replicated to every node, so each node authorizes
+ * requests locally.
+ */
 import type { AccessApi } from "../../api/access.ts";
 import { changedAccess, grantOf, type AccessEntry, type Given } from "../../core/directory/kinds/access.ts";
 import {
@@ -25,7 +28,7 @@ export interface AccessPorts extends FleetRecordPorts {
   readonly entropy: Entropy;
 }
 
-/** The wall clock may be set meanwhile, so a far expiry is looked at again after this. */
+/** Maximum delay before an expiry is rechecked, because the wall clock may be adjusted in the meantime. */
 const expiryLookMs = 60_000;
 
 export class Access implements AccessApi {
@@ -66,7 +69,10 @@ export class Access implements AccessApi {
     return this.#record.hasCaughtUp;
   }
 
-  /** Without a namespace: in any. Also by a disk that has not been compared yet: replicas start before that. */
+  /**
+   * Returns true if some user is an editor of `namespace`, or of any namespace if it is omitted. This also
+   * uses a record from disk that has not been synchronized yet, because replicas start before that.
+   */
   hasEditor(namespace?: string): boolean {
     return this.#grants.some(
       ({ role, namespaces }) =>
@@ -88,8 +94,9 @@ export class Access implements AccessApi {
   }
 
   /**
-   * Enters what a backup has, for names that are not known here. It replaces nothing: where a machine of the old fleet turns up with
-   * another word on a person, the lesser right wins. Resolves when it is on this node's disk.
+   * Restores grants from a backup, only for names that are unknown here. If a machine of the old fleet later
+   * appears with a different grant for a user, the lesser permission wins. Resolves once the record is on
+   * this node's disk.
    */
   async restore({ access, takenBack }: AccessView): Promise<void> {
     const saved = [
@@ -129,13 +136,16 @@ export class Access implements AccessApi {
     });
   }
 
-  /** Also while a machine is behind: nothing may stand in the way of taking back. */
+  /**
+   * Revokes access. This works even while a machine runs an older release, because nothing may block a
+   * revocation.
+   */
   async remove(name: string): Promise<Outcome<AccessChange, Problem>> {
     const fault = nameProblem(name) ?? this.#record.unsettled();
     if (fault !== undefined) return refused(fault);
     await this.#record.read();
     if (this.#record.get(name) === undefined) {
-      // A machine that does not answer may know a grant that nobody here has heard of.
+      // An unresponsive machine may have a grant that is unknown here.
       const silent = await this.#record.enter([]);
       const mayHave = silent.length > 0;
       if (this.#record.get(name) === undefined && !(mayHave && this.#record.entries.length < accessNamesMax))
@@ -145,7 +155,7 @@ export class Access implements AccessApi {
     return ok({ ...change, changed: change.before !== undefined });
   }
 
-  /** Now, and again when the next token expires. */
+  /** Notifies the listeners now, and again when the next token expires. */
   #tell(): void {
     const { clock } = this.#ports;
     const nowMs = clock.wallMs();
@@ -214,7 +224,10 @@ function nameProblem(name: string): Problem | undefined {
   };
 }
 
-/** A name stays what it is, an account or a token, until its access is taken back: nobody is let in or shut out by a flag that was forgotten. */
+/**
+ * Validates the token options. A name stays an account or a token until its access is revoked, so a forgotten
+ * flag cannot let a user in or lock one out.
+ */
 function tokenProblem(
   { name, token, ttlMs }: WantedGrant,
   before: Grant | undefined,

@@ -1,4 +1,4 @@
-/** Lets users change the labels and taints of any node; each node keeps its own. */
+/** Forwards a change of labels and taints to the node concerned. Each node stores its own. */
 import type { MarkedNode } from "../../api/fleet.ts";
 import type { MarksChange } from "../../model/node-marks.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
@@ -19,7 +19,7 @@ export class AllMarks {
     ports.peers.handle(methods.marks, async (_from, change) => ports.marks.change(change));
   }
 
-  /** `wanted` is the node's name, or the start of its id. */
+  /** `wanted` is the node's name or a prefix of its ID. */
   async change(wanted: string, change: MarksChange): Promise<Outcome<MarkedNode, Problem>> {
     const { peers, marks } = this.#ports;
     const told = await tellNode(this.#ports, wanted, {

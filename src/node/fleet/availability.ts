@@ -1,6 +1,6 @@
 /**
- * Whether this node takes replicas and keeps those that it has, as its users want it. Kept on disk: a machine that is taken out for repair
- * starts more than once before it is whole.
+ * This node's availability (open, cordoned or draining), as set by users. It is stored on disk, because a
+ * machine under maintenance may restart several times.
  */
 import * as v from "valibot";
 import type { Availability } from "../../model/member.ts";
@@ -10,7 +10,7 @@ import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 const recordSchema = v.object({ availability: availabilitySchema });
 
 export interface OwnAvailabilityPorts extends RememberedPorts {
-  /** It is another one. */
+  /** Called when the availability changes. */
   readonly changed: () => void;
 }
 
@@ -37,7 +37,7 @@ export class OwnAvailability {
     if (stored !== undefined) this.#become(stored.availability);
   }
 
-  /** Resolves once the next agent of this node would know it. */
+  /** Resolves once the value is on disk. */
   async set(availability: Availability): Promise<void> {
     await this.#record.save({ availability });
     this.#become(availability);

@@ -1,4 +1,7 @@
-/** What the directory has of a charter: the charter itself, its name in the namespace, and the namespace's name. */
+/**
+ * The directory records of a deployment: its own record (`Charter`), its entry in the namespace's index, and
+ * the namespace's entry in the list of namespaces.
+ */
 import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
 import { firstEntryOf } from "../../core/directory/kinds/namespaces.ts";
 import type { DirectoryRecord, RecordRef } from "../../core/directory/record.ts";
@@ -6,7 +9,7 @@ import { firstOf, lineageOf, type Charter } from "../../model/charter.ts";
 import { isStore, storeKeyOf, storePrefix } from "../../model/store.ts";
 import { namespaceKeyOf } from "../../wire/digest.ts";
 
-/** The one record that names all namespaces. */
+/** The single record that lists all namespaces. */
 export const namespacesRef: RecordRef<"namespaces"> = { kind: "namespaces", key: namespaceKeyOf("") };
 
 export function indexRefOf(namespace: string): RecordRef<"index"> {
@@ -24,11 +27,11 @@ export function charterRecordOf(charter: Charter): DirectoryRecord<"charter"> {
 
 export function indexEntryOf(charter: Charter): IndexEntry {
   const { name, deployment: id, version } = charter;
-  // What was founded anew has its name already.
+  // A deployment that was recovered after quorum loss keeps the index entry of its first lineage.
   const first = firstOf(charter);
   const { epoch } = first;
   const lineage = lineageOf(first);
-  // An entry changes when its deployment is founded or deleted, and not with each change of voters.
+  // The entry changes only when the deployment is created or deleted, not with each change of voters.
   return charter.deleted
     ? { name, id, epoch, version, lineage, isPresent: false }
     : { name, id, epoch, version: 0, lineage, isPresent: true };

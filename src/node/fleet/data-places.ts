@@ -1,6 +1,6 @@
 /**
- * Which nodes have data of a deployment: the register that lasts when the deployment is deleted.
- * Each node enters what it has, for as long as it has it.
+ * The directory record of which nodes have a deployment's data. It outlives the deployment. Each node
+ * registers its own data for as long as it has it.
  */
 import type { RecordRef } from "../../core/directory/record.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
@@ -29,7 +29,7 @@ export class DataPlaces {
     this.#ports = ports;
   }
 
-  /** The newest first; what is on a machine that the fleet has forgotten is nowhere. */
+  /** Returns the data locations, newest first. Machines that the fleet has forgotten are omitted. */
   async of(deployment: DeploymentId): Promise<readonly DataPlace[]> {
     const { entries } = await this.#ports.directory.get(refOf(deployment));
     return entries
@@ -38,12 +38,15 @@ export class DataPlaces {
       .toSorted((a, b) => b.atMs - a.atMs || (a.node < b.node ? -1 : 1));
   }
 
-  /** Never rejects: it is tried again when the replica comes next, and when the agent starts. */
+  /**
+   * Registers a location. Never rejects: it is retried when the replica next starts, and when the agent
+   * starts.
+   */
   enter(deployment: DeploymentId, place: DataPlace): Promise<void> {
     return this.#put(deployment, place, false);
   }
 
-  /** The data is gone, or given up. */
+  /** Marks the data as deleted or abandoned. */
   strike(deployment: DeploymentId, place: DataPlace): Promise<void> {
     return this.#put(
       deployment,

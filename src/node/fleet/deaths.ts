@@ -1,6 +1,6 @@
 /**
- * The last death of each member that this agent has seen, by its wall clock.
- * A return stays on record, so that whoever is told only states still learns of a short death.
+ * The last death of each member that this agent has observed, in its own wall-clock time. The member's return
+ * is recorded too, so that a client that only sees current states still learns of a short outage.
  */
 import type { Instant } from "../../core/machine.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -8,7 +8,7 @@ import type { MemberRecord } from "../../model/member.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { Clock } from "../../ports/clock.ts";
 
-/** `heardMs` while the member is dead, `returnedMs` afterwards. */
+/** `heardMs` is set while the member is dead, and `returnedMs` after it has returned. */
 export type Death = Pick<NodeView, "heardMs" | "returnedMs">;
 
 export class Deaths {
@@ -23,7 +23,7 @@ export class Deaths {
     return this.#last.get(id) ?? {};
   }
 
-  /** `heardAt`: when a datagram of its own came last. */
+  /** `heardAt` is the time of the last datagram received directly from the member. */
   note({ id, status }: MemberRecord, heardAt: Instant | undefined): void {
     const last = this.#last.get(id);
     const wasDead = last !== undefined && last.returnedMs === undefined;
