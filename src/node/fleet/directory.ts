@@ -1,4 +1,4 @@
-/** Drives the directory machine: records at their guardians. */
+/** The driver of the directory state machine, which stores each record on its directory nodes. */
 import type { ClaimOutcome } from "../../core/directory/claims.ts";
 import { DirectoryMachine } from "../../core/directory/machine.ts";
 import {
@@ -43,33 +43,36 @@ export interface DirectoryPorts {
   readonly store: Store;
   readonly logger: Logger;
   readonly peers: Peers;
-  /** A charter held here lost against another lineage's. */
+  /** Called when a deployment record stored here loses to the record of another lineage. */
   readonly deposed: (loser: Charter, winner: Charter) => void;
 }
 
-/** The machine answers sooner whatever its peers do; only a store that takes no commits keeps it from that. */
+/**
+ * The state machine always responds within this time, whatever its peers do, unless the local store refuses
+ * commits.
+ */
 const answerTimeoutMs = 2_000;
 const stuckTimeoutMs = 1_000;
 
-/** What the guardians of a record said. */
+/** The result of reading a record from its directory nodes. */
 export interface Found<Entry> {
-  /** Tombstones too; none where no guardian that answered has the record. */
+  /** Includes tombstones. Empty if no responding directory node has the record. */
   readonly entries: readonly Entry[];
-  /** None of them was silent. */
+  /** True if all directory nodes responded. */
   readonly isWhole: boolean;
   readonly heard: readonly NodeId[];
 }
 
 export interface LookedUp {
   readonly charter: Charter | undefined;
-  /** Who has said what it knows. */
+  /** The nodes that responded. */
   readonly heard: readonly NodeId[];
 }
 
-/** The entry that may be published: the one that was claimed, or that of a founding that came first. */
+/** The entry that may be published: the caller's own, or the entry of an earlier claim. */
 export interface Claimed<Entry> {
   readonly entry: Entry;
-  /** Every guardian has said so. */
+  /** True if every directory node confirmed the result. */
   readonly isCertain: boolean;
 }
 
@@ -84,7 +87,7 @@ export class Directory {
   readonly #claims = new Map<number, (outcome: ClaimOutcome) => void>();
   readonly #listeners = new Map<string, () => void>();
   #nextRequest = 1;
-  /** As the machine was told last. */
+  /** The leeway that was last passed to the state machine. */
   #leewayMs = 0;
 
   constructor(ports: DirectoryPorts, options: { readonly self: NodeId; readonly seed: number }) {
@@ -105,7 +108,8 @@ export class Directory {
     const stored = await readableRecords(this.#ports, "directory", eitherRecordSchema);
     const { records, rewritten, obsoleteKeys } = migrateRows(stored);
     const writes = [...obsoleteKeys.map(deletionOf), ...rewritten.flatMap(writesOf)];
-    // The turn retries a failed commit, and keeps it ahead of the machine's own writes: no legacy row outlives its record.
+    // The turn retries a failed commit and orders it before the state machine's own writes, so no legacy row
+    // outlives its record.
     if (writes.length > 0) turn.enqueue(() => turn.carryOut(this.#lane, [{ kind: "write", writes }]));
     this.#lane.feed({ kind: "start", records });
   }
@@ -124,7 +128,7 @@ export class Directory {
     this.#lane.feedWith(() => ({ kind: "message", from, message: withNewRefs(message, held) }));
   }
 
-  /** Asks the guardians of a record. */
+  /** Reads a record from its directory nodes. */
   async get<K extends RecordKind>({ kind, key }: RecordRef<K>): Promise<Found<Entries[K]>> {
     const { record, isWhole, heard } = await this.#asked(this.#gets, (requestId) =>
       this.#lane.feed({ kind: "get", requestId, ref: { kind, key } }),
@@ -132,17 +136,23 @@ export class Directory {
     return { entries: entriesIn(kind, record), isWhole, heard };
   }
 
-  /** Merges one entry into a record at its guardians, and resolves with the entries that are known here then. */
+  /**
+   * Merges one entry into a record on its directory nodes, and resolves with the entries known locally
+   * afterwards.
+   */
   async put<K extends RecordKind>(ref: RecordRef<K>, entry: Entries[K]): Promise<readonly Entries[K][]> {
     return entriesIn(ref.kind, await this.#put(recordOf<RecordKind>(ref, [entry])));
   }
 
-  /** The same for a whole record's worth of entries, at the cost of one. */
+  /** Like `put`, but merges all entries of a record in a single operation. */
   async putAll(record: DirectoryRecord): Promise<void> {
     await this.#put(record);
   }
 
-  /** Asks the guardians who may publish the first entry of an epoch. Undefined when it took too long to say. */
+  /**
+   * Claims the right to publish the first entry of an epoch. Resolves to undefined if the directory nodes
+   * took too long.
+   */
   async claimEntry<K extends RecordKind>(
     ref: RecordRef<K>,
     own: Entries[K],
@@ -153,22 +163,25 @@ export class Directory {
       this.#lane.feed({ kind: "claim", requestId, record: recordOf<RecordKind>(ref, [own]) }),
     );
     const [entry] = entriesIn(ref.kind, record);
-    // The guardians may have let another one in meanwhile.
+    // After a late response, the directory nodes may already have granted another claim.
     const isLate = clock.now() - askedAt > directoryDefaults.claimMs / 2;
     return isLate || entry === undefined ? undefined : { entry, isCertain };
   }
 
-  /** As this node has them, without asking anyone. */
+  /** Returns the locally stored entries, without any network call. */
   heldEntries<K extends RecordKind>(ref: RecordRef<K>): readonly Entries[K][] {
     return entriesIn(ref.kind, this.#machine.held(ref));
   }
 
-  /** The charter as held here, without asking anyone: guardians have it. */
+  /**
+   * Returns the locally stored deployment record, without any network call. Normally only its directory nodes
+   * have it.
+   */
   held(deployment: DeploymentId): Charter | undefined {
     return this.heldEntries({ kind: "charter", key: deployment })[0];
   }
 
-  /** Charters of deployments of which this node is a guardian. */
+  /** Returns the deployment records for which this node is a directory node. */
   guarded(): readonly Charter[] {
     const { self } = this.#ports.peers;
     return this.#machine
@@ -177,7 +190,7 @@ export class Directory {
       .filter(({ deployment }) => this.#machine.guardiansOf(deployment).includes(self));
   }
 
-  /** No other deployment can be named in it, as far as is known here. */
+  /** Returns true if the local copy of the namespace's index has no capacity for another deployment. */
   isFull(namespace: string): boolean {
     const entries = this.heldEntries(indexRefOf(namespace));
     return entries.length >= entriesMax * 0.9 && idsIn(entries).length >= entriesMax * 0.9;
@@ -187,13 +200,13 @@ export class Directory {
     return (await this.get({ kind: "charter", key: deployment })).entries[0];
   }
 
-  /** The same, and whose word that is. */
+  /** Like `charterOf`, but also returns the nodes that responded. */
   async lookUp(deployment: DeploymentId): Promise<LookedUp> {
     const { entries, heard } = await this.get({ kind: "charter", key: deployment });
     return { charter: entries[0], heard };
   }
 
-  /** As `claimEntry`, of a charter. */
+  /** Calls `claimEntry` for a deployment record. */
   async claim(
     charter: Charter,
   ): Promise<{ readonly charter: Charter; readonly isCertain: boolean } | undefined> {
@@ -201,17 +214,20 @@ export class Directory {
     return claimed && { charter: claimed.entry, isCertain: claimed.isCertain };
   }
 
-  /** What was claimed will not be published. */
+  /** Releases a claim that will not be published. */
   unclaim(charter: Charter): void {
     this.#lane.feed({ kind: "unclaim", record: charterRecordOf(charter) });
   }
 
-  /** Publishes a charter in the background, where it is news. */
+  /** Publishes a deployment record in the background, if it differs from the local copy. */
   announce(charter: Charter): void {
     if (this.#news(charter).length > 0) this.#warnOf(this.publish(charter), charter);
   }
 
-  /** Resolves with what the guardians have afterwards: another charter when that one is newer. */
+  /**
+   * Publishes a deployment record. Resolves with the record that the directory nodes hold afterwards, which
+   * may be a newer one.
+   */
   async publish(charter: Charter): Promise<Charter> {
     const others = this.#news(charter).filter(({ kind }) => kind !== "charter");
     const [record] = await Promise.all([
@@ -221,12 +237,18 @@ export class Directory {
     return entriesIn("charter", record)[0] ?? charter;
   }
 
-  /** Resolves when the guardians that answer have the charter and its name, also where both were on their way already. */
+  /**
+   * Resolves once the responding directory nodes have the deployment record and its index entry. Sends both
+   * even if they are already in flight.
+   */
   async confirm(charter: Charter): Promise<void> {
     await Promise.all(recordsOf(charter).map((record) => this.#put(record)));
   }
 
-  /** Those of its records that say more than what is held here, which is on its way to the guardians already. */
+  /**
+   * Returns the deployment's records that add to the local copies. The local copies are already being sent to
+   * the directory nodes.
+   */
   #news(charter: Charter): readonly DirectoryRecord[] {
     return recordsOf(charter).filter((record) => {
       const held = this.#machine.held(record);
@@ -240,12 +262,12 @@ export class Directory {
     });
   }
 
-  /** The ids of all deployments of a namespace, or of all namespaces. */
+  /** Returns the IDs of all deployments in a namespace, or in all namespaces. */
   async deploymentsOf(namespace: string | undefined): Promise<readonly DeploymentId[]> {
     return idsIn(await this.#indexed(namespace, indexRefOf));
   }
 
-  /** The same for stores. */
+  /** Like `deploymentsOf`, for stores. */
   async storesOf(namespace: string | undefined): Promise<readonly DeploymentId[]> {
     return idsIn(await this.#indexed(namespace, storeIndexRefOf));
   }
@@ -257,12 +279,12 @@ export class Directory {
     return indexes.flatMap(({ entries }) => entries);
   }
 
-  /** Calls back when what this node has under a key is another than before. One listener for each key. */
+  /** Calls `listener` when the local record under `key` changes. Each key has at most one listener. */
   listen(key: string, listener: () => void): void {
     this.#listeners.set(key, listener);
   }
 
-  /** Who keeps a key, the nearest first. */
+  /** Returns the directory nodes of a key, nearest first. */
   guardiansOf(key: string): readonly NodeId[] {
     return this.#machine.guardiansOf(key);
   }
@@ -284,7 +306,7 @@ export class Directory {
       ask(requestId);
     });
     const { clock, turn } = this.#ports;
-    // A store that has refused a commit seldom takes the next: no need to wait long to see.
+    // A store that has refused one commit rarely accepts the next, so use a shorter timeout.
     const timeoutMs = turn.failure === undefined ? answerTimeoutMs + leewayMs : stuckTimeoutMs;
     return within(clock, timeoutMs, answer, () => {
       waiting.delete(requestId);
@@ -333,7 +355,7 @@ export class Directory {
   }
 
   #answer<Answer>(waiting: Map<number, (answer: Answer) => void>, requestId: number, answer: Answer): void {
-    // One that was given up in the meantime is answered all the same.
+    // The state machine also responds to requests that have already timed out.
     waiting.get(requestId)?.(answer);
     waiting.delete(requestId);
   }

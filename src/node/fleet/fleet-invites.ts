@@ -1,6 +1,7 @@
 /**
- * Invites of the whole fleet. Every member lets machines in by any of them, so all have to know which were taken back:
- * whoever is there is told at once, and who was not, or has joined since, asks some others before it lets anybody in.
+ * Fleet-wide listing and revocation of invites. Any member accepts any invite, so all of them must know about
+ * revocations. Reachable members are notified immediately. A member that missed the revocation, or joined
+ * later, queries a few others before it admits a machine.
  */
 import { advise } from "../../model/advice-words.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -26,12 +27,12 @@ export interface FleetInvitesPorts {
   readonly logger: Logger;
 }
 
-/** Enough for one of them to have been there when an invite was taken back. */
+/** Number of members to query: enough that one of them has probably seen the revocation. */
 const askedMax = 5;
 
 export class FleetInvites {
   readonly #ports: FleetInvitesPorts;
-  /** Resolved when no invite from before the keys changed is listed any more. */
+  /** Resolves once all invites from before the last key rotation have been revoked. */
   #ended: Promise<void> = Promise.resolve();
 
   constructor(ports: FleetInvitesPorts) {
@@ -51,7 +52,7 @@ export class FleetInvites {
     });
   }
 
-  /** They were signed with a key that is no longer the fleet's. */
+  /** Revokes this node's invites, because they were signed with a key that the fleet has replaced. */
   async #endOwn(): Promise<void> {
     const { book, clock } = this.#ports;
     const nowMs = clock.wallMs();
@@ -66,7 +67,7 @@ export class FleetInvites {
     return { invites: answers.flat().toSorted((a, b) => a.madeAtMs - b.madeAtMs), unreachable };
   }
 
-  /** `wanted` is an id, or the start of one that is listed. Rejects with ProblemError. */
+  /** Revokes an invite. `wanted` is its ID, or an ID prefix of a listed invite. Rejects with ProblemError. */
   async takeBack(wanted: string): Promise<{ readonly id: string; readonly unreachable: readonly string[] }> {
     const { membership, peers, clock, book } = this.#ports;
     const invite = await this.#find(wanted);
@@ -85,7 +86,7 @@ export class FleetInvites {
     const others = membership
       .everybody()
       .filter((one) => one.id !== peers.self && one.status === "alive")
-      // Each invite asks its own few, whichever member is asked to let somebody in.
+      // The invite ID selects the members to query, so every member queries the same ones for a given invite.
       .toSorted((a, b) => Number(b.id > id) - Number(a.id > id) || (a.id < b.id ? -1 : 1));
     const { answers } = await askMembers(others.slice(0, askedMax), (one) => this.#knownTo(one.id));
     const found = answers.flatMap(({ takenBack }) => takenBack).find((one) => one.id === id);
@@ -98,7 +99,7 @@ export class FleetInvites {
     const found = invites.filter(({ id }) => id.startsWith(wanted));
     const [only] = found;
     if (only !== undefined && found.length === 1) return { id: only.id, expiresAtMs: only.expiresAtMs };
-    // The member that made it may be gone.
+    // Accept a full ID that is not listed, because the member that created the invite may be gone.
     if (/^[0-9a-f]{32}$/.test(wanted))
       return { id: wanted, expiresAtMs: this.#ports.clock.wallMs() + inviteTtlMsMax };
     throw new ProblemError({

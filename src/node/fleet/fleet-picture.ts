@@ -1,4 +1,7 @@
-/** The fleet as cohorts are told of it, and this node as the fleet is told of it. Pure. */
+/**
+ * Pure conversions: membership records to the fleet state that cohorts receive, and this node's state to
+ * gossip metadata.
+ */
 import type { Candidate, Members, NamedNode } from "../../core/cohort/messages.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberCondition, MemberMeta, MemberRecord } from "../../model/member.ts";
@@ -8,12 +11,12 @@ import type { Resources } from "../../model/spec.ts";
 import type { AgentOptions } from "../options.ts";
 import { bytesOf } from "./own-marks.ts";
 
-/** Free memory is gossiped in steps of this size: small changes are no news. */
+/** Free memory is gossiped in steps of this size, so that small changes cause no gossip. */
 const memoryStepBytes = 16 * 1024 * 1024;
 
 /**
- * Another member by what it can do, not only by whether it answers: one that stands still is suspect, and dead once it counts as lost.
- * Probes alone would call it alive for ever.
+ * Returns the member with its effective status. A stalled member counts as suspect, and as dead once it
+ * reports `lost`. Probes alone would report it as alive forever.
  */
 export function judged<Found extends MemberRecord | undefined>(member: Found, self: NodeId): Found {
   if (member === undefined || member.id === self || member.status !== "alive") return member;
@@ -26,12 +29,15 @@ export interface OwnPicture {
   readonly self: NodeId;
   readonly condition: MemberCondition | undefined;
   readonly marks: NodeMarks;
-  /** Membership may know nothing of them any more, and a cohort still counts their votes. */
+  /** Forgotten nodes. Membership may have no record of them, while a cohort still counts them as voters. */
   readonly forgotten: readonly Pick<NamedNode, "id" | "name">[];
   readonly lastHeardMs?: (id: NodeId) => number | undefined;
 }
 
-/** Members that left count as dead: what they had promised is to be placed elsewhere. This node knows its own condition, be it able to tell or not. */
+/**
+ * Builds the fleet state for cohorts. Members that left count as dead, so that their replicas are
+ * rescheduled. This node's condition comes from `own`, because it may be unable to gossip it.
+ */
 export function fleetSnapshot(members: readonly MemberRecord[], own: OwnPicture): Members {
   const alive: Candidate[] = [];
   const suspect: NamedNode[] = [];
@@ -39,7 +45,7 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnPicture)
   for (const { id, name, status, meta } of members.map((member) => judged(member, own.self))) {
     const zone = meta.zone === undefined ? {} : { zone: meta.zone };
     const [, protocol] = meta.protocolVersions;
-    // Nothing waits for an outdated one.
+    // Omit the protocol of an outdated node, so that it does not hold back any feature.
     const node = { id, name, ...(isOutdated(protocol) ? {} : { protocol }), ...zone };
     const free = { cpuMillis: meta.freeCpuMillis, memoryBytes: meta.freeMemoryBytes };
     const condition = id === own.self ? own.condition : meta.condition;
@@ -82,7 +88,10 @@ function capacityOf({ capacityCpuMillis, capacityMemoryBytes }: MemberMeta): Pic
   return { capacity: { cpuMillis: capacityCpuMillis, memoryBytes: capacityMemoryBytes } };
 }
 
-/** Names of those that do not know a version of the protocol. Who left would come back as a new member, and who is outdated takes no part. */
+/**
+ * Returns the names of the members that do not support a protocol version. Members that left are ignored,
+ * because they would return as new members, and so are outdated ones, which do not participate.
+ */
 export function membersBehind(members: readonly MemberRecord[], version: number): readonly string[] {
   return members
     .filter(({ status, meta }) => status !== "left" && isBehind(meta.protocolVersions[1], version))
@@ -90,7 +99,7 @@ export function membersBehind(members: readonly MemberRecord[], version: number)
     .toSorted();
 }
 
-/** Nothing, when they are more than datagrams have room for. */
+/** Returns the labels and taints to gossip, or nothing if they do not fit in a datagram. */
 export function toldMarks(marks: NodeMarks): Pick<MemberMeta, "labels" | "taints"> {
   if (bytesOf(marks) > marksBytesMax) return {};
   const { labels, taints } = marks;

@@ -1,8 +1,8 @@
 /**
- * A record of the directory that every node holds, on disk too, and goes by without asking anybody.
+ * A directory record that is replicated to every node and stored on its disk, so that reads are local.
  *
- * A change is told to all nodes at once. For those that miss it, each node compares its copy with a guardian's now and then. Nodes tell and
- * ask each other directly.
+ * A change is broadcast to all nodes immediately. For anti-entropy, each node periodically compares its copy
+ * with a directory node's. Both use direct RPCs.
  */
 import * as v from "valibot";
 import { nearestIds } from "../../core/directory/guardians.ts";
@@ -28,20 +28,23 @@ export interface FleetRecordPorts extends RememberedPorts {
 }
 
 export interface FleetRecordOptions<K extends RecordKind> {
-  /** It has this one record. */
+  /** The record kind. Only one record of this kind exists. */
   readonly kind: K;
-  /** What the record has, in words for the log. */
+  /** A description of the record for log messages. */
   readonly subject: string;
 }
 
-/** A node that has missed a change has it this long after it can be reached again: a look of the node that has it, and its own. */
+/**
+ * Maximum time for a reconnected node to receive a missed change: one poll by the node that has the change,
+ * and one of its own.
+ */
 export const caughtUpWithinMs = 20_000;
 const lookMs = 8_000;
-/** Until the first answer, and while all others are out of reach. */
+/** Poll interval until the first response, and while all other nodes are unreachable. */
 const eagerLookMs = 500;
-/** A node that has started goes by its disk after so many looks that living guardians have not answered. */
+/** After this many polls that no live directory node responds to, a starting node trusts its disk. */
 const firstLooksMax = 5;
-/** With a write to the other's disk. */
+/** Includes a disk write on the other node. */
 const tellTimeoutMs = 2_000;
 
 const searching: Problem = {
@@ -94,7 +97,7 @@ export class FleetRecord<K extends RecordKind> {
     this.#cancel();
   }
 
-  /** As this node knows them, in the order of their names; the same list as long as nothing changes. */
+  /** The locally known entries, sorted by name. The array keeps its identity until an entry changes. */
   get entries(): readonly Entries[K][] {
     return this.#known.all;
   }
@@ -103,7 +106,10 @@ export class FleetRecord<K extends RecordKind> {
     return this.#known.get(name);
   }
 
-  /** False from the start until the guardians have answered, or nobody was found to ask: the disk may be of any age. */
+  /**
+   * False after a start until a directory node has responded or none was found. Until then the copy on disk
+   * may be arbitrarily old.
+   */
   get hasCaughtUp(): boolean {
     return this.#firstLooksLeft <= 0;
   }
@@ -113,12 +119,18 @@ export class FleetRecord<K extends RecordKind> {
     this.#listeners.push(listener);
   }
 
-  /** Why nothing may be entered yet: this node could not name the machines that it does not reach. */
+  /**
+   * Returns an error if writes are not allowed yet, because this node could not list the machines that it
+   * fails to reach.
+   */
   unsettled(): Problem | undefined {
     return this.#ports.membership.isSettled ? undefined : searching;
   }
 
-  /** Compares with all guardians. Never rejects: what nobody says stays as it is known here. */
+  /**
+   * Synchronizes with all directory nodes. Never rejects: without a response the local entries stay
+   * unchanged.
+   */
   async read(): Promise<void> {
     const { isSettled } = this.#ports.membership;
     const guardians = this.#guardians().filter((id) => id !== this.#ports.peers.self);
@@ -129,8 +141,8 @@ export class FleetRecord<K extends RecordKind> {
   }
 
   /**
-   * Tells all nodes, and hears what they know beside it. Resolves with the names of those that have not confirmed it from their disk.
-   * Without entries it only hears.
+   * Broadcasts the entries to all nodes and merges their responses. Resolves with the names of the nodes that
+   * did not confirm a durable write. With no entries, this only fetches.
    */
   async enter(entries: readonly Entries[K][]): Promise<readonly string[]> {
     const { directory, logger } = this.#ports;
@@ -148,7 +160,7 @@ export class FleetRecord<K extends RecordKind> {
     return [...told.unreachable, ...this.#longLost.names()].toSorted();
   }
 
-  /** Resolves when all that is known here is on this node's disk, or rejects. */
+  /** Resolves once all known entries are on this node's disk. Rejects if the write fails. */
   async save(): Promise<void> {
     await this.#disk.save(this.entries);
   }
@@ -161,7 +173,9 @@ export class FleetRecord<K extends RecordKind> {
     return nearestIds(this.#ref.key, live.map(({ id }) => id).toSorted(), directoryDefaults.guardians);
   }
 
-  /** Resolves with the other's entries, where they differ from those here. */
+  /**
+   * Exchanges entries with one node. Resolves with that node's entries if they differ from the local ones.
+   */
   async #ask(
     node: NodeId,
     entries: readonly Entries[K][],
@@ -173,7 +187,10 @@ export class FleetRecord<K extends RecordKind> {
     return answer.entries;
   }
 
-  /** Whether it has answered. What a guardian has not heard, others may have missed too. */
+  /**
+   * Synchronizes with one directory node, and returns whether it responded. Entries that it lacks are
+   * broadcast, because other nodes may have missed them too.
+   */
   async #compare(guardian: NodeId): Promise<boolean> {
     try {
       const theirs = await this.#ask(guardian, [], askTimeoutMs);
@@ -193,12 +210,16 @@ export class FleetRecord<K extends RecordKind> {
     });
   }
 
-  /** Resolves with the time until the next look. Each node asks one guardian, and is answered in a few bytes when there is no news. */
+  /**
+   * Polls once, and resolves with the delay until the next poll. Each node queries one directory node, whose
+   * response is a few bytes if nothing has changed.
+   */
   async #look(): Promise<number> {
     const { membership, peers } = this.#ports;
     if (!membership.isSettled) return eagerLookMs;
     const guardians = this.#guardians();
-    // Guardians all ask the first of them, so no two groups of nodes only ever ask each other.
+    // All directory nodes query the first one, so that the nodes cannot split into two groups that never
+    // synchronize.
     const guardian = guardians.includes(peers.self)
       ? guardians.find((id) => id !== peers.self)
       : guardians[Number.parseInt(peers.self.slice(0, 8), 16) % guardians.length];

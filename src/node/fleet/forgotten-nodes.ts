@@ -1,7 +1,7 @@
 /**
- * Machines that never come back. To forget one, a node makes new keys for the fleet, hands them to all others, and takes them into use last;
- * whoever was away finds in gossip that others have keys that it does not know, and asks for them.
- * docs/internals/protocols/trust.md has the invariants.
+ * Permanent removal of machines by key rotation. To forget a machine, a node generates new fleet keys,
+ * distributes them to all other members, and activates them itself last. A member that was away sees unknown
+ * keys in gossip and fetches them. docs/internals/protocols/trust.md has the invariants.
  */
 import type { ForgetOptions, ForgottenView } from "../../api/fleet.ts";
 import { advise } from "../../model/advice-words.ts";
@@ -25,14 +25,20 @@ export interface ForgottenNodesPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly keyring: Keyring;
-  /** Lets no deployment wait for what it has there; resolves with the names of those that could not be told. */
+  /**
+   * Abandons the node's data, so that no deployment waits for it. Resolves with the names of the deployments
+   * that could not be notified.
+   */
   readonly giveUp: (node: NodeId, options: ForgetOptions) => Promise<readonly string[]>;
 }
 
-/** A member writes the keys to its disk before it answers. */
+/** A member writes the keys to its disk before it responds. */
 const handOverMs = 5_000;
 const askTimeoutMs = 1_000;
-/** So long a member agrees to no other change: enough to make the keys and to hand them over. */
+/**
+ * How long a member that has agreed to a rotation refuses any other: enough to generate and distribute the
+ * keys.
+ */
 const agreedMs = 10_000;
 const agreeingMs = 8_000;
 const retryMs = 1_000;
@@ -51,7 +57,7 @@ export class ForgottenNodes {
     }));
     peers.handle(methods.keys, async (from, { chain }) => {
       if (chain !== undefined) await this.#take(chain, from);
-      // T13: it may have asked while it was a member still.
+      // T13: the caller may have been forgotten after it sent the request.
       if (!isKnownTo(keyring.chain, from)) throw new Error("it has to join anew");
       return { chain: keyring.chain };
     });
@@ -64,7 +70,10 @@ export class ForgottenNodes {
     this.#isClosed = true;
   }
 
-  /** `wanted` is its name, or the start of its id. Of one that is forgotten already, what it had is given up again. */
+  /**
+   * Forgets a machine. `wanted` is its name or a prefix of its ID. If it is already forgotten, its data is
+   * abandoned again.
+   */
   async forget(wanted: string, options: ForgetOptions): Promise<Outcome<ForgottenView, Problem>> {
     const { membership, keyring, peers, clock, giveUp } = this.#ports;
     const known = { members: membership.everybody(), acquaintances: membership.acquaintances() };
@@ -78,7 +87,7 @@ export class ForgottenNodes {
     return ok({ node: id, name, untold: changed.value, waiting });
   }
 
-  /** Resolves with the names of those that have the new keys still to come. */
+  /** Rotates the keys. Resolves with the names of the members that have not received the new keys yet. */
   async #change(forgotten: ForgottenNode, force: boolean): Promise<Outcome<readonly string[], Problem>> {
     const { membership, keyring, peers } = this.#ports;
     const staying = membership
@@ -90,7 +99,7 @@ export class ForgottenNodes {
     const asked = alive.map(({ id }) => id);
     if (!(await this.#untilAgreed(asked, wanted))) return refused(otherChangeProblem);
     if (keyring.isForgotten(forgotten.id)) {
-      // Somebody else was quicker.
+      // Another node has forgotten the machine in the meantime.
       await this.#ask(asked, true);
       return ok([]);
     }
@@ -103,11 +112,14 @@ export class ForgottenNodes {
     return ok([...untold, ...dead].toSorted());
   }
 
-  /** Of two that forget a machine at the same moment one waits for the other: a fleet has one newest key. */
+  /**
+   * Retries until `wanted` members agree. This serializes concurrent rotations, because a fleet must have a
+   * single newest key.
+   */
   async #untilAgreed(asked: readonly NodeId[], wanted: number): Promise<boolean> {
     const { clock, peers } = this.#ports;
     const end = clock.now() + agreeingMs;
-    // Each node at a pace of its own, so that two do not get in each other's way again and again.
+    // The pause depends on the node ID, so that two nodes do not collide repeatedly.
     const pauseMs = 100 + Number.parseInt(peers.self.slice(0, 2), 16) * 2;
     for (;;) {
       if ((await this.#ask(asked, false)) >= wanted) return true;
@@ -117,7 +129,10 @@ export class ForgottenNodes {
     }
   }
 
-  /** How many agree that this node changes the keys; or tells them that it will not after all. */
+  /**
+   * Returns how many members agree that this node rotates the keys. With `isOver`, releases their agreement
+   * instead.
+   */
   async #ask(asked: readonly NodeId[], isOver: boolean): Promise<number> {
     const { keyring, peers } = this.#ports;
     const { mark } = keyring;
@@ -128,7 +143,11 @@ export class ForgottenNodes {
     return answers.filter((answer) => answer.status === "fulfilled" && answer.value.isAgreed).length;
   }
 
-  /** Another one has them before this node: should it end now, the others go on without it. Undefined when there are others, and nobody took them. */
+  /**
+   * Distributes the new keys. Another member must have them before this node activates them, so that the
+   * fleet can continue if this node dies. Returns undefined if there are other members and none accepted the
+   * keys.
+   */
   async #handOver(chain: KeyChain, alive: readonly MemberRecord[]): Promise<readonly string[] | undefined> {
     const { peers, keyring, logger } = this.#ports;
     const untold: string[] = [];
@@ -191,7 +210,7 @@ export class ForgottenNodes {
       });
   }
 
-  /** Asks whoever has more of them, until nobody does. */
+  /** Fetches keys from members that have newer ones, until no member is ahead. */
   async #catchUp(): Promise<void> {
     if (this.#isCatchingUp) return;
     this.#isCatchingUp = true;
@@ -213,7 +232,7 @@ export class ForgottenNodes {
         const { mark } = keyring;
         await this.#take(chain, ahead.id);
         if (mark !== keyring.mark) continue;
-        // It may have been too early, or has gone on from other keys.
+        // Either the request came too early, or the member's chain has diverged from the local one.
         if (changesIn(ahead.meta.keys) > changesIn(mark) && chain.changes.length > changesIn(mark)) {
           strange.add(ahead.meta.keys ?? "");
           logger.error(

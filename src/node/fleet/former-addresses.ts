@@ -1,6 +1,7 @@
 /**
- * Where the machines of a restored fleet were. One that has power again knows only the others' old addresses, and would run its part of
- * the fleet a second time: so this node asks at each of them now and then, as it calls lost members, until a member is known to be there.
+ * The addresses that machines had before the fleet was restored from a backup. An old machine that powers up
+ * again knows only old addresses, and would run its replicas a second time. This node therefore probes each
+ * address periodically, as it does for lost members, until a member is known there.
  */
 import * as v from "valibot";
 import type { MemberRecord } from "../../model/member.ts";
@@ -9,20 +10,20 @@ import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 
 export interface FormerAddressesPorts extends RememberedPorts {
   readonly transport: Pick<Transport, "whoIsAt">;
-  /** This node included. */
+  /** All members, including this node. */
   readonly members: () => readonly MemberRecord[];
   readonly join: (peer: PeerAddress) => void;
 }
 
 const askMs = 2_000;
 const pauseMs = 8_000;
-/** Of more addresses so many are asked at a time, in turn. */
+/** Maximum number of addresses probed at a time. Longer lists are probed round-robin. */
 const askedMax = 32;
 
 export class FormerAddresses {
   readonly #ports: FormerAddressesPorts;
   readonly #record: Remembered<readonly Address[]>;
-  /** What is asked next comes first. */
+  /** In the order in which they are probed. */
   #addresses: readonly Address[] = [];
   #cancel = (): void => {};
   #isClosed = false;
@@ -36,13 +37,13 @@ export class FormerAddresses {
     });
   }
 
-  /** Goes on with those that an earlier life of this node has not found. */
+  /** Resumes probing the addresses that an earlier agent run did not resolve. */
   async start(): Promise<void> {
     this.#addresses = (await this.#record.read()) ?? [];
     this.#askIn(0);
   }
 
-  /** Resolves when they are on disk. */
+  /** Resolves once the addresses are on disk. */
   async add(addresses: readonly Address[]): Promise<void> {
     this.#addresses = [...new Set([...this.#addresses, ...addresses])];
     await this.#record.save(this.#toStore());
@@ -64,7 +65,7 @@ export class FormerAddresses {
 
   async #ask(): Promise<void> {
     const { transport, members, join } = this.#ports;
-    // Whoever is there now is remembered as any member is.
+    // Drop addresses that belong to a member, because the member cache tracks those.
     const known = new Set(members().flatMap(({ addresses }) => addresses));
     const open = this.#addresses.filter((address) => !known.has(address));
     const isFewer = open.length < this.#addresses.length;

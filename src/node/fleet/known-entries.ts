@@ -1,4 +1,4 @@
-/** What one node knows of a record that all nodes hold. It merges what it hears, and so takes nothing back. */
+/** One node's copy of a record that all nodes hold. Entries are only merged, never removed. */
 import { compareText, type Kind } from "../../core/directory/kinds/kind.ts";
 
 export class KnownEntries<Entry> {
@@ -10,7 +10,7 @@ export class KnownEntries<Entry> {
     this.#kind = kind;
   }
 
-  /** In the order of their names; the same list as long as nothing changes. */
+  /** All entries, sorted by name. The array keeps its identity until an entry changes. */
   get all(): readonly Entry[] {
     return this.#all;
   }
@@ -19,7 +19,7 @@ export class KnownEntries<Entry> {
     return this.#byName.get(name);
   }
 
-  /** Whether any of them was news. */
+  /** Merges the entries, and returns whether anything changed. */
   take(found: readonly Entry[]): boolean {
     const { name, merge } = this.#kind;
     let isNews = false;
@@ -33,7 +33,7 @@ export class KnownEntries<Entry> {
     return isNews;
   }
 
-  /** Those that would be news to a node that has `theirs`. */
+  /** Returns the entries that would change the copy `theirs`. */
   unheardBy(theirs: readonly Entry[]): readonly Entry[] {
     const { name, merge } = this.#kind;
     const byName = new Map(theirs.map((entry) => [name(entry), entry]));

@@ -1,4 +1,7 @@
-/** Machines that have been dead for so long that membership lists them no more. They may live behind a cut. */
+/**
+ * Tracks machines that have been dead for so long that membership has dropped them. They may still be running
+ * behind a network partition.
+ */
 import type { NodeId } from "../../model/ids.ts";
 import type { Membership } from "./membership.ts";
 
@@ -6,7 +9,7 @@ export type LongLostMembership = Pick<Membership, "everybody" | "acquaintances" 
 
 export class LongLost {
   readonly #membership: LongLostMembership;
-  /** Acquaintances that have said goodbye: no agent runs there. */
+  /** Known machines that left gracefully, so no agent runs there. */
   #leavers = new Set<NodeId>();
 
   constructor(membership: LongLostMembership) {

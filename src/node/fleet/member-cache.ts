@@ -1,4 +1,7 @@
-/** The members on this node's disk, so that it finds its fleet again after a start, and knows who is missing. */
+/**
+ * The on-disk cache of members. With it a restarted node finds its fleet again and knows which members are
+ * missing.
+ */
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -16,9 +19,12 @@ const writeAgainMs = 1_000;
 
 export class MemberCache {
   readonly #ports: MemberCachePorts;
-  /** What is on disk of each, so that it is written only when it changes. */
+  /** The stored form of each member, to skip writes that change nothing. */
   readonly #written = new Map<NodeId, string>();
-  /** What a full disk did not take, undefined where nothing is to be there: nobody may speak of a member again that is lost. */
+  /**
+   * Failed writes to retry, such as on a full disk. Undefined means a deletion. A retry is needed because a
+   * lost member may never be gossiped again.
+   */
   readonly #unwritten = new Map<NodeId, MemberRecord | undefined>();
   #cancel = (): void => {};
 
@@ -32,8 +38,9 @@ export class MemberCache {
 
   write(member: MemberRecord): void {
     const { id, name, addresses, meta } = member;
-    // Free resources change all the time, and are old news to the next life. One of an earlier release holds the others back, also while it is off.
-    // Its labels say what may wait for it, and it stays a target for Prometheus.
+    // Only durable fields trigger a write. Free resources change constantly and are stale after a restart.
+    // The protocol version matters because an older member holds back features even while it is off. Labels
+    // decide which replicas may wait for the member, and the metrics address keeps it a Prometheus target.
     const { protocolVersions, isNew, labels, taints, zone, metricsListen } = meta;
     const lasting = JSON.stringify([
       name,

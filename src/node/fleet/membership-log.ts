@@ -1,4 +1,4 @@
-/** What membership finds out, in the node's log. */
+/** Logging of membership events. */
 import type { MembershipEvent } from "../../core/membership/protocol.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Logger } from "../../ports/logger.ts";

@@ -1,8 +1,8 @@
 /**
- * Drives the membership machine: datagrams, full-state exchanges and stream probes over the
- * transport, and a small cache on disk so that a restarted node finds its fleet again.
+ * The driver of the membership state machine. It sends datagrams, full-state exchanges and stream probes over
+ * the transport, and keeps a small cache on disk so that a restarted node finds its fleet again.
  *
- * It has a turn of its own: a slow disk must not make this node look dead.
+ * Membership has its own turn, so that a slow disk cannot make this node look dead.
  */
 import type { Instant } from "../../core/machine.ts";
 import { createRng } from "../../core/rng.ts";
@@ -36,11 +36,14 @@ import { Turn, type Work } from "../turn/turn.ts";
 
 export const pushPullMethod = "membership.push-pull";
 const pushPullTimeoutMs = 1_000;
-/** Leases end and cables move: how often a node looks at its own addresses. */
+/**
+ * Interval at which a node checks its own addresses, which change when a DHCP lease expires or a cable is
+ * moved.
+ */
 const addressesPauseMs = 5_000;
-/** As many as a full state has, and a change of the fleet's keys names. */
+/** Equals the maximum number of members in a full state, and in a key rotation. */
 const acquaintancesMax = 8_192;
-/** After this a node that meets nobody takes itself for the last one. */
+/** A node that meets no member within this time assumes that it is the only one left. */
 const searchMs = 10_000;
 
 export interface MembershipPorts {
@@ -57,11 +60,14 @@ export interface MemberOptions {
   readonly meta: MemberMeta;
   readonly seed: number;
   readonly membership: MembershipOptions;
-  /** Machines that need a factor above 1 also answer calls late. */
+  /** Machines that need a factor above 1 also respond slowly to RPCs. */
   readonly failureTimeoutFactor?: number | undefined;
 }
 
-/** Each step of the factor adds this to the timeout of a call. The shortest timeouts are as long, so they are multiplied. */
+/**
+ * Extra RPC timeout per unit of the factor above 1. It equals the shortest timeouts, so those scale with the
+ * factor.
+ */
 const leewayPerFactorMs = 400;
 
 export type MembershipListener = (event: MembershipEvent) => void;
@@ -76,20 +82,23 @@ export class Membership {
   readonly #turn: Turn;
   readonly #lane: MachineLane<MembershipInput, MembershipEffect>;
   readonly #listeners: MembershipListener[] = [];
-  /** Who answers at an address given to join, learned from an invite or from the cache. */
+  /** The node ID at each join address, learned from an invite or from the cache. */
   readonly #seeds = new Map<Address, NodeId>();
   readonly #replies = new Map<number, (state: FullState) => void>();
   #nextRequest = 1;
-  /** Members that an earlier life of this node knew. */
+  /** Members known from an earlier agent run. */
   readonly #remembered = new Map<NodeId, MemberRecord>();
-  /** Names by ids of those who may come back: on disk, or gone by themselves since this node started. */
+  /**
+   * Names, by ID, of the members that may come back: those on disk, and those that have left since this node
+   * started.
+   */
   readonly #met = new Map<NodeId, string>();
   readonly #heardAt = new Map<NodeId, Instant>();
   readonly #newcomer: Newcomer;
   readonly #cache: MemberCache;
   readonly #shutOut = new Set<NodeId>();
   #refusal: string | undefined;
-  /** It is logged once. */
+  /** The last refusal that was logged, so that each is logged only once. */
   #toldRefusal: string | undefined;
   #startedAt = 0;
   #isJoining = false;
@@ -141,7 +150,7 @@ export class Membership {
     this.#watchAddresses(this.#ports.transport.addresses());
   }
 
-  /** Others call this node where it was until it tells them. */
+  /** Polls the local addresses and gossips changes. Until then, other nodes keep using the old ones. */
   #watchAddresses(known: readonly Address[]): void {
     const { clock, transport, logger } = this.#ports;
     this.#cancelWatch = clock.at(clock.now() + addressesPauseMs, () => {
@@ -156,7 +165,9 @@ export class Membership {
     });
   }
 
-  /** Joins through any of these peers, or whoever of the fleet is at these addresses; tried again until one answers. */
+  /**
+   * Joins through any of `seeds`, or through any fleet member at one of `places`. Retries until one responds.
+   */
   join(seeds: readonly PeerAddress[], places: readonly Address[]): void {
     const others = seeds.filter(({ id }) => id !== this.#options.id);
     for (const { id, addresses } of others) for (const address of addresses) this.#seeds.set(address, id);
@@ -169,7 +180,7 @@ export class Membership {
     this.#lane.feed({ kind: "remember", members });
   }
 
-  /** Takes up what an earlier life of this node has written down, and joins there. */
+  /** Loads the members that an earlier agent run stored, and joins through them. */
   async resume(
     written: readonly MemberRecord[],
     seeds: readonly PeerAddress[],
@@ -187,7 +198,9 @@ export class Membership {
     await this.former.start();
   }
 
-  /** Whoever starts a machine to join others sees it run alone, and has to find out why. */
+  /**
+   * Logs a warning if the join fails, because the user otherwise sees the node run alone without explanation.
+   */
   #warnOfNobody(places: readonly Address[]): void {
     const { clock, logger } = this.#ports;
     this.#cancelWarning = clock.at(clock.now() + searchMs, () => {
@@ -198,7 +211,7 @@ export class Membership {
     });
   }
 
-  /** Says goodbye; resolves when it was gossiped often enough. */
+  /** Announces that this node leaves. Resolves once that has been gossiped often enough. */
   async leave(): Promise<void> {
     await new Promise<void>((resolve) => {
       this.#leftWaiters.push(resolve);
@@ -206,29 +219,29 @@ export class Membership {
     });
   }
 
-  /** It belongs to a fleet, has met nobody of it since it started, and may yet do so. */
+  /** True if this node belongs to a fleet, has met no member since it started, and has not timed out yet. */
   get isSearching(): boolean {
     return this.#isJoining && !this.#hasMet && this.#ports.clock.now() - this.#startedAt < searchMs;
   }
 
-  /** It may not know yet what there is in its fleet. */
+  /** True if this node joined recently and may not have received the fleet's records yet. */
   get isNew(): boolean {
     return this.#newcomer.isNew;
   }
 
-  /** Why a machine of the fleet does not let this one in; undefined once one does. */
+  /** The reason why a member refuses this node. Undefined once a member accepts it. */
   get refusal(): string | undefined {
     return this.#refusal;
   }
 
-  /** Whoever can be met after a start has been met, as far as this node can tell. */
+  /** True once the search for members after a start is over. */
   get isSettled(): boolean {
     return this.#isResumed && !this.isSearching;
   }
 
   /**
-   * All members, and those that an earlier life knew and of which nobody has said anything since:
-   * after a power cut everywhere, only that memory tells which machine did not come back.
+   * Returns all members, plus those from an earlier agent run that gossip has not mentioned since. After a
+   * fleet-wide power failure, only the cache shows which machines did not come back.
    */
   everybody(): readonly MemberRecord[] {
     const waitedMs = this.#ports.clock.now() - this.#startedAt;
@@ -242,18 +255,21 @@ export class Membership {
     return toldApart([...this.outdated.allCounted(this.#machine.members()), ...unheard]);
   }
 
-  /** When it will count as dead whom nobody has said anything of: nothing else tells. */
+  /**
+   * The time at which cached members that gossip has not mentioned start to count as dead. No event signals
+   * this.
+   */
   get judgesAt(): Instant {
     const at = this.#startedAt + searchMs;
     return this.#ports.clock.now() < at && this.#remembered.size > 0 ? at : Infinity;
   }
 
-  /** As in `everybody`. */
+  /** Returns one member from `everybody`. */
   remembered(id: NodeId): MemberRecord | undefined {
     return this.everybody().find((member) => member.id === id);
   }
 
-  /** Whatever others say of them, or an earlier life of this node has written down. */
+  /** Bans these nodes, regardless of gossip and of the member cache. */
   shutOut(ids: readonly NodeId[]): void {
     for (const id of ids) {
       this.#shutOut.add(id);
@@ -265,7 +281,7 @@ export class Membership {
     this.#lane.feed({ kind: "shut-out", ids });
   }
 
-  /** Who may come back as far as this node can tell, also those that nobody speaks of any more. */
+  /** Returns all nodes that may come back, including those that gossip has dropped. */
   acquaintances(): readonly { readonly id: NodeId; readonly name: string }[] {
     const all = [...this.#met, ...this.everybody().map(({ id, name }) => [id, name] as const)];
     return [...new Map(all)].map(([id, name]) => ({ id, name }));
@@ -284,7 +300,7 @@ export class Membership {
     this.#listeners.push(listener);
   }
 
-  /** Everybody known, this node included. */
+  /** Returns all known members, including this node. */
   members(): readonly MemberRecord[] {
     return toldApart(this.outdated.allCounted(this.#machine.members()));
   }
@@ -293,46 +309,49 @@ export class Membership {
     return this.members().find((member) => member.id === id);
   }
 
-  /** One member as the others see it, at no cost; only its name may be another's too. */
+  /** Returns one member cheaply. Unlike `member`, it does not disambiguate duplicate names. */
   record(id: NodeId): MemberRecord | undefined {
     return this.outdated.counted(this.#machine.member(id));
   }
 
-  /** When a datagram of its own came last. */
+  /** Returns the time of the last datagram received directly from the node. */
   heardAt(id: NodeId): Instant | undefined {
     return this.#heardAt.get(id);
   }
 
-  /** Where to reach a node, if it is known and may be spoken to. */
+  /** Returns a node's addresses, unless it is unknown or outdated. */
   peer(id: NodeId): PeerAddress | undefined {
     const member = this.#machine.member(id);
     return member === undefined || this.outdated.has(id) ? undefined : { id, addresses: member.addresses };
   }
 
-  /** Another node to go through, while this one does not reach `id` itself. */
+  /** Returns a relay node, if this node cannot reach `id` directly. */
   through(id: NodeId): PeerAddress | undefined {
     return this.#machine.through(id);
   }
 
-  /** How much longer than in a local network the member is to be waited for; without one, the farthest. */
+  /**
+   * Returns the extra timeout for a member compared with a local network. Without `id`, returns it for the
+   * most distant member.
+   */
   leewayMs(id?: NodeId): number {
     const { failureTimeoutFactor = 1 } = this.#options;
     return this.#machine.leewayMs(id) + (failureTimeoutFactor - 1) * leewayPerFactorMs;
   }
 
-  /** Others reach it and this node does not. */
+  /** Returns true if other nodes reach the member but this node does not. */
   isCutOff(id: NodeId): boolean {
     return this.#machine.isCutOff(id);
   }
 
-  /** `done` is called once this node's own record says so. */
+  /** Calls `done` once this node's own record has the new metadata. */
   updateMeta(meta: MemberMeta, done: () => void): void {
     this.#lane.feed({ kind: "update-meta", meta });
     this.#turn.enqueue(done);
   }
 
   receiveDatagram(from: Address, payload: Uint8Array): void {
-    // A full queue drops the newest, as a full socket would.
+    // When the queue is full, drop the new datagram, as a full socket buffer would.
     if (this.#turn.isFull) return;
     let message: Message;
     try {
@@ -345,7 +364,7 @@ export class Membership {
     this.#lane.feed({ kind: "datagram", from, message: this.outdated.message(message) });
   }
 
-  /** Answers another member's full state with this node's. */
+  /** Handles another member's full state, and responds with this node's. */
   async receivePushPull(payload: Uint8Array): Promise<Uint8Array> {
     const theirs = this.outdated.state(decodeAs(fullStateSchema, payload));
     this.#hasMet = true;
@@ -397,15 +416,19 @@ export class Membership {
       const theirs = this.outdated.state(decodeAs(fullStateSchema, answer));
       this.#lane.feed({ kind: "push-pull-response", state: theirs });
     } catch (error) {
-      // Where machines get new addresses, another one may have this by now: the next try asks who it is.
+      // The address may have been reassigned to another machine, so the next attempt looks up the node ID
+      // again.
       if (error instanceof TransportError && error.info.code === "identity") this.#seeds.delete(to);
       this.#noteRefusal(error);
-      // The machine tries again by itself; a failed exchange needs no report.
+      // The state machine retries automatically, so it need not be told about the failure.
       this.#ports.logger.debug("state exchange failed", { to, error: String(error) });
     }
   }
 
-  /** A machine that the fleet has forgotten sees nothing but silence, and has to find out why. */
+  /**
+   * Logs why a member refuses this node. A forgotten machine would otherwise get no responses and no
+   * explanation.
+   */
   #noteRefusal(error: unknown): void {
     const reason =
       error instanceof TransportError && error.info.code === "identity" ? error.info.verdict : undefined;
@@ -423,7 +446,7 @@ export class Membership {
   #publish(event: MembershipEvent): void {
     logMembership(this.#ports.logger, event, (id) => this.#machine.member(id)?.name ?? id);
     if ("member" in event) this.outdated.note(event.member);
-    // From now on the machine knows better, and may forget.
+    // The state machine now tracks this member, and decides when to drop it.
     if ("member" in event) this.#remembered.delete(event.member.id);
     if (event.kind === "member-joined" || event.kind === "member-updated") this.#remember(event.member);
     if ("member" in event) this.deaths.note(event.member, this.#heardAt.get(event.member.id));

@@ -1,4 +1,7 @@
-/** Tells the fleet what is free here, not at every change and never the same twice; and at once when this node leaves or stands still. */
+/**
+ * Gossip of this node's metadata. Changes of free resources are debounced and deduplicated. A change of
+ * condition, such as leaving or a stall, is sent immediately.
+ */
 import type { Resources } from "../../model/spec.ts";
 import {
   usualBlocks,
@@ -37,7 +40,7 @@ export class MetaGossip {
   #wireguard: string | undefined;
   #surroundings: ToldSurroundings = {};
   #keys: string | undefined;
-  /** Of this very agent. */
+  /** A random boot ID that identifies this agent run. */
   readonly #life: number;
   #isClosed = false;
 
@@ -47,7 +50,7 @@ export class MetaGossip {
     this.#life = new DataView(ports.entropy.bytes(4).slice().buffer).getUint32(0);
   }
 
-  /** Something that was reserved is free, or the other way round; or there are other members. */
+  /** Schedules a debounced update after reservations or members have changed. */
   changed(): void {
     if (this.#cancel !== undefined || this.#isClosed) return;
     const { clock } = this.#ports;
@@ -57,21 +60,26 @@ export class MetaGossip {
     });
   }
 
-  /** The condition, undefined when there is nothing to say any more, or labels and taints. */
+  /**
+   * Gossips immediately after the condition, labels or taints have changed. Undefined clears the condition.
+   */
   conditionIs(condition: MemberCondition | undefined): void {
     if (this.#isClosed) return;
     this.#condition = condition;
     this.#tell();
   }
 
-  /** What this node claims of the fleet's addresses; undefined while it has none. */
+  /** Sets the block of the fleet's address range that this node claims, or undefined if it has none. */
   blockIs(block: number | undefined): void {
     if (block === this.#block || this.#isClosed) return;
     this.#block = block;
     this.#tell();
   }
 
-  /** Undefined while it cannot encrypt. Nobody hears of it without the block. */
+  /**
+   * Sets the WireGuard public key, or undefined if this node cannot encrypt. The key is gossiped only
+   * together with a block.
+   */
   wireguardIs(key: string | undefined): void {
     if (key === this.#wireguard || this.#isClosed) return;
     this.#wireguard = key;
@@ -84,7 +92,7 @@ export class MetaGossip {
     this.#tell();
   }
 
-  /** Undefined before the fleet's keys have changed. */
+  /** Sets the marker of the current fleet keys. It is undefined before the first key rotation. */
   keysAre(mark: string | undefined): void {
     if (mark === this.#keys || this.#isClosed) return;
     this.#keys = mark;
@@ -107,7 +115,7 @@ export class MetaGossip {
       life: this.#life,
       ...(membership.isNew ? { isNew: true } : {}),
     });
-    // It ends by itself.
+    // `isNew` expires without an event, so keep polling while it is set.
     if (membership.isNew) this.changed();
     const text = JSON.stringify(meta);
     if (text === this.#told) return;

@@ -26,7 +26,7 @@ function namesOf(
   return toldApart(records).map(({ name }) => name);
 }
 
-test("machines of one host name are told apart by their ids", () => {
+test("machines with the same host name get their short IDs as a suffix", () => {
   const names = namesOf(
     ["11112222aa", "pi", "alive"],
     ["33334444aa", "pi", "suspect"],
@@ -35,7 +35,7 @@ test("machines of one host name are told apart by their ids", () => {
   expect(names).toEqual(["pi-11112222", "pi-33334444", "web"]);
 });
 
-test("one that was installed anew has its name to itself", () => {
+test("a reinstalled machine keeps the plain name, and its dead predecessor gets the suffix", () => {
   expect(namesOf(["11112222aa", "n1", "dead"], ["33334444aa", "n1", "alive"])).toEqual(["n1-11112222", "n1"]);
   expect(namesOf(["11112222aa", "n1", "dead"], ["55", "n2", "alive"])).toEqual(["n1", "n2"]);
 });

@@ -1,8 +1,11 @@
-/** Names that tell machines apart, also where several came with the same host name. */
+/** Unique node names, even if several machines have the same host name. */
 import { shortId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
 
-/** A name belongs to the one living member that has it, else to the only one that had it; others of that name get the start of their id. */
+/**
+ * Makes duplicate names unique. The plain name goes to the only live member that has it or, if none is live,
+ * to the only member that had it. The others get their short ID as a suffix.
+ */
 export function toldApart(members: readonly MemberRecord[]): readonly MemberRecord[] {
   const sharers = Map.groupBy(members, ({ name }) => name);
   if (sharers.size === members.length) return members;

@@ -26,7 +26,10 @@ function diskOf(records: Map<string, Uint8Array>): Pick<Store, "get" | "commit">
   };
 }
 
-/** A node that alone keeps what `index` holds (0 is open, 1 closed); undefined: nobody answers. */
+/**
+ * Creates a node that is the only directory node for `index` (0 is open, 1 is closed). If `index` is
+ * undefined, the directory does not respond.
+ */
 function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())) {
   const web = { name: "web", id: self, epoch: 1, version: 0, lineage: "a", isPresent: true };
   const state = { index, shop: [web], cohorts: new Array<Charter>() };
@@ -59,7 +62,7 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
       },
     },
   });
-  /** Others have told this node, as a guardian. */
+  /** Simulates a write from another node to this directory node. */
   const hears = (name: string, version: number): void => {
     state.index?.set(name, version);
     for (const listener of listeners) listener();
@@ -67,7 +70,7 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
   return { namespaces, state, store, hears };
 }
 
-test("a new namespace is entered as a closed one, and one that was there stays as it is", async () => {
+test("a new namespace is registered as closed, and an existing one is unchanged", async () => {
   const { namespaces, state } = fleet(new Map([["shop", 0]]));
   expect(await namespaces.admit("shop")).toBeUndefined();
   expect(await namespaces.admit("blog")).toBeUndefined();
@@ -80,7 +83,7 @@ test("a new namespace is entered as a closed one, and one that was there stays a
   expect(namespaces.open).toEqual(["shop"]);
 });
 
-test("two whose packets could not be told apart are not let in", async () => {
+test("a namespace whose network number collides with another's is refused", async () => {
   const names = ["shop", "team-8134"];
   expect(new Set(names.map(namespaceNumberOf)).size).toBe(1);
   const { namespaces, state } = fleet(new Map([["shop", 1]]));
@@ -92,7 +95,7 @@ test("two whose packets could not be told apart are not let in", async () => {
   expect(state.index?.size).toBe(1);
 });
 
-test("who closes one that a fleet has had for long is told who comes in all the same", async () => {
+test("closing an existing namespace reports the namespaces that share its network number", async () => {
   const { namespaces } = fleet(new Map(["shop", "team-8134", "blog"].map((name) => [name, 0])));
   expect(await namespaces.set("blog", false)).toEqual({
     ok: true,
@@ -101,7 +104,7 @@ test("who closes one that a fleet has had for long is told who comes in all the 
   expect(await namespaces.set("shop", false)).toMatchObject({ value: { alike: ["team-8134"] } });
 });
 
-test("a guardian goes by what it holds as soon as that changes", async () => {
+test("a directory node applies a change to its own copy immediately", async () => {
   const { namespaces, hears } = fleet(new Map([["shop", 0]]));
   await namespaces.start();
   await namespaces.hear();
@@ -113,7 +116,7 @@ test("a guardian goes by what it holds as soon as that changes", async () => {
   namespaces.close();
 });
 
-test("a node that nobody tells anything goes by what an earlier agent knew, and takes nothing for new that it knows", async () => {
+test("an isolated node uses the namespaces from its last run, and does not treat them as new", async () => {
   const unknowing = fleet(undefined);
   await unknowing.namespaces.start();
   await unknowing.namespaces.hear();
@@ -124,7 +127,7 @@ test("a node that nobody tells anything goes by what an earlier agent knew, and 
   const after = fleet(undefined, before.store);
   await after.namespaces.start();
   expect(after.namespaces.open).toEqual(["shop"]);
-  // Cut off alone, it holds what it has been given since.
+  // The isolated node is now its own directory node, with an empty record.
   after.state.index = new Map();
   expect(await after.namespaces.admit("shop")).toBeUndefined();
   expect(after.state.index.size).toBe(0);
@@ -136,7 +139,7 @@ test("a namespace is in use while the directory has names of it", async () => {
   expect(uses).toEqual([true, false, false]);
 });
 
-test("a cohort here counts before the directory has its name, and not after the directory has its tombstone", async () => {
+test("a local cohort is counted before the directory lists it, and not after the directory has its tombstone", async () => {
   const { namespaces, state } = fleet(new Map([["shop", 0]]));
   const founded = (epoch: number): Charter => ({
     ...{ deployment: self, namespace: "shop", name: "web", group: groupIdOf(self, epoch, "0aaaaaaa") },

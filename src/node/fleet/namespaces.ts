@@ -1,10 +1,11 @@
 /**
- * The namespaces of the fleet, and which of them are open to each other.
+ * The fleet's namespaces, and which of them are open to each other.
  *
- * Each is an entry in one record of the directory. Every publication of a charter enters its namespace in a way that says something of
- * new ones only.
- * A node remembers what it has heard, on disk too, and takes nothing back: who knows of no namespace may be cut off from all that do.
- * The record is no `FleetRecord`, because its call and its stored form are older than that class and have to stay.
+ * Each namespace is an entry in a single directory record. Publishing a deployment record also registers its
+ * namespace, in a way that does not affect existing namespaces. A node keeps every entry that it has
+ * received, also on disk, and never removes one: a node that reports no namespaces may just be partitioned
+ * from the others. The record is not a `FleetRecord`, because its RPC and stored format predate that class
+ * and must stay compatible.
  */
 import type { NamespacesApi } from "../../api/namespaces.ts";
 import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts";
@@ -28,14 +29,20 @@ import type { Membership } from "./membership.ts";
 import { namespacesIn } from "./legacy-directory/records.ts";
 import { isStore } from "../../model/store.ts";
 
-/** With the time that an answer takes. */
+/** Maximum time until all nodes have a change: one poll interval plus the response time. */
 export const heardWithinMs = 10_000;
 const lookMs = 8_000;
-/** Most names that replicas ask for are none of the fleet's: one that it has been given meanwhile is found after this. */
+/**
+ * Negative cache lifetime. Most names that replicas look up are not namespaces, and a new namespace is found
+ * after at most this time.
+ */
 const freshMs = 2_000;
-/** A namespace stays in use for a day after its last deployment, so that answer keeps. */
+/**
+ * Cache lifetime of an "in use" result. It can be long, because a namespace stays in use for a day after its
+ * last deployment.
+ */
 const inUseMs = 600_000;
-/** As long as nothing is known at all. */
+/** Poll interval until the first response. */
 const firstLookMs = 500;
 const askTimeoutMs = 1_000;
 const attemptsMax = 5;
@@ -43,7 +50,7 @@ const attemptsMax = 5;
 export interface NamespacesPorts extends RememberedPorts {
   readonly peers: Pick<Peers, "self" | "handle" | "call">;
   readonly directory: Pick<Directory, "get" | "put" | "heldEntries" | "listen" | "guardiansOf">;
-  /** Cohorts that this node is in. */
+  /** The cohorts that this node is a member of. */
   readonly groups: { allMade(): Promise<readonly { readonly charter: Charter }[]> };
   readonly membership: Pick<Membership, "isSettled">;
 }
@@ -53,12 +60,12 @@ type Known = KnownEntries<NamespaceEntry>;
 export class Namespaces implements NamespacesApi {
   readonly #ports: NamespacesPorts;
   readonly #record: Remembered<KnownNamespaces>;
-  /** Undefined while nobody has said, neither now nor to an earlier agent. */
+  /** Undefined until this or an earlier agent run has received the record. */
   #known: Known | undefined;
   #open = "";
   #readAt = -Infinity;
   #reading: Promise<void> | undefined;
-  /** Of known namespaces only. */
+  /** Cached `isInUse` results, for known namespaces only. */
   readonly #uses = new Map<string, { readonly answer: Promise<boolean>; until: number }>();
   readonly #listeners: (() => void)[] = [];
   #cancel = (): void => {};
@@ -94,17 +101,20 @@ export class Namespaces implements NamespacesApi {
     this.#cancel();
   }
 
-  /** Asks for them when nothing is known yet. */
+  /** Fetches the namespaces if none are known yet. */
   async hear(): Promise<void> {
     if (this.#known === undefined) await this.#read().catch(() => {});
   }
 
-  /** Called when others are open than before. */
+  /** Calls `listener` when the set of open namespaces changes. */
   listen(listener: () => void): void {
     this.#listeners.push(listener);
   }
 
-  /** As of two seconds ago. Rejects while nobody has ever said. */
+  /**
+   * Returns whether the namespace exists. The result may be two seconds old. Rejects if the record has never
+   * been received.
+   */
   async has(namespace: string): Promise<boolean> {
     if (this.#knows(namespace)) return true;
     if (this.#known === undefined || this.#ports.clock.now() >= this.#readAt + freshMs)
@@ -114,7 +124,10 @@ export class Namespaces implements NamespacesApi {
     return this.#knows(namespace);
   }
 
-  /** Whether it has a deployment, or the tombstone of one; so it is taken while its guardians do not say. Rejects as `has` does. */
+  /**
+   * Returns whether the namespace has a deployment or a tombstone. Assumes true if its directory nodes do not
+   * respond. Rejects like `has`.
+   */
   async isInUse(namespace: string): Promise<boolean> {
     const { clock, directory } = this.#ports;
     if (!(await this.has(namespace))) return false;
@@ -132,14 +145,14 @@ export class Namespaces implements NamespacesApi {
     return answer;
   }
 
-  /** In order; undefined while nothing is known. */
+  /** The sorted names of the open namespaces, or undefined if the record has not been received. */
   get open(): readonly string[] | undefined {
     return this.#known && openOf(this.#known);
   }
 
   /**
-   * Enters a namespace that is new, as a closed one, when its first deployment is about to be founded.
-   * Undefined when nothing speaks against it.
+   * Registers a new namespace as closed, before its first deployment is created. Returns an error if the name
+   * cannot be used.
    */
   async admit(namespace: string): Promise<Problem | undefined> {
     if (this.#knows(namespace)) return undefined;
@@ -152,7 +165,8 @@ export class Namespaces implements NamespacesApi {
         message: `packets of the namespace ${namespace} could not be told from those of ${twin}: of 65,535 names two are alike`,
         next: "choose another name for the namespace",
       };
-    // On its way to the guardians before the charter is, and on this node's disk: nobody has to wait for their answers.
+    // There is no need to wait: the entry is sent to the directory nodes before the deployment record, and is
+    // stored on this node's disk.
     this.#enter(turned(firstEntryOf(namespace))).catch((error: unknown) => {
       this.#ports.logger.warn("a namespace was not entered yet", { namespace, error: String(error) });
     });
@@ -166,12 +180,13 @@ export class Namespaces implements NamespacesApi {
     const views = await Promise.all(
       (this.#known?.all ?? []).map(async ({ name, isOpen }) => {
         const { entries } = await directory.get(indexRefOf(name));
-        // Either may be behind: a founding is on its way into the directory, and a member keeps its charter for a while after a deletion.
+        // Merge both sources, because either may lag: a new deployment reaches the directory later, and a
+        // member keeps its record for a while after a deletion.
         const here = own.filter(({ namespace }) => namespace === name).map(indexEntryOf);
         return { name, isOpen, deployments: presentIn([...entries, ...here]) };
       }),
     );
-    // A closed one without deployments is as if it had never been.
+    // Hide closed namespaces without deployments, which behave like nonexistent ones.
     return views.filter(({ isOpen, deployments }) => isOpen || deployments > 0);
   }
 
@@ -185,7 +200,7 @@ export class Namespaces implements NamespacesApi {
         const answer = { name: namespace, isOpen, changed: attempt > 0, withinMs: heardWithinMs };
         return ok(alike.length === 0 ? answer : { ...answer, alike });
       }
-      // Somebody else may be at it: what has won is looked at again.
+      // A concurrent change may win, so the next iteration checks the result.
       await this.#enter(turned(entry));
     }
     return refused({
@@ -199,7 +214,10 @@ export class Namespaces implements NamespacesApi {
     return this.#known?.get(namespace) !== undefined;
   }
 
-  /** Others of the same number: what a fleet had before it had numbers may have such. */
+  /**
+   * Returns the other namespaces with the same network number. Collisions can exist among namespaces that
+   * predate the numbers.
+   */
   #alike(namespace: string): readonly string[] {
     const number = namespaceNumberOf(namespace);
     const others = (this.#known?.all ?? []).map(({ name }) => name).filter((other) => other !== namespace);
@@ -223,7 +241,7 @@ export class Namespaces implements NamespacesApi {
     this.#learn(await entered);
   }
 
-  /** Asks all guardians. */
+  /** Reads the record from all directory nodes. */
   #read(): Promise<void> {
     this.#reading ??= this.#ports.directory
       .get(namespacesRef)
@@ -266,8 +284,8 @@ export class Namespaces implements NamespacesApi {
   }
 
   /**
-   * Resolves with the time until the next look. Of a thousand nodes each asks one guardian, the same as long as that lives, and is
-   * answered in a few bytes when there is no news.
+   * Polls once, and resolves with the delay until the next poll. To scale to a thousand nodes, each queries a
+   * single directory node, the same one while it lives. The response is a few bytes if nothing has changed.
    */
   async #look(): Promise<number> {
     const { directory, membership, peers } = this.#ports;
@@ -289,14 +307,19 @@ export class Namespaces implements NamespacesApi {
     return lookMs;
   }
 
-  /** What the guardians have not heard, they are told: who had entered it may have found none of them, or died too soon. */
+  /**
+   * Merges `held`, and writes back the entries that it lacks. Their original writer may have reached no
+   * directory node, or died too early.
+   */
   async #compare(held: readonly NamespaceEntry[]): Promise<void> {
     const unheard = this.#known?.unheardBy(held) ?? [];
     this.#learn(held);
     for (const entry of unheard) await this.#enter(entry);
   }
 
-  /** Undefined when this one has no answer. */
+  /**
+   * Fetches a directory node's entries if they differ from `known`. Returns undefined if it does not respond.
+   */
   async #newsOf(
     guardian: NodeId | undefined,
     known: Known,
@@ -316,7 +339,7 @@ function digestOfNamespaces(entries: readonly NamespaceEntry[]): string {
   return sha256Hex(entries.map(kinds.namespaces.text).toSorted().join("\n")).slice(0, 32);
 }
 
-/** How many deployments there are, by the entry that wins for each name. */
+/** Counts the deployments that exist according to the winning entry for each name. */
 function presentIn(entries: readonly IndexEntry[]): number {
   const byName = Map.groupBy(
     entries.filter((entry) => !isStore(entry)),

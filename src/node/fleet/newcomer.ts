@@ -1,7 +1,7 @@
 /**
- * A machine that has just joined has yet to be told what there is. Until then it cannot say that something does not exist: whoever knows may
- * be lost before it has told. It is told once most of those that were there before have been at work beside it for a while, or once those
- * have all left.
+ * Tracks whether this machine is new to the fleet. A new machine may not have received all records, and the
+ * nodes that have them may fail first, so it cannot testify that something does not exist. It stops being new
+ * once a majority of the older members has been healthy alongside it for a while, or all of them have left.
  */
 import * as v from "valibot";
 import type { Instant } from "../../core/machine.ts";
@@ -9,20 +9,20 @@ import type { MemberRecord } from "../../model/member.ts";
 import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 
 export interface NewcomerPorts extends RememberedPorts {
-  /** Also those that have left. */
+  /** All other members, including those that have left. */
   readonly others: () => readonly MemberRecord[];
 }
 
 const lookMs = 1_000;
-/** Guardians that lack something are asked every second. */
+/** Time allowed for the records to arrive. Directory nodes that lack a record are contacted every second. */
 const toldMs = 10_000;
 
 export class Newcomer {
   readonly #ports: NewcomerPorts;
-  /** There for as long as the machine is new. */
+  /** This record exists for as long as the machine is new. */
   readonly #record: Remembered<1>;
   #isNew = false;
-  /** It has been beside them since. */
+  /** The time since which a majority of the older members has been healthy. */
   #since: Instant | undefined;
   #cancel = (): void => {};
 
@@ -39,7 +39,7 @@ export class Newcomer {
     return this.#isNew;
   }
 
-  /** `isFirst`: this is its first start in the fleet. */
+  /** `isFirst` is true on the machine's first start in the fleet. */
   async start(isFirst: boolean): Promise<void> {
     const isNoted = (await this.#record.read()) !== undefined;
     this.#isNew = isFirst || isNoted;

@@ -1,4 +1,7 @@
-/** Lets users say of any node whether it takes replicas; each node says it of itself. */
+/**
+ * Forwards a change of availability (open, cordoned or draining) to the node concerned. Each node gossips its
+ * own.
+ */
 import type { NodeAvailability } from "../../api/fleet.ts";
 import type { Availability } from "../../model/member.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
@@ -22,7 +25,7 @@ export class NodeAvailabilities {
     });
   }
 
-  /** `wanted` is the node's name, or the start of its id. */
+  /** `wanted` is the node's name or a prefix of its ID. */
   async set(wanted: string, availability: Availability): Promise<Outcome<NodeAvailability, Problem>> {
     const { peers, availability: own } = this.#ports;
     const told = await tellNode(this.#ports, wanted, {

@@ -1,4 +1,4 @@
-/** Which machine a user means who wants it forgotten, and whether it may be. Pure. */
+/** Resolves the machine that a user wants to forget, and checks that it may be forgotten. Pure. */
 import { advise } from "../../model/advice-words.ts";
 import { idPattern, shortId, type NodeId } from "../../model/ids.ts";
 import { calledSo, type MemberRecord } from "../../model/member.ts";
@@ -13,12 +13,12 @@ interface Named {
 export interface KnownNodes {
   readonly self: NodeId;
   readonly members: readonly MemberRecord[];
-  /** Also those that are listed no more. */
+  /** Includes nodes that membership has dropped. */
   readonly acquaintances: readonly Named[];
   readonly forgotten: readonly Named[];
 }
 
-/** `wanted` is a name, or the start of an id. */
+/** `wanted` is a name or a prefix of an ID. */
 export function nodeToForget(wanted: string, known: KnownNodes): Outcome<Named, Problem> {
   const { self, members, acquaintances, forgotten } = known;
   const isForgotten = (id: NodeId): boolean => forgotten.some((one) => one.id === id);

@@ -1,8 +1,9 @@
 /**
- * Machines whose release is too old to share a fleet with this one.
+ * Handling of machines whose release is too old to share a fleet with this one.
  *
- * Membership goes on probing such a machine: so all members know its name, agree on it with members of 0.2.0, and see when it
- * has been upgraded. To everything above membership it is dead, and nothing that it says reaches there.
+ * Membership keeps probing such a machine, so that all members know its name, agree about it with 0.2.0
+ * members, and notice when it is upgraded. All layers above membership see it as dead and receive none of its
+ * messages.
  */
 import type { FullState, Message } from "../../core/membership/protocol.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -16,7 +17,7 @@ import { directoryChannel } from "./directory.ts";
 export interface OutdatedPorts {
   readonly transport: Pick<Transport, "post">;
   readonly logger: Logger;
-  /** As gossip has it. */
+  /** Returns the member's unmodified gossip record. */
   readonly record: (id: NodeId) => MemberRecord | undefined;
 }
 
@@ -34,7 +35,7 @@ export class Outdated {
     return this.#is(this.#ports.record(id));
   }
 
-  /** The member as this node counts it. */
+  /** Returns the member, marked as dead if it is outdated. */
   counted<Found extends MemberRecord | undefined>(member: Found): Found {
     return this.#is(member) && member?.status !== "left" ? { ...member, status: "dead" } : member;
   }
@@ -53,7 +54,10 @@ export class Outdated {
     }
   }
 
-  /** Without the records of others that an outdated sender passes on: it has dropped the fields that it does not know. */
+  /**
+   * Removes third-party records from an outdated sender's message, because the sender has dropped the fields
+   * that it does not know.
+   */
   message(message: Message): Message {
     const { id } = message.from;
     if (!this.has(id)) return message;
@@ -61,16 +65,19 @@ export class Outdated {
     return { ...message, updates };
   }
 
-  /** The same of a full state, whose sender is told to upgrade. */
+  /** Filters a full state like `message`, and asks an outdated sender to upgrade. */
   state(state: FullState): FullState {
     const own = state.members.find(({ record }) => record.id === state.from.id);
     if (own === undefined || !this.#is(own.record)) return state;
-    // An outdated agent logs no refusal. It does log, word for word, a message that it cannot read.
+    // An outdated agent does not log refusals, but it logs an unreadable message verbatim.
     this.#ports.transport.post(own.record, directoryChannel, encode(outdatedWords("this machine")));
     return { ...state, members: [own] };
   }
 
-  /** Handlers that take nothing from an outdated machine but datagrams and the call `except`. */
+  /**
+   * Wraps `handlers` so that they reject everything from an outdated machine except datagrams and the RPC
+   * `except`.
+   */
   turnAway(handlers: TransportHandlers, except: string): TransportHandlers {
     return {
       datagram: (from, payload) => handlers.datagram(from, payload),

@@ -1,4 +1,7 @@
-/** What becomes of this node: what its users want of it and say of it, and what its store makes of it. */
+/**
+ * This node's condition, derived from user settings (availability, labels, taints) and from the health of its
+ * store.
+ */
 import type { MemberCondition } from "../../model/member.ts";
 import type { NodeMarks } from "../../model/node-marks.ts";
 import { OwnAvailability, type OwnAvailabilityPorts } from "./availability.ts";
@@ -24,14 +27,14 @@ export class OwnCondition {
     await Promise.all([this.availability.start(), this.marks.start()]);
   }
 
-  /** Because somebody wants it so. */
+  /** The condition that users have requested: cordoned, draining or leaving. */
   get willed(): MemberCondition | undefined {
     const { current } = this.availability;
     if (this.#isLeaving) return "leaving";
     return current === "open" ? undefined : current;
   }
 
-  /** What the others are to know: that it stands still before all else. */
+  /** The condition to gossip. A failing store takes precedence over cordon, drain and leave. */
   get told(): MemberCondition | undefined {
     return this.#standstill.condition ?? this.willed;
   }
@@ -41,7 +44,7 @@ export class OwnCondition {
     this.#ports.changed();
   }
 
-  /** The store refuses a commit, or takes them again. */
+  /** Called when the store starts or stops refusing commits. */
   storeChanged(isFailing: boolean): void {
     this.#standstill.storeChanged(isFailing);
   }

@@ -1,4 +1,7 @@
-/** Labels and taints of this node: those of its settings, and what users have changed of them since, which is kept on disk. */
+/**
+ * This node's labels and taints: the labels from its settings, plus later changes by users, which are stored
+ * on disk.
+ */
 import * as v from "valibot";
 import {
   changedMarks,
@@ -16,7 +19,7 @@ import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 const recordSchema = v.object({ change: marksChangeSchema });
 
 export interface OwnMarksPorts extends RememberedPorts {
-  /** They are others. */
+  /** Called when the labels or taints change. */
   readonly changed: () => void;
 }
 
@@ -26,7 +29,7 @@ export class OwnMarks {
   readonly #settings: NodeMarks["labels"];
   #change = noChange;
   #current: NodeMarks;
-  /** One change after the other: each builds on the one before. */
+  /** Serializes changes, because each builds on the previous one. */
   #lastChange: Promise<unknown> = Promise.resolve();
 
   constructor(ports: OwnMarksPorts, { labels }: { readonly labels: NodeMarks["labels"] }) {
@@ -58,7 +61,7 @@ export class OwnMarks {
       );
   }
 
-  /** Resolves once the next agent of this node would know it. */
+  /** Resolves once the change is on disk. */
   async change(wanted: MarksChange): Promise<Outcome<NodeMarks, Problem>> {
     const changing = this.#lastChange.then(async () => this.#changeNow(wanted));
     this.#lastChange = changing.catch(() => undefined);
@@ -84,7 +87,7 @@ export class OwnMarks {
   }
 }
 
-/** Without what takes away something that is not there. */
+/** Returns the change without removals of labels and taints that do not exist. */
 function changeUpon(settings: NodeMarks["labels"], { labels, taints }: MarksChange): MarksChange {
   return {
     labels: Object.fromEntries(

@@ -1,4 +1,7 @@
-/** The quotas of namespaces: one record that every node holds, so that a change in a namespace without a quota asks nobody. */
+/**
+ * Namespace quotas. They are one record that is replicated to every node, so a change in a namespace without
+ * a quota needs no extra RPC.
+ */
 import { fleetOf, namesBehind } from "../../core/cohort/fleet.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -22,7 +25,7 @@ export interface QuotasPorts extends FleetRecordPorts {
 
 export interface Entered {
   readonly changed: boolean;
-  /** Names of the machines that have not confirmed it. */
+  /** Names of the machines that have not confirmed the change. */
   readonly unreachable: readonly string[];
 }
 
@@ -44,7 +47,9 @@ export class Quotas {
     this.#record.close();
   }
 
-  /** Undefined: the namespace has no limits. Only a node that has just started asks others. */
+  /**
+   * Returns undefined if the namespace has no limits. Only a node that has just started queries other nodes.
+   */
   async of(namespace: string): Promise<Quota | undefined> {
     if (!this.#record.hasCaughtUp) await this.#record.read();
     const quota = this.#record.get(namespace)?.quota;
@@ -57,14 +62,14 @@ export class Quotas {
     return this.#record.get(namespace)?.quota.wildcards ?? [];
   }
 
-  /** By namespace, as the guardians and this node know them. */
+  /** Returns all quotas by namespace, after synchronizing with the directory nodes. */
   async all(): Promise<ReadonlyMap<string, Quota>> {
     await this.#record.read();
     const given = this.#record.entries.filter(({ quota }) => !isEmptyQuota(quota));
     return new Map(given.map(({ name, quota }) => [name, quota]));
   }
 
-  /** Replaces the namespace's quota. An empty one takes it away. */
+  /** Replaces the namespace's quota. An empty quota removes it. */
   async set(name: string, quota: Quota): Promise<Outcome<Entered, Problem>> {
     const record = this.#record;
     const obstacle = record.unsettled();
@@ -89,8 +94,9 @@ export class Quotas {
   }
 
   /**
-   * Enters those of a backup, unless the fleet knows of the namespace's quota already.
-   * The namespaces in `founded` are open or closed as their restored deployments say, whose charters may still be on their way.
+   * Restores quotas from a backup, except for namespaces that already have one. The namespaces in `founded`
+   * are not registered here: their restored deployments, whose records may still be in flight, decide whether
+   * they are open.
    */
   async restore(saved: readonly NamedQuota[], founded: ReadonlySet<string>): Promise<void> {
     const atMs = Math.floor(this.#ports.clock.wallMs());
@@ -99,7 +105,7 @@ export class Quotas {
     await this.#record.enter(unknown.map((one) => ({ ...one, atMs })));
   }
 
-  /** A namespace without a deployment begins with its quota, as a closed one. */
+  /** Registers the namespace as closed if it has no deployment yet. */
   async #admit(name: string): Promise<Problem | undefined> {
     if (this.#record.entries.length < quotaNamesMax) return this.#ports.namespaces.admit(name);
     return {

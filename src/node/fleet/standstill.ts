@@ -1,16 +1,19 @@
 /**
- * What the fleet is told while this node's store takes no writes. Probes find nothing wrong with such a node: it answers, and can decide,
- * start and stop nothing.
+ * The condition to gossip while this node's store refuses writes. Probes do not detect this: the node
+ * responds, but cannot commit, start or stop anything.
  */
 import type { MemberCondition } from "../../model/member.ts";
 import type { Clock } from "../../ports/clock.ts";
 
-/** A disk that is full for a moment costs no replica its place; one that stays so must not keep a deployment waiting. */
+/**
+ * Time until a stalled node reports itself as lost. A briefly full disk should not cause rescheduling, but a
+ * permanently full one must not block a deployment.
+ */
 export const standstillGraceMs = 30_000;
 
 export interface StandstillPorts {
   readonly clock: Clock;
-  /** The condition is another one. */
+  /** Called when the condition changes. */
   readonly changed: () => void;
 }
 
@@ -23,12 +26,12 @@ export class Standstill {
     this.#ports = ports;
   }
 
-  /** Undefined while the store takes writes. */
+  /** Undefined while the store accepts writes. */
   get condition(): MemberCondition | undefined {
     return this.#condition;
   }
 
-  /** The store refuses a commit, or takes them again. */
+  /** Called when the store starts or stops refusing commits. */
   storeChanged(isFailing: boolean): void {
     const { clock } = this.#ports;
     this.close();

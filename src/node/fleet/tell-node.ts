@@ -1,4 +1,4 @@
-/** Users say of any node what it is to be; each node takes it down itself. */
+/** Sends a user's change of a node setting to that node, which stores it itself. */
 import { advise } from "../../model/advice-words.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { calledSo, type MemberRecord } from "../../model/member.ts";
@@ -14,7 +14,7 @@ export interface TellNodePorts {
 
 export const askTimeoutMs = 5_000;
 
-/** `wanted` is the node's name, or the start of its id. */
+/** `wanted` is the node's name or a prefix of its ID. */
 export async function tellNode<Answer>(
   { membership, peers }: TellNodePorts,
   wanted: string,

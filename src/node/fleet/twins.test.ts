@@ -6,7 +6,7 @@ import { Twins } from "./twins.ts";
 
 const id = "a".repeat(32);
 
-/** One of two machines with the same identity, which has run for `upForMs` when it is looked at. */
+/** Creates one of two machines with the same identity, with an uptime of `upForMs`. */
 function machine(address: string, upForMs: number, call: (payload: Uint8Array) => Uint8Array) {
   const said: string[] = [];
   let now = 0;
@@ -40,7 +40,7 @@ test.each([
   expect(stays.said).toEqual([expect.stringContaining("it is a copy of this one"), "original"]);
 });
 
-test("where nobody answers nothing is said", async () => {
+test("nothing is reported when no other machine responds", async () => {
   const gone = machine("a:1", 1, () => {
     throw new TransportError("failed", { code: "unreachable", peer: id });
   });
@@ -48,7 +48,7 @@ test("where nobody answers nothing is said", async () => {
   expect(gone.said).toEqual([]);
 });
 
-test("only a machine with this identity may ask", () => {
+test("a request from a machine with a different identity is refused", () => {
   const { twins } = machine("a:1", 1, () => new Uint8Array());
   expect(() => twins.answer("b".repeat(32), new Uint8Array())).toThrow("the same identity");
 });

@@ -1,7 +1,8 @@
 /**
- * Two machines with one identity: one was cloned together with its agent's data. Each hears its own name from an address that is not its
- * own. They ask each other who started first, and the other one is the copy: it ends, because votes, promises and reports under one
- * name from two machines make every cohort that counts on the name unsafe.
+ * Detection of cloned machines. If a machine is cloned with its agent's data, two machines have one identity,
+ * and each sees its own ID gossiped with a foreign address. They compare uptimes, and the one that started
+ * later is the copy and exits. Otherwise votes, promises and reports from two machines under one ID would
+ * make every cohort with that member unsafe.
  */
 import * as v from "valibot";
 import type { NodeId } from "../../model/ids.ts";
@@ -10,11 +11,11 @@ import type { Logger } from "../../ports/logger.ts";
 import { type Address, type Transport } from "../../ports/transport.ts";
 import { decodeAs, encode } from "../../wire/codec.ts";
 
-/** Asked only of whoever has this very identity. */
+/** This RPC is sent only to a machine with this node's own identity. */
 export const twinMethod = "fleet.twin";
 
 const timeoutMs = 1_000;
-/** Who started so close together cannot be told apart by it. */
+/** Uptimes that differ by less than this count as equal, and the address breaks the tie. */
 const closeMs = 2_000;
 
 const startSchema = v.object({ address: v.string(), upForMs: v.number() });
@@ -25,9 +26,9 @@ export interface TwinsPorts {
   readonly transport: Pick<Transport, "call">;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** This machine is the copy of the one at an address. */
+  /** Called if this machine is a copy of the machine at the given address. */
   readonly isCopy: (of: Address) => void;
-  /** This machine is the original: what the copy has said in its name is to be said anew. */
+  /** Called if this machine is the original, which must then override what the copy has gossiped. */
   readonly isOriginal: () => void;
 }
 
@@ -44,12 +45,15 @@ export class Twins {
     this.#startedAt = ports.clock.now();
   }
 
-  /** It is, or the other machine has yet to answer. */
+  /** True if this machine is the copy, or a check is still in progress. */
   get mayBeCopy(): boolean {
     return this.#isCopy || this.#isAsking;
   }
 
-  /** This node is said to be elsewhere. Mostly it was: then nobody answers there, or somebody else. Never rejects. */
+  /**
+   * Checks addresses at which gossip reports this node. Usually they are just its old addresses, where no
+   * machine or a different one responds. Never rejects.
+   */
   async ask(addresses: readonly Address[]): Promise<void> {
     if (this.#isAsking) return;
     this.#isAsking = true;
@@ -65,7 +69,7 @@ export class Twins {
     }
   }
 
-  /** The other machine asks; the answer says whether it is the copy. */
+  /** Handles the other machine's check. The response says whether the caller is the copy. */
   answer(from: NodeId, payload: Uint8Array): Uint8Array {
     if (from !== this.#self.id) throw new Error("only a machine with the same identity asks this");
     const other = decodeAs(startSchema, payload);

@@ -1,15 +1,18 @@
 /**
- * Which node has a volume that several deployments share. Two that are founded at the same moment must not begin an own copy each, so
- * a node takes a volume on before it promises a replica that mounts it, and only one node can.
+ * Tracks which node has a volume that several deployments share. That node is called the volume's home. Two
+ * deployments that are created concurrently must not each start their own copy, so a node claims the volume
+ * before it promises a replica that mounts it, and only one claim succeeds.
  *
- * The directory keeps a record of each such volume's home. What keeps two foundings of one name apart (`claims.ts`) keeps two homes apart,
- * and the greater epoch wins.
+ * The directory has one record per shared volume. Claims use the same mechanism as concurrent creations of a
+ * deployment (`claims.ts`), and the higher epoch wins.
  *
- * S1  A directory is made only by the home, after the record says that there is one (`isMade`).
- * S2  Before that another node may become the home, once this one is dead or keeps no promise that mounts it: nothing is lost with it.
- * S3  After that only a user gives the volume up, or the whole machine, which the fleet forgets.
- * S4  A node that was restarted before it made the directory may have been succeeded by one that is away. It goes on only among more than
- *     half of its fleet.
+ * - S1: Only the home creates the volume's directory on disk, and only after the record says that it exists
+ *   (`isMade`).
+ * - S2: Before that, another node may become the home if the current one is dead or has no promise that
+ *   mounts the volume. No data is lost.
+ * - S3: After that, the volume is abandoned only by a user, or when the fleet forgets the machine.
+ * - S4: A node that restarted before creating the directory may have been replaced by a node that is now
+ *   unreachable. It continues only if it sees more than half of the fleet.
  */
 import { reachMax, type VolumeHome } from "../../core/directory/kinds/volume-home.ts";
 import type { RecordRef } from "../../core/directory/record.ts";
@@ -40,7 +43,7 @@ const searchPauseMs = 20;
 export class VolumeHomes {
   readonly #ports: VolumeHomesPorts;
   readonly #self: NodeId;
-  /** Taken on by this life of the agent: their promises were asked for since it started. */
+  /** Volumes claimed in this agent run, for promises requested since it started. */
   readonly #taken = new Set<SharedVolume>();
 
   constructor(ports: VolumeHomesPorts, self: NodeId) {
@@ -48,23 +51,26 @@ export class VolumeHomes {
     this.#self = self;
   }
 
-  /** Undefined: no node has it, or is about to. */
+  /** Returns undefined if no node has the volume or a valid claim to it. */
   async of(volume: SharedVolume): Promise<VolumeHome | undefined> {
     const home = await this.#known(volume);
     return home === undefined || (await this.#isVoid(home)) ? undefined : home;
   }
 
-  /** Why this node does not run what mounts these: another one is the home of one of them. */
+  /** Returns a refusal if one of the volumes is on another node. */
   async elsewhere(volumes: readonly SharedVolume[]): Promise<Refusal | undefined> {
     return this.#firstElsewhere(volumes, (volume) => this.of(volume));
   }
 
-  /** The same; what has no home gets this node. */
+  /** Like `elsewhere`, but first claims the unassigned volumes for this node. */
   async take(volumes: readonly SharedVolume[]): Promise<Refusal | undefined> {
     return this.#firstElsewhere(volumes, (volume) => this.#take(volume));
   }
 
-  /** Before the directory is made. Rejects with VolumeError when another node is the home by now, or that cannot be told yet. */
+  /**
+   * Call this before creating the volume's directory. Rejects with VolumeError if another node has the volume
+   * by now, or if that cannot be determined yet.
+   */
   async make(volume: SharedVolume): Promise<void> {
     const { clock, membership } = this.#ports;
     if (!this.#taken.has(volume)) {
@@ -82,18 +88,23 @@ export class VolumeHomes {
     throw new VolumeError(`${volume} is on ${this.#nameOf(home.node)}`, { code: "elsewhere", volume });
   }
 
-  /** A directory is there already: whoever knows no home learns of it. */
+  /**
+   * Registers this node for a volume directory that already exists on disk, unless the volume has a record.
+   */
   async found(volume: SharedVolume): Promise<void> {
     if ((await this.#known(volume)) === undefined)
       await this.#keep({ ...this.#here(volume, 1), isMade: true });
   }
 
-  /** The volume has moved here. Rejects when the guardians cannot be told. */
+  /** Records that the volume has moved to this node. Rejects if the directory nodes cannot be updated. */
   async arrived(volume: SharedVolume, epoch: number): Promise<void> {
     this.#noted(await this.#keep({ ...this.#here(volume, epoch), isMade: true }));
   }
 
-  /** The data is gone, or given up: the volume may begin elsewhere. Changes nothing where another node is its home. */
+  /**
+   * Marks the data as deleted or abandoned, so that the volume can be created elsewhere. Does nothing unless
+   * `node` has the volume.
+   */
   async giveUp(volume: SharedVolume, node: NodeId): Promise<void> {
     this.#taken.delete(volume);
     const home = await this.#known(volume);
@@ -123,7 +134,7 @@ export class VolumeHomes {
     return undefined;
   }
 
-  /** The volume's home, which is this node where there was none. */
+  /** Returns the volume's record, after claiming the volume for this node if it was unassigned. */
   async #take(volume: SharedVolume): Promise<VolumeHome> {
     const known = await this.#known(volume);
     if (known !== undefined && !(await this.#isVoid(known))) return this.#noted(known);
@@ -140,7 +151,7 @@ export class VolumeHomes {
     return (await this.#ports.directory.get(refOf(volume))).entries[0];
   }
 
-  /** Resolves with the home that the guardians have afterwards. */
+  /** Publishes the record, and resolves with the one that the directory nodes hold afterwards. */
   async #keep(home: VolumeHome): Promise<VolumeHome> {
     return (await this.#ports.directory.put(refOf(home.volume), home))[0] ?? home;
   }
@@ -162,7 +173,7 @@ export class VolumeHomes {
     }
   }
 
-  /** This node as the volume's home. */
+  /** Builds a record that assigns the volume to this node. */
   #here(volume: SharedVolume, epoch: number): VolumeHome {
     const alive = this.#ports.membership.everybody().filter(({ status }) => status === "alive").length;
     return {

@@ -1,10 +1,13 @@
-/** Where a one-off finds the data of the deployment that it is from. */
+/** Locates the data of the deployment that a one-off is based on. */
 import { homesAmong } from "../../core/cohort/places/homes.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { deploymentIdOf } from "../../wire/digest.ts";
 import type { DataPlaces } from "../fleet/data-places.ts";
 
-/** The register knows it also while that deployment is stopped. Undefined: no machine has data of that replica. */
+/**
+ * Returns the node with the replica's data, or undefined if there is none. This also works while the
+ * deployment is stopped.
+ */
 export async function borrowedHome(
   dataPlaces: Pick<DataPlaces, "of">,
   {

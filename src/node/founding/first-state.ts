@@ -1,4 +1,7 @@
-/** What a new cohort begins with: where its first replicas go, and the state that each of its voters is given. */
+/**
+ * The initial state of a new cohort: the placement of its first replicas, and the snapshot that each voter
+ * receives.
+ */
 import { foundedAnew } from "../../core/cohort/lineages/founded-anew.ts";
 import { foundingState } from "../../core/cohort/founding.ts";
 import { homesAmong, type Homes } from "../../core/cohort/places/homes.ts";
@@ -30,44 +33,50 @@ export interface FirstPlacesPorts {
   readonly volumeHomes: Pick<VolumeHomes, "of">;
 }
 
-/** What is to be founded. */
+/** The deployment or store to create. */
 export interface FirstSpec {
   readonly deployment: DeploymentId;
   readonly spec: DeploymentSpec;
   readonly templateHash: string;
-  /** Only where all know them. */
+  /** Set only if all nodes support pins. */
   readonly pins?: readonly Pin[];
   readonly requestId: string;
-  /** The caller's name; only where all know it. */
+  /** The caller's name. Set only if all nodes support this field. */
   readonly by?: string;
-  /** Found it also where no node has room for any of it yet. */
+  /** Create the deployment even if no node has capacity for any replica yet. */
   readonly mayWait?: true;
-  /** It waits for no other deployment, whatever its spec says: before it was restored it had begun. */
+  /** Ignore the spec's dependencies, because the deployment had already started before it was restored. */
   readonly hasBegun?: true;
-  /** Of a job that a backup has. */
+  /** The last run of a job that is restored from a backup. */
   readonly lastRun?: Run;
-  /** Of a store that a backup has. */
+  /** The contents of a store that is restored from a backup. */
   readonly store?: StoreState;
-  /** Only where all know them. */
+  /** Set only if all nodes support this field. */
   readonly afterVersions?: AwaitedVersions;
-  /** What is left of the cohort that this one follows, and why it does. */
+  /** In a recovery, the surviving state of the previous cohort and the reason for the recovery. */
   readonly left?: { readonly state: CohortState; readonly cause: string };
 }
 
 export interface FirstPlaces {
-  /** Nodes that are awarded the first replicas, in their order. */
+  /** The nodes that are awarded the first replicas, in replica order. */
   readonly places: readonly NodeId[];
-  /** Where data is that its replicas are to find. */
+  /** The nodes that already have data for its replicas. */
   readonly homes: Homes;
-  /** Replicas that have room. */
+  /** The number of replicas for which there is capacity. */
   readonly placeable: number;
-  /** It may be founded though none has. */
+  /** True if the deployment may be created even though no replica can be scheduled. */
   readonly mayWait: boolean;
-  /** For others: it asks for room when they are there, because what ends before it makes some. */
+  /**
+   * True if the deployment waits for its dependencies. It is scheduled only afterwards, because jobs that
+   * finish first free capacity.
+   */
   readonly isWaiting: boolean;
 }
 
-/** With more replicas the snapshot that founds the cohort would grow with them, and the answer wait for it. */
+/**
+ * Maximum number of replicas placed at creation. With more, the bootstrap snapshot would grow and delay the
+ * response.
+ */
 const placesMax = 16;
 const noHomes: Homes = new Map();
 
@@ -87,11 +96,11 @@ export async function firstPlaces(
       : new Map(Array.from({ length: replicas }, (_, replica) => [replica, node]));
   const places = policy.assign(offers, callFor(deployment, spec));
   const isWaiting = spec.after !== undefined && hasBegun !== true;
-  // A folder may be on a machine that was not asked.
+  // A host directory may exist on a machine that was not sampled.
   const isElsewhere = shared.length > 0 || refusals.some(({ reason }) => reason === "path");
   const isMoreImportant = refusals.some(({ displaces }) => displaces !== undefined);
   return {
-    // Where there is data the steward begins by itself: it knows who waits.
+    // If there is existing data, leave scheduling to the leader, which tracks the replicas that wait for it.
     places: replicas <= placesMax && homes.size === 0 && !isWaiting ? places.slice(0, replicas) : [],
     homes,
     placeable: places.length,
@@ -122,7 +131,7 @@ async function ownHomes(
 export interface FirstState {
   readonly charter: Charter;
   readonly state: CohortState;
-  /** The state as each of the voters is given it. */
+  /** The encoded state that each voter receives. */
   readonly snapshot: Snapshot;
 }
 

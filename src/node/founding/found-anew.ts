@@ -1,4 +1,7 @@
-/** Gathers what is left of a cohort, makes a state of it, and sponsors the cohort that goes on from there. */
+/**
+ * Recovery after quorum loss. Collects a cohort's surviving state, merges it, and bootstraps a new cohort
+ * from the result.
+ */
 import type { WriteAnswer } from "../../api/writes.ts";
 import { applyCommand } from "../../core/cohort/apply.ts";
 import { charterWithDeclaration } from "../../core/cohort/charter.ts";
@@ -19,7 +22,7 @@ import { causeOfFounding, type NamingPorts } from "./recovery-words.ts";
 
 export interface FoundAnewPorts extends FoundingPorts, Pick<NamingPorts, "view"> {}
 
-/** So many of the living nodes are asked, and the voters. */
+/** Maximum number of live nodes to query, in addition to the voters. */
 const askedMax = 256;
 const askMs = 1_500;
 
@@ -50,7 +53,7 @@ export async function gatherRemains(
     }
   });
   await Promise.all(heard);
-  // A6: a voter that is back by now would count as lost, and its log may be the newest.
+  // A6: a voter that has returned in the meantime must not count as lost, because its log may be the newest.
   for (const { id } of toAsk()) if (!asked.some((node) => node.id === id)) silent.push(id);
   return { kind: "gather", remains, silent, suspect: fleet().suspect.map(({ id }) => id) };
 }
@@ -79,23 +82,23 @@ export async function foundAnew(ports: FoundAnewPorts, left: Left): Promise<Outc
   return outcome;
 }
 
-/** With what the guardians know to have been declared since. */
+/** Returns the state, updated with any newer spec from the directory record. */
 function withDeclared(state: CohortState, charter: Charter, node: NodeId): CohortState {
   if (!lacksDeclared(state, charter)) return state;
   const stamp = { atMs: state.declaredMs, actor: node, proposal: 0, requestId: "declared" } as const;
-  // No other node applies this entry, so its flag need not wait for their release.
+  // No other node applies this entry, so its flag can be set regardless of their release.
   const reminder = { ...reminderOf(charter, node), ...stamp, comparesSettings: true } as const;
   return applyCommand(state, reminder, state.index + 1).state;
 }
 
-/** With what is declared, and with the runs that only the guardians know of. */
+/** Like `withDeclared`, and also adds the job runs that only the directory record has. */
 function withRuns(state: CohortState, charter: Charter, node: NodeId): CohortState {
   const job = charter.group === state.group ? charter.declaration?.job : undefined;
   const declared = withDeclared(state, charter, node);
   return job !== undefined && job.revision > (state.job?.revision ?? 0) ? { ...declared, job } : declared;
 }
 
-/** What runs on living nodes goes on there. */
+/** Adopts the replicas on live nodes, so that they keep running there. */
 function withHeld(state: CohortState, remains: readonly NodeRemains[]): CohortState {
   let next = state;
   for (const { node, held } of remains) {

@@ -1,9 +1,10 @@
 /**
- * Drives one founding machine, and carries out what a sponsor and an elected steward want alike: to know the fleet, to
- * have the word of witnesses and guardians, to take a founding back.
+ * The driver of one bootstrap state machine. It executes the effects that a bootstrap node and an elected
+ * leader have in common: waiting for the fleet, querying witnesses and directory nodes, and cancelling the
+ * bootstrap.
  *
- * Not in the node's turns: it has nothing of its own to make durable, and its answer waits for no commit that is under
- * way.
+ * The driver runs outside the node's turns. It persists nothing, so its response need not wait for a commit
+ * in progress.
  */
 import type { Members } from "../../core/cohort/messages.ts";
 import { FoundingMachine } from "../../core/founding/machine.ts";
@@ -23,7 +24,7 @@ export interface FoundingLanePorts extends WitnessPorts {
   readonly fleet: () => Members;
 }
 
-/** What a sponsor and an elected steward carry out each in its way. */
+/** The effects that a bootstrap node and an elected leader execute differently. */
 export type RoleEffect = Exclude<
   FoundingEffect,
   { kind: "search" | "ask-witnesses" | "claim" | "publish" | "abandon" }
@@ -31,12 +32,15 @@ export type RoleEffect = Exclude<
 
 export interface FoundingLaneOptions {
   readonly isFleetKnown: () => boolean;
-  /** It is this node's business no more. */
+  /** Returns true once this node is no longer responsible for the bootstrap. */
   readonly isOver?: () => boolean;
-  /** F8: this node's member leads the cohort by now, and the voters would take the sponsor's word for their steward's. */
+  /**
+   * F8: returns true if the local member has become the leader. The voters would then mistake a cancellation
+   * by the bootstrap node for one by their leader.
+   */
   readonly isElected?: (group: GroupId) => boolean;
   readonly carryOut: (effect: RoleEffect) => Promise<void>;
-  /** It ended without an answer. */
+  /** Called if the bootstrap ends without a result. */
   readonly failed: (error: unknown) => void;
 }
 
@@ -59,7 +63,7 @@ export class FoundingLane {
     this.#machine = new FoundingMachine(ports.peers.self);
   }
 
-  /** Why this node could not ask the guardians, if that was so. */
+  /** The error from querying the directory nodes, if any. */
   get directoryError(): unknown {
     return this.#directoryError;
   }
@@ -79,7 +83,7 @@ export class FoundingLane {
     this.#isRunning = true;
     for (let next = this.#effects.shift(); next !== undefined; next = this.#effects.shift()) {
       this.#carryOut(next).catch((error: unknown) => this.#fail(error));
-      // What an effect hands to the node's turn is on its way before the next effect begins.
+      // Yield, so that an effect's work is queued in the node's turn before the next effect starts.
       await Promise.resolve();
     }
     this.#isRunning = false;
@@ -144,7 +148,7 @@ export class FoundingLane {
     this.feed({ kind: "charter-seen", charter: seen });
   }
 
-  /** Undefined also when this node's disk took too long for it to ask. */
+  /** Resolves to undefined if the directory call fails, for example because the local disk is too slow. */
   async #asked<Answer>(answer: Promise<Answer>): Promise<Answer | undefined> {
     try {
       return await answer;

@@ -1,4 +1,4 @@
-/** What a user is told about a founding. */
+/** User-facing errors and notes about creating a deployment. */
 import type { PlacementPolicy } from "../../core/cohort/places/placement-policy.ts";
 import type { Obstacle } from "../../core/founding/protocol.ts";
 import { advise, brieflyForEach } from "../../model/advice-words.ts";
@@ -60,7 +60,7 @@ export function unwitnessedProblem(
   };
 }
 
-/** What keeps a deployment from being founded, where the founding itself found that out. */
+/** Converts a failure reported by the bootstrap state machine into an API error. */
 export function obstacleProblem(
   spec: DeploymentSpec,
   obstacle: Exclude<Obstacle, { readonly kind: "nobody" | "objection" | "unplaceable" | "unwitnessed" }>,

@@ -1,7 +1,7 @@
 /**
- * A sponsor founds a cohort: this carries out what the founding machine wants of the voters, and answers the user.
- * The declaration is inside the first snapshot, so the answer "accepted" is durable on a majority of the cohort
- * without one log entry.
+ * Creation of a cohort by the bootstrap node, which is the node that got the create request. This file sends
+ * the state machine's requests to the voters and responds to the user. The spec is part of the first
+ * snapshot, so it is durable on a majority without any log entry.
  */
 import type { WriteAnswer } from "../../api/writes.ts";
 import { fleetOf, knows } from "../../core/cohort/fleet.ts";
@@ -52,16 +52,18 @@ export interface FoundingPorts extends VolunteersPorts, FirstPlacesPorts, Witnes
   readonly dataPlaces: DataPlaces;
   readonly volumeHomes: Pick<VolumeHomes, "of" | "giveUp">;
   readonly namespaces: Pick<Namespaces, "admit">;
-  /** True while this node looks for its fleet: what it does not know may exist all the same. */
+  /**
+   * True while this node is searching for its fleet. A deployment that it does not know may then still exist.
+   */
   readonly isSearching: () => boolean;
 }
 
 export interface FoundingRequest extends FirstSpec {
-  /** One more than that of the tombstone, or 1. */
+  /** The tombstone's epoch plus one, or 1 if there is no tombstone. */
   readonly epoch: number;
-  /** Who would take part, when that was asked already. */
+  /** The responses to the request for offers, if it was already sent. */
   readonly volunteers: Promise<Volunteers> | undefined;
-  /** Its namespace, should it be new, is open to others: it was so before it was restored. */
+  /** Creates a new namespace as open, because it was open before the restore. */
   readonly isOpen?: true;
 }
 
@@ -82,7 +84,7 @@ class Sponsor {
   #volunteers: Volunteers | undefined;
   #first: FirstPlaces | undefined;
   #founded: FirstState | undefined;
-  /** Why the machine was told that it cannot be founded. */
+  /** The error behind the `objected` input that the state machine received. */
   #objection: Problem | undefined;
 
   constructor(ports: FoundingPorts, request: FoundingRequest) {
@@ -116,7 +118,10 @@ class Sponsor {
     return this.#answer.promise;
   }
 
-  /** With it the deployment outlives its only voter from the first moment on. */
+  /**
+   * Returns the spec to store in the directory record, so that the deployment survives the loss of a sole
+   * voter from the start.
+   */
   #declaration(): { readonly declaration?: CharterDeclaration } {
     const { spec, templateHash, left, pins = [] } = this.#request;
     const { clock } = this.#ports;
@@ -160,7 +165,10 @@ class Sponsor {
     this.#lane.feed({ kind: "volunteers", nodes, votersMax, isPlaceable });
   }
 
-  /** A machine of an earlier release may have joined since the deployment was first declared. */
+  /**
+   * Filters out nodes whose release is too old for the spec. One may have joined since the deployment was
+   * first declared.
+   */
   #knowing(nodes: readonly NodeId[]): readonly NodeId[] {
     const { spec, left } = this.#request;
     const version = left === undefined ? protocolOfSpec(spec) : protocolOfState(left.state);
@@ -168,7 +176,10 @@ class Sponsor {
     return nodes.filter((node) => !behind.some(({ id }) => id === node));
   }
 
-  /** A node that leaves its fleet may be gone before the cohort can replace a voter, and it cannot tell that a founding needs it. */
+  /**
+   * Filters out leaving nodes, unless no others remain. Such a node does not know about this bootstrap, and
+   * may be gone before the cohort can replace it as a voter.
+   */
   #staying(nodes: readonly NodeId[]): readonly NodeId[] {
     const leaving = this.#ports.membership.everybody().filter(({ meta }) => meta.condition === "leaving");
     const staying = nodes.filter((node) => !leaving.some(({ id }) => id === node));
@@ -187,7 +198,7 @@ class Sponsor {
     this.#lane.feed({ kind: "objected" });
   }
 
-  /** For others first, and then for this node: all are given the same. */
+  /** Sends the same initial state to all voters: first to the others, then to this node. */
   #found({ charter, lead, nodes }: Extract<RoleEffect, { kind: "found" }>): void {
     const { peers, clock, logger } = this.#ports;
     const first = defined(this.#first, "the first places");
@@ -205,10 +216,10 @@ class Sponsor {
       );
   }
 
-  /** In the name of the steward that this node is about to be. */
+  /** Sends the first awards on behalf of the leader that this node is about to become. */
   #award(): void {
     const { peers, logger } = this.#ports;
-    // What was promised already its steward looks after.
+    // In a recovery, the new leader takes care of the existing promises.
     if (this.#request.left !== undefined) return;
     const { state, charter } = defined(this.#founded, "a founding");
     const { group, deployment, epoch, founder, voters } = charter;
@@ -229,7 +240,7 @@ class Sponsor {
     const { group } = charter;
     if (node === peers.self) return groups.lead(group, state.promises.size < state.spec.replicas);
     peers.call(node, methods.lead, { group }, foundTimeoutMs).catch((error: unknown) => {
-      // Without a word from here the voters elect a steward by themselves, a moment later.
+      // Without this call, the voters elect a leader themselves shortly afterwards.
       logger.debug("the first steward was not reached", { node, error: String(error) });
     });
   }

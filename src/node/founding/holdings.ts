@@ -1,4 +1,6 @@
-/** This node's members, promises and charters, as the recovery machine is told of them. */
+/**
+ * Builds the recovery state machine's inputs from this node's cohort members, promises and directory records.
+ */
 import { charterWithDeclaration } from "../../core/cohort/charter.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
@@ -81,7 +83,10 @@ function memberOf(member: Group): Member {
   };
 }
 
-/** A newer release may have written an entry that is not committed yet. That keeps nobody from looking at the member. */
+/**
+ * Returns undefined if the state cannot be computed. An uncommitted entry from a newer release must not
+ * prevent inspecting the member.
+ */
 function newestOf(member: Group): CohortState | undefined {
   try {
     return member.remains()?.state;

@@ -1,9 +1,9 @@
 /**
- * A founding whose sponsor never said that the cohort exists: it died, or it has given up.
- * What the voters have of it outlives both, and once a majority of them is up they elect a steward.
- * Users may have been told that the deployment exists, or that it does not,
- * and another cohort of it may have been founded since.
- * So that steward begins as a sponsor ends: it asks the guardians, and before their answer it acknowledges nothing.
+ * Completion of a bootstrap that the bootstrap node never confirmed, because it died or gave up. The voters
+ * keep their initial state, and elect a leader once a majority is up. The user may have seen either success
+ * or failure, and another cohort may have been created for the deployment since. The elected leader therefore
+ * performs the last bootstrap steps itself: it queries the directory nodes, and acknowledges nothing until
+ * they respond.
  */
 import type { Group } from "../cohorts/group.ts";
 import { FoundingLane, type FoundingLanePorts } from "./founding-lane.ts";
@@ -13,10 +13,8 @@ export interface LateFoundingPorts extends FoundingLanePorts {
 }
 
 /**
- * Whether the cohort that this node was elected to lead is the deployment's: then it is published.
- * If another one is, this one is taken back.
- * False also when the node leads no more before that is known.
- * Never rejects.
+ * Resolves to true, and publishes the cohort, if it is the deployment's valid one. If another cohort is, this
+ * one is cancelled. Also resolves to false if this node loses leadership first. Never rejects.
  */
 export async function settleFounding(ports: LateFoundingPorts, group: Group): Promise<boolean> {
   const { charter, state } = group;

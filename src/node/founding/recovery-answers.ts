@@ -1,4 +1,4 @@
-/** What each question of the recovery machine takes: calls to other nodes, the directory, this node's member. */
+/** Executes the recovery state machine's queries, using RPCs, the directory and the local member. */
 import type { UserChange } from "../../core/cohort/commands.ts";
 import { reminderOf } from "../../core/cohort/lineages/declared-state.ts";
 import type { Answer, CohortAddress, Question, StewardReply } from "../../core/founding/recovery/protocol.ts";
@@ -38,7 +38,7 @@ export async function answerTo(
   const { kind } = question;
   switch (kind) {
     case "look":
-      // A founding that is taken back meanwhile leaves no member.
+      // If the bootstrap is cancelled in the meantime, there is no member.
       await groups.joined(group).catch(() => undefined);
       return { kind };
     case "meet-fleet":

@@ -1,4 +1,4 @@
-/** What users and the diagnostics are told about deployments that are founded anew, and lineages that meet. */
+/** Errors and log messages for recovery after quorum loss, and for lineages that merge. */
 import type { Members } from "../../core/cohort/messages.ts";
 import type { Left, RecoveryEvent, RecoveryRefusal } from "../../core/founding/recovery/protocol.ts";
 import { advise } from "../../model/advice-words.ts";
@@ -56,9 +56,9 @@ export function refusalProblem(
   }
 }
 
-/** For the history: which voters were lost, and by what the state is known. */
+/** Returns the `cause` of the history event: which voters were lost, and where the state came from. */
 export function causeOfFounding(ports: NamingPorts, { newest, remains, lost, voters }: Left): string {
-  // By the answers that decided it: the fleet may look otherwise by now.
+  // Use the responses on which the decision was based, because membership may have changed since.
   const answered = new Set(remains.map(({ node }) => node));
   const dead = lost.filter((node) => !answered.has(node)).map((node) => nodeNameOf(ports.view, node));
   const forgetful = lost.filter((node) => answered.has(node)).map((node) => nodeNameOf(ports.view, node));

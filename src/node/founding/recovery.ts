@@ -1,7 +1,7 @@
 /**
- * Drives the recovery machine: carries out its effects, and brings back the answers to its questions.
+ * The driver of the recovery state machine. It executes the effects and feeds back the results of queries.
  *
- * Not in the node's turns: it has nothing of its own to make durable.
+ * The driver runs outside the node's turns, because it persists nothing.
  */
 import type { WriteAnswer } from "../../api/writes.ts";
 import type { Members } from "../../core/cohort/messages.ts";
@@ -35,14 +35,14 @@ type Recovered = Outcome<WriteAnswer, Problem>;
 export class Recovery {
   readonly #ports: RecoveryPorts;
   readonly #machine: RecoveryMachine;
-  /** Who waits for the machine, by the number of the request. */
+  /** Callers that wait for the state machine, keyed by request number. */
   readonly #elected = new Map<number, (mayLead: boolean) => void>();
   readonly #persons = new Map<number, (outcome: Recovered | Promise<Recovered>) => void>();
   #requests = 0;
   #cancelTimer: (() => void) | undefined;
   #isClosed = false;
 
-  /** `recoverAfterMs` undefined: nothing is founded anew, unless a person asks for it. */
+  /** If `recoverAfterMs` is undefined, recovery happens only at a user's request. */
   constructor(ports: RecoveryPorts, { recoverAfterMs }: { readonly recoverAfterMs: number | undefined }) {
     this.#ports = ports;
     this.#machine = new RecoveryMachine({ self: ports.peers.self, recoverAfterMs }, ports.clock.now());
@@ -75,7 +75,7 @@ export class Recovery {
     this.#feed({ kind: "outranked", steward, cohort });
   }
 
-  /** Whether a member may lead that was elected before it was confirmed. Never rejects. */
+  /** Resolves to whether a member that was elected before it was confirmed may lead. Never rejects. */
   async confirm(member: Group): Promise<boolean> {
     if (this.#isClosed) return false;
     if (isUntouched(member.standing)) return settleFounding(this.#ports, member);
@@ -137,11 +137,14 @@ export class Recovery {
   #survey(): void {
     const survey = surveyOf(this.#ports);
     this.#feed(survey);
-    // A10: a member may have applied a change of voters since the last change of the fleet.
+    // A10: a member may have applied a change of voters since the last membership change.
     if (survey.members.some(({ isHeadless }) => isHeadless)) this.fleetChanged(this.#ports.fleet());
   }
 
-  /** `here` is taken in the same breath as the step, whose effects begin before anything else can happen. */
+  /**
+   * Runs a query. `here` is read synchronously with the step that receives it, so nothing can change before
+   * that step's effects start.
+   */
   async #ask({ ticket, group, question }: Extract<RecoveryEffect, { readonly kind: "ask" }>): Promise<void> {
     let input: RecoveryInput;
     try {

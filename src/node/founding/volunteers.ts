@@ -1,4 +1,6 @@
-/** Who would take part in a cohort that is yet to be founded. */
+/**
+ * The request for offers that precedes a new cohort. It finds the nodes that can be voters or run replicas.
+ */
 import type { Members } from "../../core/cohort/messages.ts";
 import type { PlacementPolicy } from "../../core/cohort/places/placement-policy.ts";
 import { resourceRefusal } from "../../core/placement/quote.ts";
@@ -27,22 +29,24 @@ export interface VolunteersPorts {
 export interface Volunteers {
   readonly offers: readonly Offer[];
   readonly refusals: readonly Refusal[];
-  /** Who answered at all, offers first. */
+  /** All nodes that responded, those with offers first. */
   readonly answered: readonly NodeId[];
-  /** Names of machines that are off or silent, and would do by what they said last. */
+  /**
+   * Names of machines that are down or unresponsive, but would be suitable according to their last gossip.
+   */
   readonly awaited: readonly string[];
-  /** Why a node did not answer, the first one that failed. */
+  /** The error of the first call that failed. */
   readonly failure: string | undefined;
 }
 
-/** The first is short, because one silent machine delays every founding by it. */
+/** The first timeout is short, because one unresponsive machine delays every creation by that much. */
 const timeoutsMs = { first: 400, again: 3_200 };
 
 export function callFor(deployment: DeploymentId, spec: DeploymentSpec): PlacementRequest {
   return { deployment, count: Math.max(1, spec.replicas), ...callNeedsOf(spec) };
 }
 
-/** Resolves when all asked have answered or have had their time. Never rejects, and reserves nothing. */
+/** Resolves once every sampled node has responded or timed out. Never rejects, and reserves nothing. */
 export async function callForVolunteers(
   ports: VolunteersPorts,
   deployment: DeploymentId,
@@ -52,7 +56,8 @@ export async function callForVolunteers(
   const request = callFor(deployment, spec);
   const timeoutMs = isAgain ? timeoutsMs.again : timeoutsMs.first;
   const { first: drawn } = ports.policy.sample(ports.fleet().alive, request);
-  // Whoever names a folder of the machine mostly means the one where this is asked.
+  // Always include this node if the spec mounts a host directory, because the user usually means this
+  // machine.
   const first = request.paths === undefined ? drawn : [...new Set([ports.peers.self, ...drawn])];
   const answers = new Map<NodeId, CallAnswer>();
   let failure: string | undefined;
@@ -68,16 +73,16 @@ export async function callForVolunteers(
   const offers: Offer[] = [];
   const refusals: Refusal[] = [];
   for (const answer of answers.values()) {
-    // What a node still has of the name is its predecessor's, and on its way out.
+    // Any replica that a node has under this name belongs to a deleted predecessor and is being removed.
     if (answer.kind === "offer") offers.push({ ...answer.offer, held: 0 });
     else refusals.push(answer.refusal);
   }
-  // The nodes that will hold replicas come first, the freest of them at the head.
+  // Sort the least loaded nodes first.
   offers.sort(
     (a, b) =>
       a.promises - b.promises || b.free.memoryBytes - a.free.memoryBytes || (a.node < b.node ? -1 : 1),
   );
-  // A published port is taken on every machine.
+  // A published port is occupied on every machine, so waiting for other machines cannot help.
   const isHopeless = refusals.some(({ reason }) => reason === "port-taken");
   const awaited = ports.membership
     .everybody()
@@ -93,7 +98,10 @@ export async function callForVolunteers(
   };
 }
 
-/** All of its capacity counts: what it ran may be elsewhere when it is back. */
+/**
+ * Returns true if the member would be suitable once it is back. Its full capacity counts, because its
+ * replicas may have moved elsewhere by then.
+ */
 function wouldDo({ id, name, status, meta }: MemberRecord, { place, resources }: PlacementRequest): boolean {
   const { condition, labels, taints = [] } = meta;
   if (status === "left" || condition === "leaving" || condition === "cordoned" || condition === "draining")

@@ -1,4 +1,7 @@
-/** Asks the machines of the fleet, up or not, which cohort of a deployment they know. core/founding/witnesses.ts judges what they say. */
+/**
+ * Asks the fleet's machines, whether up or not, which cohort of a deployment they know.
+ * core/founding/witnesses.ts evaluates the responses.
+ */
 import { nearestIds } from "../../core/directory/guardians.ts";
 import type { Testimony } from "../../core/founding/witnesses.ts";
 import type { DeploymentId } from "../../model/ids.ts";
@@ -12,10 +15,13 @@ export interface WitnessPorts {
 }
 
 const answerTimeoutMs = 400;
-/** However many machines were added at once, some of these were there before. */
+/**
+ * Maximum number of nodes to query. It is large enough to include some older machines even after many were
+ * added at once.
+ */
 const askedMax = 256;
 
-/** The nearest node first. */
+/** Returns one result per queried node, the nearest node first. */
 export async function askWitnesses(
   { peers, membership }: WitnessPorts,
   deployment: DeploymentId,

@@ -1,11 +1,14 @@
 /**
- * Decoding of directory messages in the legacy form. An agent of 0.2.0 sends that form until it has met its fleet after a start, to a peer
- * that it does not list yet, and while it remembers a machine of 0.1.0. It reads the current form at all times, so replies need no translation.
+ * Decoding of directory messages in the legacy form. A 0.2.0 agent sends that form until it has met its fleet
+ * after a start, to a peer that it does not list yet, and while it remembers a 0.1.0 machine. It always reads
+ * the current form, so replies need no translation.
  *
- * Legacy refs and hashes do not name the real kind of their record. They are translated by the local record with the same key.
+ * Legacy refs and hashes do not name the real kind of their record. They are translated using the local
+ * record with the same key.
  *
- * The range of a comparison stays as it is, though the two forms sort differently. Between pages a receiver may then return a record that
- * the sender has, or keep quiet about one that it lacks; the receiver names that one in its own comparisons.
+ * The key range of a comparison is not translated, although the two forms sort differently. At page
+ * boundaries a receiver may therefore return a record that the sender has, or fail to request one that it
+ * lacks. The receiver's own comparisons repair the latter.
  */
 import * as v from "valibot";
 import { recordKinds } from "../../../core/directory/kinds/table.ts";
@@ -35,13 +38,19 @@ const oldClaimSchema = v.pipe(
   })),
 );
 
-/** Takes a message in either form, and gives its records in the new one. `withNewRefs` does the rest. */
+/**
+ * Parses a message in either form, and converts its records to the current form. `withNewRefs` converts refs
+ * and hashes.
+ */
 export const eitherMessageSchema: v.GenericSchema<unknown, DirectoryMessage> = v.union([
   directoryMessageSchemaOf(recordKinds, v.pipe(eitherRecordSchema, v.transform(newFormOf))),
   oldClaimSchema,
 ]);
 
-/** A ref of which nothing is held stays as it is: the answer names it in the same way. */
+/**
+ * Converts legacy refs and hashes. A ref without a local record is unchanged, and the response uses the same
+ * ref.
+ */
 export function withNewRefs(message: DirectoryMessage, held: HeldHere): DirectoryMessage {
   const hiddenIn = ({ kind, key }: RecordRef): DirectoryRecord | undefined =>
     recordKinds
@@ -68,7 +77,7 @@ interface Hashes {
   readonly new: string;
 }
 
-/** A record never changes: another takes its place. */
+/** A cache of hashes. Records are immutable, so it is never invalidated. */
 const hashed = new WeakMap<DirectoryRecord, Hashes>();
 
 function hashesOf(record: DirectoryRecord): Hashes {

@@ -18,13 +18,14 @@ import { namespacesRef } from "../charter-records.ts";
 import { eitherMessageSchema, withNewRefs } from "./messages.ts";
 import { newFormOf, oldFormOf, type OldRecord } from "./records.ts";
 
-// How 0.1.0 merges and hashes. These rules are released, so they never follow a change of the code beside them.
+// The merge and hash rules of 0.1.0. They are released, so do not update them when the production code
+// changes.
 
 function charterText(charter: Charter): string {
   return JSON.stringify(Object.entries(charter).sort(([a], [b]) => compareText(a, b)));
 }
 
-/** Of charters without ancestry and declaration. */
+/** Compares deployment records that have no ancestry or declaration. */
 function compareCharters(a: Charter, b: Charter): number {
   return (
     a.epoch - b.epoch ||
@@ -100,7 +101,7 @@ const refs: readonly RecordRef[] = [
 for (const ref of refs) {
   const record = anyRecord(ref);
 
-  test(`${ref.kind}: both forms say the same, and merge as 0.1.0 merges the old one`, () => {
+  test(`${ref.kind}: both forms are equivalent, and merge as the legacy form does in 0.1.0`, () => {
     fc.assert(
       fc.property(record, record, (a, b) => {
         expect(newFormOf(old(a))).toEqual(a);
@@ -132,7 +133,7 @@ for (const ref of refs) {
   });
 }
 
-test("what 0.1.0 wrote is read as it was meant", () => {
+test("records written by 0.1.0 keep their meaning", () => {
   const node = "a".repeat(32);
   const entry = { id: node, epoch: 0, version: 0, lineage: "", isPresent: true };
   const entriesOf = (key: string, one: IndexEntry) =>

@@ -1,6 +1,7 @@
 /**
- * The legacy form of directory records, which has charters and indexes only: the home of a volume is a charter, and namespaces and places of
- * data are indexes. Keys are the same in both forms, and the translation loses nothing. Muster reads this form and never writes it.
+ * The legacy form of directory records, which has only the kinds `charter` and `index`. A volume's location
+ * is stored as a `charter`, and namespaces and data locations as an `index`. Keys are the same in both forms,
+ * and the translation is lossless. Muster reads this form and never writes it.
  */
 import * as v from "valibot";
 import type { DataPlaceEntry } from "../../../core/directory/kinds/data-places.ts";
@@ -21,7 +22,7 @@ import { namespacesRef } from "../charter-records.ts";
 export type OldRecord =
   { readonly kind: "charter"; readonly key: string; readonly charter: Charter } | DirectoryRecord<"index">;
 
-/** The legacy kind of each kind. A kind without a row has no legacy form. */
+/** Maps each record kind to its legacy kind. A kind that is missing here has no legacy form. */
 export const oldKinds: { readonly [K in RecordKind]?: OldRecord["kind"] } = {
   charter: "charter",
   "volume-home": "charter",
@@ -52,7 +53,7 @@ export function newFormOf(record: OldRecord | DirectoryRecord): DirectoryRecord 
       key,
       entries: entries.map(({ name, version }) => namespaceOf(name, version)),
     };
-  // The key does not tell, for it is a digest. No deployment has this sign in its name.
+  // The key is a digest and does not reveal the kind. Only data locations have "@" in their entry names.
   const isOfPlaces = entries[0]?.name.includes("@") === true;
   return isOfPlaces ? { kind: "data-places", key, entries: entries.map(placeIn) } : record;
 }
@@ -117,7 +118,10 @@ function placeIn({ name, id, epoch, isPresent }: IndexEntry): DataPlaceEntry {
   };
 }
 
-/** The version begins at 1, and grows by one when the directory is made and when the volume is given up. */
+/**
+ * The version starts at 1. It is incremented when the volume's directory is created and when the volume is
+ * abandoned.
+ */
 function charterOfHome(key: string, { volume, node, epoch, reach, isMade, isGivenUp }: VolumeHome): Charter {
   const [namespace = "", name = ""] = volume.split("/");
   return {
