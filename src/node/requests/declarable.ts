@@ -1,4 +1,4 @@
-/** What keeps a spec from being declared in a fleet, whatever is declared there already. */
+/** Returns why the fleet cannot accept this spec, regardless of existing deployments. */
 import type { MemberRecord } from "../../model/member.ts";
 import type { Problem } from "../../model/problem.ts";
 import { behindProblem, protocolOfSpec } from "../../model/protocol.ts";

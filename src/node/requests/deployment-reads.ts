@@ -1,4 +1,7 @@
-/** Reads of a deployment's state: from its leader, else from a member on this node, else the result is unknown. */
+/**
+ * Reads a deployment's state from its leader, or else from the local member. Without either, the state is
+ * unknown.
+ */
 import type { Charter } from "../../model/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { ListedDeployment } from "../../model/listed-deployment.ts";
@@ -45,15 +48,16 @@ export class DeploymentReads {
     return (await this.fromLeader(charter, "deployment")) ?? this.#withoutLeader(charter);
   }
 
-  /** Like `read`, but outlasts an election or a short stall of the leader. */
+  /** Like `read`, but waits through an election or a short stall of the leader. */
   async readPatiently(charter: Charter): Promise<ListedDeployment> {
     const answer = await this.awaitLeader(charter);
     return answer.ok ? answer.value : this.#withoutLeader(charter);
   }
 
   /**
-   * Reads a deployment that has a tombstone. The tombstone is written before the containers end, so a silent leader does not mean that
-   * they are gone. Returns undefined once no live voter has the cohort.
+   * Reads a deployment that has a tombstone. The tombstone is written before the containers stop, so an
+   * unresponsive leader does not mean that they are gone. Returns undefined once no live voter has the
+   * cohort.
    */
   async readDeleted(charter: Charter): Promise<ListedDeployment | undefined> {
     const { peers, view } = this.#ports;

@@ -1,6 +1,6 @@
 /**
- * Users' reads and writes, from whichever node got them to where they belong: to the steward of the
- * deployment's cohort, or, when there is no cohort yet, to founding one.
+ * Routes users' reads and writes of deployments from any node to the cohort's leader, and bootstraps a cohort
+ * if none exists yet.
  */
 import type {
   DeclareOptions,
@@ -75,7 +75,10 @@ export type DeploymentRequestsPorts = OwnPorts & Omit<AdmissionPorts, "viewOf">;
 
 const conflictPauseMs = 100;
 const conflictsMax = 15;
-/** Each attempt lost to another declaration; more than so many at a time is somebody's loop. */
+/**
+ * Maximum number of attempts when racing with other declarations. More conflicts in a row indicate a client
+ * in a loop.
+ */
 const attemptsMax = 10;
 
 export class DeploymentRequests implements DeploymentsApi {
@@ -84,7 +87,10 @@ export class DeploymentRequests implements DeploymentsApi {
   readonly #admission: Admission;
   readonly #ports: DeploymentRequestsPorts;
   readonly #reads: DeploymentReads;
-  /** A look at the charter and the founding that follows from it: two at once would found two cohorts. */
+  /**
+   * Serializes the directory lookup and bootstrap per deployment. Two concurrent runs would create two
+   * cohorts.
+   */
   readonly #foundings = new OneByOne();
 
   constructor(ports: DeploymentRequestsPorts) {
@@ -122,9 +128,10 @@ export class DeploymentRequests implements DeploymentsApi {
     for (let attempt = 0; ; attempt++) {
       const charter = await this.#foundings.run(deployment, async () => {
         const looking = lookUp(this.#ports, deployment);
-        // The question is on its way before this node is busy with another one.
+        // Yield, so that the lookup is sent before this node works on the request for offers.
         await Promise.resolve();
-        // Whoever says that it is new is mostly right: then the fleet is asked while the guardians are.
+        // A create-only request usually is for a new deployment, so request offers in parallel with the
+        // directory lookup.
         const volunteers =
           createOnly && !this.#ports.isSearching()
             ? callForVolunteers(this.#ports, deployment, spec)
@@ -155,14 +162,15 @@ export class DeploymentRequests implements DeploymentsApi {
       });
       const outcome =
         charter.known === undefined ? charter.answer : await this.#declareOver(charter.known, spec, options);
-      // Deleted a moment ago, its tombstone on its way to the guardians; or founded by another node at the same time.
+      // Retry a conflict: either the deployment was just deleted and its tombstone is in flight, or another
+      // node created it concurrently.
       const isMoving = !outcome.ok && outcome.error.code === "conflict" && attempt < conflictsMax;
       if (!isMoving) return outcome;
       await pause(this.#ports.clock, conflictPauseMs);
     }
   }
 
-  /** To a cohort that exists. */
+  /** Sends a declaration to an existing cohort. */
   async #declareOver(
     charter: Charter,
     declared: DeploymentSpec,
@@ -173,7 +181,7 @@ export class DeploymentRequests implements DeploymentsApi {
     const known = createOnly ? ok(undefined) : await this.#declaredIn(charter);
     if (!known.ok) return known;
     const held = known.value;
-    // Before its data is shared. The cohort judges once more, when it applies the entry.
+    // Check permissions before any data is shared. The cohort checks again when it applies the entry.
     const barred = held && declarationProblem(options, declared, held.spec);
     if (barred !== undefined) return refused(barred);
     const sealed = sealedSpec(declared, undefined, this.#ports.seal, options);
@@ -195,7 +203,10 @@ export class DeploymentRequests implements DeploymentsApi {
     });
   }
 
-  /** With contents that are to stay: they are those of the very declaration that this one follows. */
+  /**
+   * Declares a spec that keeps some file contents. The write is conditional, so the contents come from
+   * exactly the version that it replaces.
+   */
   async #declareUpon(
     charter: Charter,
     declared: DeploymentSpec,
@@ -247,7 +258,10 @@ export class DeploymentRequests implements DeploymentsApi {
     return copied.ok ? sealedSpec(spec, held, this.#ports.seal, confinement) : copied;
   }
 
-  /** Like `#heldBy`, for a write that builds on the present declaration: waits for the leader, and refuses without it. */
+  /**
+   * Like `#heldBy`, for a write that depends on the current spec. Waits for the leader, and fails without
+   * one.
+   */
   async #declaredIn(charter: Charter): Promise<Outcome<Held, Problem>> {
     const state = this.#ports.groups.get(charter.group)?.state;
     if (state !== undefined) return ok(state);
@@ -257,7 +271,7 @@ export class DeploymentRequests implements DeploymentsApi {
       : refused(noSteward(charter, this.#ports.view, answer.error.tried, answer.error));
   }
 
-  /** What is declared, as a member here or else the steward knows it. */
+  /** Returns the current spec from the local member, or else from the leader. */
   async #heldBy(charter: Charter): Promise<Held | undefined> {
     return (
       this.#ports.groups.get(charter.group)?.state ?? (await this.#reads.fromLeader(charter, "deployment"))
@@ -280,8 +294,8 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   /**
-   * Founds what a backup holds in the epoch after the one that it had, so that it wins over what is left of that one; undefined when the
-   * fleet has such an epoch of it already.
+   * Recreates a deployment from a backup in the epoch after its saved one, so that it wins over survivors of
+   * that epoch. Returns undefined if the fleet already has a later epoch.
    */
   async restore(saved: SavedDeployment): Promise<Outcome<WriteAnswer, Problem> | undefined> {
     const { spec, epoch } = saved;
@@ -345,7 +359,7 @@ export class DeploymentRequests implements DeploymentsApi {
     return change.kind === "begin-run" ? this.#admission.pass(key, { kind: "run" }, options, write) : write();
   }
 
-  /** Of one that is on its way out already, the cohort says that nothing changes by it. */
+  /** Deletes a deployment. If a deletion is already in progress, the cohort reports that nothing changed. */
   async delete(key: DeploymentKey, options: WriteOptions): Promise<Outcome<WriteAnswer, Problem>> {
     const lookedUp = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
     const { charter } = lookedUp;
@@ -361,7 +375,7 @@ export class DeploymentRequests implements DeploymentsApi {
     return this.givingUp.forgetData(key, node, options);
   }
 
-  /** A change that no quota limits. */
+  /** Sends a change that is not subject to quotas. */
   async change(key: DeploymentKey, options: WriteOptions, change: UserChange) {
     const living = await livingCharter(this.#ports, key);
     return living.ok ? this.#change(living.value, options, change) : living;
@@ -375,7 +389,7 @@ export class DeploymentRequests implements DeploymentsApi {
     return this.#list(namespace, (charter) => this.#reads.read(charter));
   }
 
-  /** Like `list`, for a request that acts on the result: waits for each leader as long as a write does. */
+  /** Like `list`, for a request that acts on the result. Waits for each leader as long as a write does. */
   listPatiently(namespace: string): Promise<readonly ListedDeployment[]> {
     return this.#list(namespace, (charter) => this.#reads.readPatiently(charter));
   }
@@ -393,7 +407,7 @@ export class DeploymentRequests implements DeploymentsApi {
     const { charter } = lookedUp;
     if (charter === undefined) return refused(absence(this.#ports, key, lookedUp));
     const view = await (charter.deleted ? this.#reads.readDeleted(charter) : this.#reads.read(charter));
-    // A member that lingers after the deletion knows it still; to users it is gone.
+    // A member may outlive the deletion, but users must see the deployment as gone.
     return view === undefined || view.status === "deleted" ? refused(notFound(key)) : ok(asDeclared(view));
   }
 

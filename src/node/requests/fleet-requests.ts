@@ -1,4 +1,4 @@
-/** What users ask of a node about itself and its fleet. */
+/** API requests about this node and its fleet. */
 import type { FleetApi, ForgetOptions, InviteWanted } from "../../api/fleet.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
@@ -49,7 +49,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly invites: AgentPorts["invites"];
   /** Resident memory of this process. */
   readonly residentBytes: () => number;
-  /** What the ports and the process count, beside what the agent knows itself. */
+  /** Metrics from the adapters and the process, in addition to the agent's own. */
   readonly otherMetrics: () => readonly MetricFamily[];
   readonly ownPromises: () => Promise<readonly PromiseView[]>;
   readonly down: FleetApi["down"];
@@ -144,7 +144,7 @@ export class FleetRequests implements FleetApi {
     ];
   }
 
-  /** Machines of the fleet may be at these addresses, now or some day. Resolves when that is on disk. */
+  /** Adds addresses at which machines of the fleet may appear. Resolves once they are on disk. */
   lookAt(addresses: readonly string[]): Promise<void> {
     return this.#ports.membership.former.add(addresses);
   }
@@ -160,13 +160,13 @@ export class FleetRequests implements FleetApi {
           ...(hasFirewall && { hasFirewall }),
           ...membership.deaths.of(member.id),
         };
-        // What it said last is no news of one that answers no more.
+        // The last gossiped condition is stale once a member stops responding.
         return condition === undefined || member.status !== "alive" ? view : { ...view, condition };
       })
       .sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : a.id < b.id ? -1 : 1));
   }
 
-  /** Membership remembers a forgotten one for a while, as one that has left. */
+  /** Returns the members without forgotten ones, which membership lists as `left` for a while. */
   #members(): readonly MemberRecord[] {
     const { membership, keyring } = this.#ports;
     return membership.everybody().filter(({ id }) => !keyring.isForgotten(id));

@@ -1,9 +1,15 @@
-/** What a node does first that leaves the fleet: it waits until its replicas serve elsewhere, as far as others take them. */
+/**
+ * The first step of leaving the fleet: waiting until this node's replicas are serving on other nodes, where
+ * that is possible.
+ */
 import { canOverlap } from "../../model/template.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import type { Book } from "../promises/book.ts";
 
-/** So long it waits for the next one: pulling an image takes a while, and where there is no room nothing comes of it. */
+/**
+ * Timeout for the next replica to move. An image pull takes a while, and without free capacity a replica
+ * never moves.
+ */
 const patienceMs = 10_000;
 const lookPauseMs = 50;
 

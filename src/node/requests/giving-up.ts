@@ -1,4 +1,4 @@
-/** Data that is lost or removed: its cohort is told that no slot is to wait for it. */
+/** Abandoning lost or removed data: tells the cohort that no slot should wait for that data any longer. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { WriteOptions } from "../../api/writes.ts";
 import type { UserChange } from "../../core/cohort/commands.ts";
@@ -22,7 +22,7 @@ export interface GivingUpPorts extends LostDataPorts {
   readonly logger: Logger;
   readonly charters: (namespace: string | undefined) => Promise<readonly Charter[]>;
   readonly livingCharterOf: (key: DeploymentKey) => Promise<Charter | undefined>;
-  /** Undefined: no member of the cohort responds. */
+  /** Resolves to undefined if no member of the cohort responds. */
   readonly specOf: (charter: Charter) => Promise<DeploymentSpec | undefined>;
   readonly change: (
     charter: Charter,
@@ -55,7 +55,7 @@ export class GivingUp {
       if (!outcome.ok) return outcome;
     }
     await lost.value.giveUp();
-    // Where one of those goes that shared it, the others go.
+    // Deployments that share the volumes must move together, so notify them too.
     const sharers = lost.value.volumes.length === 0 ? [] : await this.#ports.charters(key.namespace);
     const missed = await Promise.all(
       sharers.map(async (other) => {
@@ -74,7 +74,10 @@ export class GivingUp {
     });
   }
 
-  /** No slot waits for this node any more where nothing of its deployment's data is `left` here. */
+  /**
+   * Stops slots from waiting for this node, in each deployment that has no data among the volumes `left`
+   * here.
+   */
   async volumeRemoved(removed: NamedVolume, left: readonly NamedVolume[]): Promise<void> {
     const { namespace, name } = removed;
     const { peers, clock, logger } = this.#ports;
@@ -102,7 +105,10 @@ export class GivingUp {
     }
   }
 
-  /** The machine never comes back: no slot waits for its data there. Resolves with the names of deployments that could not be told. */
+  /**
+   * Stops all slots from waiting for data on a machine that is permanently gone. Resolves with the names of
+   * the deployments that could not be notified.
+   */
   async giveUpNode(node: NodeId, options: WriteOptions): Promise<readonly string[]> {
     const told = (await this.#ports.charters(undefined)).map(async (charter) => {
       const spec = await this.#ports.specOf(charter);
@@ -117,9 +123,12 @@ export class GivingUp {
   }
 }
 
-/** One deployment's part of a request that has begun, and goes on whether its caller waits or not. */
+/**
+ * Returns the write options for one deployment's part of a request. The part runs to completion even if the
+ * caller stops waiting.
+ */
 function partOf({ requestId, by }: WriteOptions, { deployment }: Charter): WriteOptions {
   const id = `${requestId}/${shortId(deployment)}`;
-  // An id that fits stays as 0.2.0 makes it: a request may be repeated at a machine of either release.
+  // Keep the ID format of 0.2.0 if it fits, because a request may be retried at a machine of either release.
   return { requestId: id.length <= requestIdLengthMax ? id : sha256Hex(id), ...byField(by) };
 }

@@ -1,4 +1,7 @@
-/** What the members of cohorts write to each other: heartbeats of all groups together, everything else by group. */
+/**
+ * Transport of Raft messages between cohort members. Heartbeats of all groups are batched, and other messages
+ * are sent per group.
+ */
 import type { Message } from "../../core/consensus/message.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { Beats, beatsChannel, type BeatsPorts } from "../cohorts/beats.ts";
@@ -28,7 +31,7 @@ export class GroupMail {
     }
   }
 
-  /** False when it is for somebody else. */
+  /** Returns false if the channel is not a Raft channel. */
   receive(from: NodeId, channel: string, payload: Uint8Array): boolean {
     if (channel === consensusChannel) this.#inbox.receive(from, payload);
     else if (channel === beatsChannel) this.#beats.receive(from, payload);
@@ -36,7 +39,7 @@ export class GroupMail {
     return true;
   }
 
-  /** Groups that rest count on their members' nodes. */
+  /** Forwards a membership change, because quiescent groups depend on the health of their peers. */
   fleetChanged(): void {
     this.#beats.fleetChanged();
   }

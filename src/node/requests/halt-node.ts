@@ -1,4 +1,7 @@
-/** What a node does before its machine goes off: it stays a member and keeps its promises, and its containers end in their own way. */
+/**
+ * Preparation for a machine shutdown. The node stays a member and keeps its promises, and its containers are
+ * stopped gracefully.
+ */
 import type { BookView } from "../../core/keeper/messages.ts";
 import { keeperDefaults } from "../../core/keeper/options.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -26,13 +29,16 @@ export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
     while (!over.signal.aborted && !(await book.isHalted())) await pause(clock, lookPauseMs, over.signal);
     return true;
   };
-  // A store that takes no writes, or a process that cannot be killed, must not keep the machine up.
+  // Use a timeout, because a failing store or an unkillable process must not block the shutdown.
   const isHalted = await Promise.race([halted(), pause(clock, longestMs(book.entries()), over.signal)]);
   over.abort();
   if (isHalted !== true) logger.warn("some containers have not ended in their time");
 }
 
-/** Containers of a replica end one after the other, and only so many hooks run at a time. */
+/**
+ * Returns an upper bound for stopping all replicas. A replica's containers stop sequentially, and the number
+ * of concurrent hooks is limited.
+ */
 function longestMs(entries: readonly BookView[]): number {
   const { stopGraceMs, killGraceMs, stepsMax } = keeperDefaults;
   const templates = entries.map(({ terms }) => terms.template);

@@ -1,4 +1,4 @@
-/** What other nodes may ask of this one. */
+/** The handlers of RPCs from other nodes. */
 import type * as v from "valibot";
 import type { Charter } from "../../model/charter.ts";
 import { isFromLeader, type Message } from "../../core/consensus/message.ts";
@@ -68,7 +68,7 @@ function installBookHandlers(ports: HandlerPorts): void {
     const cohort = await heirOf(ports, told);
     reporter.learnSteward(cohort.group, from);
     book.cohortChanged(cohort);
-    // A partial answer keeps the inquiry open, so the copies come again.
+    // A partial response keeps the inquiry open, so the leader sends the config copies again.
     const isBehind = copies !== undefined && !(await book.reloads.take(cohort.group, copies));
     const reports = await Promise.all((await book.reportsOf(cohort.group, isAnew)).map(book.withOutput));
     return isBehind || runsForOthers(book, cohort) ? ({ reports, isPartial: true } as const) : { reports };
@@ -123,7 +123,7 @@ function installCohortHandlers(ports: HandlerPorts): void {
   peers.handle(methods.change, async (_from, request) => {
     const { group, requestId, change, by } = request;
     const member = await groups.joined(group);
-    // What a lineage takes while it yields would end with it.
+    // Refuse changes while the lineage yields, because they would be lost with it.
     if (member === undefined || member.standing.kind === "yielding")
       return { kind: "unknown-group" } as const;
     if (!member.isSteward) return relayed(ports, member, request);
@@ -141,7 +141,8 @@ function installCohortHandlers(ports: HandlerPorts): void {
     return {};
   });
   peers.handle(methods.abandon, async (from, { group }) => {
-    // Published meanwhile by somebody else, who may have told a user that it exists: the other voters go on with it.
+    // Keep the group if another node has published it in the meantime, because a user may have been told that
+    // it exists.
     const isPublished = ports.directory.held(deploymentOf(group))?.group === group;
     if (!isPublished || from === peers.self) await groups.abandon(group, from);
     return {};
@@ -171,7 +172,7 @@ function installViewHandlers({ peers, groups, view, ownPromises, logger, clock }
     const member = await groups.joined(group);
     if (what === "deployment" && member !== undefined) await untilBriefed(clock, member);
     const state = member?.state;
-    // Nor does one know it that waits for its first snapshot.
+    // A member that is still waiting for its first snapshot also reports the group as unknown.
     if (member === undefined || state === undefined) return { kind: "unknown-group" } as const;
     if (!member.isCurrentSteward) return notSteward(member);
     const freshness = { source: "steward", node: peers.self, index: state.index } as const;
@@ -219,12 +220,15 @@ async function serveEvents(
   }
 }
 
-/** Less than an asker waits for one node's answer, so that the answer of a relay still reaches it. */
+/** Shorter than the caller's timeout for one node, so that a relayed response still arrives in time. */
 const relayTimeoutMs = 400;
 
 type ChangeAnswer = v.InferOutput<typeof methods.change.response>;
 
-/** Passes a change on to the steward, once: whoever asked may be cut off from it while this member is not. */
+/**
+ * Forwards a change to the leader, for at most one hop. The caller may be partitioned from the leader while
+ * this member is not.
+ */
 async function relayed(
   { peers, logger }: HandlerPorts,
   member: Group,
@@ -244,17 +248,23 @@ function notSteward(group: Group): { kind: "not-steward"; steward?: NodeId } {
   return { kind: "not-steward", ...(group.steward === undefined ? {} : { steward: group.steward }) };
 }
 
-/** At most one look-up of a stranger's charter in this time; of one that is known to be over, in the longer one. */
+/**
+ * Minimum interval between directory lookups for an unknown group. `overPauseMs` applies if the group is
+ * known to have ended.
+ */
 const strangerPauseMs = 1_000;
 const overPauseMs = 10_000;
 
 /**
- * Takes consensus messages. A leader's message for a group that is not here means that it counts this
- * node in: when the guardians' charter says that the group is the living one, the node joins it.
+ * Receives Raft messages. A leader's message for an unknown group means that the group has added this node.
+ * The node joins if the directory confirms that this group is the current one.
  */
 export class ConsensusInbox {
   readonly #ports: HandlerPorts & { readonly now: () => number };
-  /** When the charter of a group that is not here may be looked up again. `isOver`: another lineage held when it was looked up last. */
+  /**
+   * The earliest time of the next lookup for each unknown group. `isOver` is true if the last lookup found
+   * that another lineage had won.
+   */
   readonly #strangers = new Map<GroupId, { readonly at: number; readonly isOver: boolean }>();
 
   constructor(ports: HandlerPorts & { readonly now: () => number }) {
@@ -285,7 +295,7 @@ export class ConsensusInbox {
     const now = this.#ports.now();
     const known = this.#strangers.get(group);
     const deployment = deploymentOf(group);
-    // One that others had founded anew may hold against them.
+    // A group that others replaced in a recovery may still win against that replacement.
     const held = this.#ports.directory.held(deployment);
     const isBack = known?.isOver === true && held?.group === group && !held.deleted;
     if (known !== undefined && now < known.at && !isBack) return;
@@ -298,7 +308,8 @@ export class ConsensusInbox {
         this.#strangers.set(group, { at: now + overPauseMs, isOver: true });
       return;
     }
-    // L4: one of those that had been voters before may lead the others of them.
+    // L4: ignore a leader that is not a current voter, because former voters may have elected one among
+    // themselves.
     if (!charter.voters.includes(leader)) return;
     await this.#ports.groups.enlist(charter);
     this.#strangers.delete(group);

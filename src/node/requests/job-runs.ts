@@ -1,4 +1,4 @@
-/** The runs of a job, from its steward; without one, from a member on this node. */
+/** Reads the runs of a job from its leader, or else from the local member. */
 import { noJobProblem } from "../../core/cohort/jobs/apply-job.ts";
 import type { RunsView } from "../../model/jobs/job.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";

@@ -1,4 +1,4 @@
-/** What a node does for its deployments before its agent ends: nothing, a halt, or leaving the fleet. */
+/** The steps before the agent exits: none, halting the containers, or leaving the fleet. */
 import type { FleetApi } from "../../api/fleet.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { Membership } from "../fleet/membership.ts";
@@ -21,7 +21,7 @@ export interface LeavingPorts extends Omit<HandoverPorts, "fleet"> {
 
 export type Descent = Parameters<FleetApi["down"]>[0];
 
-/** Rejects with ProblemError, and the node stays, when it is to leave and is needed. */
+/** Rejects with ProblemError if the node should leave but is needed for a quorum. The node then stays. */
 export async function goDown(
   ports: LeavingPorts,
   name: string,
@@ -37,13 +37,17 @@ async function leaveFleet(
 ): Promise<void> {
   ports.logger.info("leaving the fleet");
   await handWorkOver(ports, who);
-  // What is published here leads on to other nodes as long as they know this one. After that it would lead nowhere, so it ends first.
+  // This node's published ports forward to other nodes only while those know this node, so stop them before
+  // leaving.
   await ports.book.stopAll("the node leaves the fleet");
   await ports.network?.leave();
   await ports.membership.leave();
 }
 
-/** Replicas and votes go to others, where there are any. Rejects with ProblemError, and the node stays, when it is needed. */
+/**
+ * Moves replicas and votes to other nodes, if there are any. Rejects with ProblemError if the node is needed
+ * for a quorum. The node then stays.
+ */
 async function handWorkOver(
   ports: LeavingPorts,
   { name, isForced }: { readonly name: string; readonly isForced: boolean },

@@ -1,4 +1,4 @@
-/** Which deployments there are. */
+/** Lists the deployments that exist. */
 import type { Charter } from "../../model/charter.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import type { Directory } from "../fleet/directory.ts";
@@ -10,7 +10,7 @@ type Ports = Parameters<typeof lookUp>[0] & {
   readonly groups: Pick<Groups, "allMade">;
 };
 
-/** Charters of all deployments of a namespace, deleted ones left out. */
+/** Returns the directory records of a namespace's deployments, without deleted ones. */
 export async function livingCharters(
   ports: Ports,
   namespace: string | undefined,

@@ -1,6 +1,6 @@
 /**
- * The charter that a user's request goes by, and what is said where there is none.
- * Scripts take "there is no deployment" for deleted, so only a node that can know says it.
+ * Finds the directory record for a user's request, and builds the error if there is none. Scripts interpret
+ * "there is no deployment" as deleted, so a node reports it only when it is certain.
  */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { nearestIds } from "../../core/directory/guardians.ts";
@@ -22,16 +22,19 @@ export interface LookUpPorts {
   readonly membership: Pick<Membership, "everybody">;
 }
 
-/** A member's own charter saves asking the guardians, unless it speaks of a deletion that something newer may follow. */
+/**
+ * Returns a deployment's record. The local member's copy avoids a directory lookup, unless it shows a
+ * deletion, which a newer epoch may have followed.
+ */
 export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Promise<LookedUp> {
   const group = ports.groups.of(deployment);
-  // A follower's charter may be older than the state it has applied.
+  // A follower's copy of the record may be older than the state that it has applied.
   if (group?.steward !== undefined && isLiving(group)) return { charter: group.charter, heard: [] };
   const published = await ports.directory.lookUp(deployment);
   const { charter, heard } = published;
   if (charter !== undefined && !charter.deleted) return published;
-  // The guardians may be out of reach, or be told in this moment. A member knows better than "there is none", and than
-  // the tombstone of the one before.
+  // The directory nodes may be unreachable or not updated yet. A local member takes precedence over a missing
+  // record, and over a predecessor's tombstone.
   const own = await ports.groups.madeOf(deployment);
   if (own?.state === undefined) return published;
   if (charter !== undefined && compareCharters(own.charter, charter) <= 0) return published;
@@ -52,8 +55,9 @@ export async function livingCharter(
 }
 
 /**
- * The names of the silent guardians, where they are too many for the word of the others to count. It takes half of those that would be
- * its guardians if all machines were up. Not most: a fleet of two would know nothing while one machine is off.
+ * Returns the names of the unresponsive directory nodes if too few responded to prove that a record is
+ * absent. Half of the nodes that would store the record with all machines up must respond. Requiring a
+ * majority would make a two-node fleet unusable while one machine is off.
  */
 export function lackingWitnesses(
   membership: LookUpPorts["membership"],
@@ -67,7 +71,10 @@ export function lackingWitnesses(
   return 2 * silent.length <= witnesses.length ? [] : silent.map(({ name }) => name).toSorted();
 }
 
-/** Without a tombstone it takes the word of enough guardians. */
+/**
+ * Returns the error for a missing deployment. Without a tombstone, it is `not-found` only if enough directory
+ * nodes responded.
+ */
 export function absence(
   { membership }: LookUpPorts,
   key: DeploymentKey,

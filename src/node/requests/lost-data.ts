@@ -1,4 +1,7 @@
-/** What a deployment has on a machine that will not come back, or had on one that has it no more, as far as the fleet's registers know. */
+/**
+ * Finds a deployment's data on a machine that is permanently gone or has lost that data, according to the
+ * directory.
+ */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { advise, briefly, removeVolumeCommand } from "../../model/advice-words.ts";
 import { calledSo } from "../../model/member.ts";
@@ -34,13 +37,13 @@ export interface LostDataPorts {
 
 export interface LostData {
   readonly node: NodeId;
-  /** Those that the node had for others, too. */
+  /** The shared volumes that were on the node. */
   readonly volumes: readonly SharedVolume[];
-  /** From then on nobody is sent there for it. */
+  /** Removes the directory entries, so that no replica is scheduled there for the data. */
   readonly giveUp: () => Promise<void>;
 }
 
-/** `spec` is what the deployment is declared as, if it is there. */
+/** `spec` is the deployment's current spec, if it exists. */
 export async function lostData(
   { dataPlaces, volumeHomes, membership, peers }: LostDataPorts,
   key: DeploymentKey,
@@ -61,7 +64,7 @@ export async function lostData(
   const isThere = known?.status === "alive" || known?.status === "suspect";
   const held =
     isThere && spec !== undefined ? await volumesOn(peers, known.id).catch(() => undefined) : undefined;
-  // Its cohort may not have heard that the volumes were removed.
+  // The cohort may not have been notified that the volumes were removed.
   const isRemoved =
     spec !== undefined && held !== undefined && keepsData(spec.template) && !hasDataAmong(spec, held);
   if (id === undefined || (places.length === 0 && volumes.length === 0 && !isRemoved))
@@ -70,7 +73,7 @@ export async function lostData(
       message: `nothing is known of data that ${deploymentName(key)} has on ${node}`,
       ...advise`${briefly({ kind: "inspect", deployment: deploymentName(key) })} says for which machine a replica waits`,
     });
-  // Somebody else may have given up what they share, and it has begun elsewhere.
+  // Another deployment may have abandoned the shared volume, which was then created elsewhere.
   const isMoved = homes.some((home) => home !== undefined && home.node !== id);
   if (isThere && !isMoved && !isRemoved)
     return refused({
@@ -99,20 +102,20 @@ function removalAdvice(key: DeploymentKey, nodeName: string, volumes: readonly N
   return advise`to discard the data, run ${{ kind: "stop", deployment: deploymentName(key) }} --wait, and then on ${nodeName}: ${remove}`;
 }
 
-/** Whether a deployment keeps data in some of these, and nowhere else. */
+/** Returns true if all of the deployment's data is in these shared volumes. */
 export function hasOnly(spec: DeploymentSpec | undefined, volumes: readonly SharedVolume[]): boolean {
   if (spec === undefined || keepsOwnData(spec.template)) return false;
   const shared = sharedVolumesOf(spec);
   return shared.length > 0 && shared.every((volume) => volumes.includes(volume));
 }
 
-/** Whether one of the volumes of a machine holds data that the deployment mounts. */
+/** Returns true if one of a machine's volumes holds data of the deployment. */
 export function hasDataAmong(spec: DeploymentSpec, volumes: readonly NamedVolume[]): boolean {
   const mounts = allVolumeMountsOf(spec.template);
   return volumes.some(({ namespace, name, volume }) => {
     if (namespace !== spec.namespace) return false;
     if (name === undefined) return sharedVolumesOf(spec).includes(`${namespace}/${volume}`);
-    // What it does not mount now, a version may mount that it goes back to.
+    // A volume that is not mounted still counts, because a rollback may mount it again.
     const isCache = mounts.some((mount) => mount.cache === true && mount.volume === volume.split(".")[0]);
     return name === spec.name && !isCache;
   });

@@ -1,4 +1,4 @@
-/** What a replica hears that asks for a name, for people who wonder. */
+/** Resolves a DNS name as a replica would, for `muster resolve`. */
 import { isIP } from "node:net";
 import { advise } from "../../model/advice-words.ts";
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
@@ -26,9 +26,9 @@ export interface NameRequestsPorts {
 }
 
 interface Heard {
-  /** Nobody could say. */
+  /** True if no node could provide the answer. */
   readonly isUnavailable: boolean;
-  /** The namespace that keeps it from being asked outside. */
+  /** The namespace that shadows the name, so that the query is not forwarded upstream. */
   readonly hiddenBy: string | undefined;
   readonly records: readonly DnsRecord[];
 }
@@ -76,7 +76,7 @@ export async function resolveName(
   });
 }
 
-/** As the rules of the kernel have it. */
+/** Returns the callers that may connect, using the same logic as the kernel's network policy rules. */
 function callersFrom(
   from: string,
   { namespace, allow = [], private: isPrivate }: DeploymentEndpoints,
@@ -86,7 +86,7 @@ function callersFrom(
   return { callers: allow.filter((caller) => caller.startsWith(`${from}/`)) };
 }
 
-/** With what comes along unasked: an answer that names a machine brings its addresses. */
+/** Resolves a name. The result includes additional records, such as the addresses of an SRV target. */
 async function ask(directory: FollowedNames, name: string, home: string): Promise<Heard> {
   const names = new FleetNames({ directory });
   const found = await Promise.all(typesOf(name).map((type) => names.find({ name, type, home })));
@@ -99,13 +99,13 @@ async function ask(directory: FollowedNames, name: string, home: string): Promis
   };
 }
 
-/** What programs ask of such a name. */
+/** Returns the record types that clients query for this kind of name. */
 function typesOf(name: string): readonly string[] {
   if (addressOfReverse(name.toLowerCase()) !== undefined) return ["PTR"];
   return name.startsWith("_") ? ["SRV"] : ["A", "AAAA"];
 }
 
-/** Each once. */
+/** Returns the deployments that own the addresses, without duplicates. */
 function ownersOf(
   names: FollowedNames,
   name: string,
@@ -117,14 +117,14 @@ function ownersOf(
   return [...new Set(addresses.flatMap((address) => names.ownerOf(address) ?? []))];
 }
 
-/** As `dig` writes it. */
+/** Formats a record's value as `dig` does. */
 function valueOf(record: DnsRecord): string {
   if (record.type !== "SRV") return "data" in record ? String(record.data) : "";
   const { priority = 0, weight = 0, port, target } = record.data;
   return `${priority} ${weight} ${port} ${target}`;
 }
 
-/** When it is only the port that a deployment does not have. */
+/** Returns an error if an SRV name refers to an existing deployment that does not declare the port. */
 async function portProblem(names: FollowedNames, name: string, from: string): Promise<Problem | undefined> {
   const [, label = "", protocol = "", rest] = /^_([^.]+)\._(tcp|udp)\.(.+)$/i.exec(name) ?? [];
   if (rest === undefined) return undefined;

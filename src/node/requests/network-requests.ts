@@ -1,4 +1,4 @@
-/** What users ask of the network between machines. */
+/** API requests about the network between machines. */
 import type { TraceRequest, NetworkApi } from "../../api/network.ts";
 import { advise } from "../../model/advice-words.ts";
 import { helpsField } from "../../model/advice.ts";
@@ -30,7 +30,7 @@ import { answerPackets } from "../network/packet-answers.ts";
 import { Traces, type TracesPorts } from "../network/traces.ts";
 
 export interface NetworkRequestsPorts extends TracesPorts {
-  /** Undefined: the machine has no part in it. */
+  /** Undefined if this machine is not part of the fleet network. */
   readonly network: Network | undefined;
   readonly fabric: Pick<Fabric, "portHolder" | "list">;
   readonly membership: Pick<Membership, "everybody" | "remembered" | "through">;
@@ -60,7 +60,8 @@ export class NetworkRequests implements NetworkApi {
   }
 
   async view(scope: "fleet" | "node"): Promise<NetworkView> {
-    // The others tell what they know: if each asked all others for this answer, a large fleet would feel it.
+    // Only this node measures. The others report their last results, because all-to-all probing would be
+    // costly in a large fleet.
     await this.#ports.network?.measure();
     const { membership, peers, namespaces } = this.#ports;
     const open = namespaces.open === undefined ? {} : { openNamespaces: namespaces.open };
@@ -79,7 +80,7 @@ export class NetworkRequests implements NetworkApi {
     const nodes = answers.map((one) => {
       const roundTripMs = trips.get(one.node);
       if (roundTripMs === undefined) return one;
-      // What came back just now is newer than what that one remembers.
+      // The round trip just measured is newer than the other node's report that this node is unresponsive.
       const silent = one.silent?.filter(({ node }) => node !== this.#self.id) ?? [];
       return { ...one, roundTripMs, silent };
     });
@@ -162,7 +163,7 @@ export class NetworkRequests implements NetworkApi {
     });
   }
 
-  /** Machines that this one's agent reaches only through others. */
+  /** Returns a problem message for each machine that this agent reaches only through a relay. */
   #detours(): readonly string[] {
     const { membership } = this.#ports;
     return membership.everybody().flatMap(({ id, name }) => {
@@ -176,7 +177,7 @@ export class NetworkRequests implements NetworkApi {
     for (const published of network.publishedPorts()) {
       const { holder, local: _, ...view } = published;
       const { namespace, name } = view;
-      // Of what leads here it may still be that a program of the machine has it.
+      // Even if no other deployment has the port, a host process may be using it.
       const other = holder ?? (await this.#ports.fabric.portHolder(published));
       if (other !== undefined && other.split(",")[0] !== `${namespace}/${name}`)
         held.push({ ...view, holder: other });

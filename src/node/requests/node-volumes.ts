@@ -1,4 +1,4 @@
-/** The volumes of this node, as its edges see them. */
+/** API requests and RPCs for this node's volumes. */
 import type { VolumesApi, VolumeKey } from "../../api/volumes.ts";
 import { advise, commandName } from "../../model/advice-words.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
@@ -29,7 +29,7 @@ export interface NodeVolumesPorts {
   readonly membership: Pick<Membership, "everybody">;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Throws ProblemError while the volume is on its way to or from this node. */
+  /** Throws ProblemError while the volume is being moved to or from this node. */
   readonly refuseMoving: (volume: CargoVolume) => void;
   readonly givingUp: Pick<GivingUp, "volumeRemoved">;
 }
@@ -131,13 +131,13 @@ export class NodeVolumes implements VolumesApi {
     const left = (await told(this.#ports.volumes.owners())).flatMap((one) =>
       one.volumes.map((kept) => ({ ...one.owner, volume: kept })),
     );
-    // It is gone, whoever cannot be told.
+    // The volume is already gone, so a failed notification does not fail the request.
     await this.#ports.givingUp.volumeRemoved({ ...key, volume }, left).catch((error: unknown) => {
       this.#ports.logger.warn("nobody was told that a volume was removed", { volume, error: String(error) });
     });
   }
 
-  /** Whether this node has a shared volume, or is to run what mounts it. */
+  /** Returns true if this node has the shared volume, or a promise that mounts it. */
   async #keeps(volume: SharedVolume): Promise<boolean> {
     const owner = volumeIdOf(volume);
     const name = volume.slice(volume.indexOf("/") + 1);
@@ -145,14 +145,17 @@ export class NodeVolumes implements VolumesApi {
     return (await told(this.#ports.volumes.owners())).some((one) => one.owner.deployment === owner);
   }
 
-  /** From now on the namespace has what a deployment has had alone; false where it has none of that name here. */
+  /**
+   * Converts a deployment's private volume into a shared volume of the namespace. Returns false if this node
+   * has no such volume.
+   */
   async #share(deployment: DeploymentId, volume: SharedVolume): Promise<boolean> {
     const [namespace = "", name = ""] = volume.split("/");
     this.#ports.refuseMoving({ owner: { deployment, namespace }, volume: name });
     return told(this.#ports.volumes.share(deployment, name, sharedOwner(namespace, name)));
   }
 
-  /** A promise that may write there, until nothing of it is left. */
+  /** Returns a promise that mounts the volume. A promise counts until it has been removed completely. */
   #userOf(owner: DeploymentId, volume: string): PromiseTerms | undefined {
     const isIt = (terms: PromiseTerms, mount: VolumeMount): boolean => {
       const place = placeOfVolume(terms, mount);

@@ -1,4 +1,4 @@
-/** Acts of one key wait for each other, where each reads something and writes what follows from it. */
+/** A mutex per key, which serializes read-modify-write operations. */
 export class OneByOne {
   readonly #acting = new Map<string, Promise<void>>();
 

@@ -1,4 +1,4 @@
-/** What a one-off takes from the deployment that it is from, and what keeps it from being declared. */
+/** Validation of a one-off, and the data that it inherits from its source deployment. */
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problem.ts";
@@ -16,7 +16,10 @@ export interface OneOffPorts {
   readonly seal: FileSeal;
 }
 
-/** The spec with the secret files that it leaves to its source. Any other than a one-off stays as it is. */
+/**
+ * Returns the spec with omitted secret files filled in from the source deployment. A spec that is not a
+ * one-off is unchanged.
+ */
 export async function withSource(
   { dataPlaces, seal }: OneOffPorts,
   deployments: Pick<DeploymentsApi, "inspect">,
@@ -38,7 +41,7 @@ export async function withSource(
   if (!source.ok) return source;
   const barred = confinement.isConfined === true ? sourceProblem(source.value) : undefined;
   if (barred !== undefined) return refused(barred);
-  // A directory that the one-off began would not be where the replica goes later.
+  // If the one-off created the volume, the replica might later be scheduled on another node.
   if (keepsOwnData(template) && (await borrowedHome(dataPlaces, { namespace, from, replica })) === undefined)
     return refused({
       code: "conflict",

@@ -1,4 +1,4 @@
-/** All that users and other nodes may ask of this node, made of the modules that carry it out. */
+/** Wires up the modules that serve requests from users and from other nodes. */
 import type { PromiseView } from "../../model/views.ts";
 import { unnamedDataOf } from "../promises/unnamed-data.ts";
 import type { BeatsPorts } from "../cohorts/beats.ts";
@@ -13,7 +13,7 @@ import { NetworkRequests, type NetworkRequestsPorts } from "./network-requests.t
 import { NodeVolumes, type NodeVolumesPorts } from "./node-volumes.ts";
 import { QuotaRequests, type QuotaRequestsPorts } from "./quotas/quota-requests.ts";
 
-/** What each part needs, but for what the parts give each other. */
+/** The dependencies of all modules, except those that they provide to each other. */
 export type RequestsPorts = Omit<
   DeploymentRequestsPorts &
     ContainersPorts &
@@ -36,7 +36,7 @@ export interface Requests {
   readonly mail: GroupMail;
 }
 
-/** From here on the node's peers are answered. */
+/** Creates the modules and registers their RPC handlers, so the node serves its peers from this call on. */
 export function openRequests(given: RequestsPorts, options: AgentOptions): Requests {
   const deployments = new DeploymentRequests(given);
   const ports = {

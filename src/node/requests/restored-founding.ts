@@ -1,4 +1,4 @@
-/** How a deployment of a backup is founded. */
+/** Builds the bootstrap request for a deployment from a backup. */
 import { deploymentIdOf, templateHashOf } from "../../wire/digest.ts";
 import type { found } from "../founding/founding.ts";
 import type { SavedDeployment } from "../identity/restored.ts";

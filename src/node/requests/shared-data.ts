@@ -1,6 +1,6 @@
 /**
- * Data that a deployment has had alone, and from now on shares with others. It becomes the namespace's before anybody mounts that volume:
- * else whoever comes first would begin with an empty one.
+ * Converts a deployment's private volume into a shared one. This happens before any replica mounts the shared
+ * volume, because the first replica would otherwise create an empty one.
  */
 import type { DeploymentId } from "../../model/ids.ts";
 import { awayDataAdvice } from "../../model/obstacle.ts";
@@ -22,7 +22,10 @@ export interface SharedDataPorts {
 
 const shareTimeoutMs = 1_000;
 
-/** `before` is what the deployment runs, if it is there: what that has alone must be shared, or nothing is changed. */
+/**
+ * `before` is the current template, if the deployment exists. Its private volumes must then be converted
+ * successfully, or the change is refused.
+ */
 export async function shareData(
   { peers, dataPlaces, volumeHomes, view }: SharedDataPorts,
   {
@@ -37,7 +40,7 @@ export async function shareData(
 ): Promise<Problem | undefined> {
   const volumes = sharedVolumesOf(spec).filter((volume) => before === undefined || hasAlone(before, volume));
   if (volumes.length === 0) return undefined;
-  // The newest first.
+  // The nodes are ordered by their data, newest first.
   const nodes = new Set((await dataPlaces.of(deployment)).map(({ node }) => node));
   for (const volume of volumes) {
     if (nodes.size === 0 || (await volumeHomes.of(volume)) !== undefined) continue;

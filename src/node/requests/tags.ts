@@ -1,4 +1,7 @@
-/** What tags mean now, as this node can know it: by their registries, and by what a person has brought here. */
+/**
+ * Resolves image tags to digests, using the registries and the images that a user has pulled or loaded on
+ * this node.
+ */
 import type { CohortState } from "../../core/cohort/state.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { ok, type Outcome } from "../../model/outcome.ts";
@@ -19,17 +22,20 @@ export interface TagsPorts {
   readonly nodeImages: Pick<NodeImages, "broughtAtMs">;
 }
 
-/** What is declared, as a member or a steward tells it. */
+/** The current deployment, from the local member or from the leader. */
 export type Held = CohortState | DeploymentView;
 
 interface WithPins {
   readonly pins?: readonly Pin[];
 }
 
-/** Somebody waits, who has mostly asked for something else. */
+/**
+ * Registry timeout. It is short, because a user is waiting and the lookup is usually incidental to the
+ * request.
+ */
 const patienceMs = 2_000;
 
-/** All at once. */
+/** Resolves all tags concurrently. */
 export async function askTags(
   ports: TagsPorts,
   tags: readonly string[],
@@ -55,13 +61,16 @@ export async function askTags(
   }
 }
 
-/** Those that a cohort is founded with. */
+/** Returns the pins for a new deployment. */
 export function firstPins({ template }: DeploymentSpec, { pins = [] }: WithPins): WithPins {
   const own = pins.filter(({ image }) => taggedOf(template).some((one) => one.image === image));
   return pinsField(distinctPins(own));
 }
 
-/** Those of a change; without `declared` it is a restart. What was brought here counts for a version that is made anyway. */
+/**
+ * Returns the pins for a change, or for a restart if `declared` is undefined. Locally pulled or loaded images
+ * are pinned only if the change creates a new version anyway.
+ */
 export async function nextPins(
   ports: TagsPorts,
   declared: DeploymentSpec | undefined,
@@ -76,7 +85,10 @@ export async function nextPins(
   return pinsField(distinctPins([...pins, ...brought]));
 }
 
-/** Whoever has pulled or loaded an image here since the wanted version was declared means that one by its name. */
+/**
+ * Returns pins for images that a user pulled or loaded here since the current version was declared, because
+ * the user means those images by their tags.
+ */
 async function broughtPins(
   { images, nodeImages }: TagsPorts,
   template: ReplicaTemplate,

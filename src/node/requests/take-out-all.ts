@@ -1,4 +1,6 @@
-/** What a node does before it stops all its replicas: others lead no new connections to them any more. */
+/**
+ * Withdraws all of this node's replicas from routing before they stop, so that they get no new connections.
+ */
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import type { Book } from "../promises/book.ts";
@@ -10,10 +12,10 @@ export interface TakeOutPorts {
   readonly following: Pick<Following, "current" | "follow">;
 }
 
-/** As long as a steward would wait for the nodes. */
+/** The same timeout that a leader uses when it waits for nodes to update their routes. */
 const takeOutMs = 2_000;
 const lookPauseMs = 20;
-/** Others are told at the same moment as this node. */
+/** Short, because other nodes get the update at the same time as this one. */
 const othersMs = 100;
 
 export async function takeOutAll(
@@ -32,7 +34,8 @@ export async function takeOutAll(
   };
   const end = clock.now() + takeOutMs;
   while (![...deployments].every(isOut) && clock.now() < end) await pause(clock, lookPauseMs);
-  // Only stewards hear when programs have let go, so this node gives them a time that most need and a shutdown can spare.
+  // Only leaders receive route acks from programs, so wait a fixed time that suits most programs and is
+  // acceptable for a shutdown.
   const isRouted = [...deployments].some((one) => following.current(one)?.endpoints?.programs !== undefined);
   await pause(clock, isRouted ? takeOutMs : othersMs);
 }

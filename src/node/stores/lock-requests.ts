@@ -1,4 +1,7 @@
-/** The readers of locks at this node: for each it asks the store's steward again and again, and tells what it hears. */
+/**
+ * Serves the lock clients of this node. For each client it repeatedly sends a claim to the store's leader and
+ * streams the results.
+ */
 import type { LockRequest } from "../../api/stores.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -29,14 +32,14 @@ export interface LockRequestsPorts extends StewardRoutePorts {
   readonly route: Pick<StoreRoute, "charterOf" | "founded">;
 }
 
-/** Of one round over the voters. */
+/** Timeout for one round over the voters. */
 const roundMs = 2_000;
 const retryMs = 200;
 
 export class LockRequests {
   readonly #ports: LockRequestsPorts;
   #readers = 0;
-  /** By `readerKey`: when each holder that confirms has last done so. */
+  /** Time of the last confirmation from each holder that sends them, keyed by `readerKey`. */
   readonly #confirmedAt = new Map<string, number>();
 
   constructor(ports: LockRequestsPorts) {
@@ -110,7 +113,7 @@ export class LockRequests {
     try {
       while (!signal.aborted) {
         if (isSilent()) {
-          // The holder is frozen or cut off. Its lease runs out, and it does not join the queue again.
+          // The holder is frozen or partitioned. Its lease runs out, and it does not join the queue again.
           if (clock.now() >= until) return yield { held: false, afterMs: afterMs() };
           await pause(clock, retryMs, signal);
           continue;
@@ -131,7 +134,7 @@ export class LockRequests {
           await pause(clock, Math.max(0, heard.askedAt + lockBeatMs - clock.now()), signal);
         } else if (answer?.kind === "waiting") {
           this.#confirmedAt.delete(key);
-          // A free lock is on its way to this reader.
+          // Without `by`, the lock is free and about to be granted to this client.
           if (answer.by !== undefined) yield { held: false, by: answer.by, afterMs: afterMs() };
           else if (!isFirst) yield { held: false, afterMs: afterMs() };
         } else {
@@ -144,13 +147,13 @@ export class LockRequests {
       }
     } finally {
       this.#readers -= 1;
-      // A holder that has stopped confirming may still be at work, so the leader waits out its lease.
+      // A holder that has stopped confirming may still be running, so the leader waits out its lease.
       if ((!keep && !isSilent()) || until === -Infinity) void this.#leave(charter, { lock, id: claim.id });
       this.#confirmedAt.delete(key);
     }
   }
 
-  /** Undefined: no steward has answered, or the reader has left. */
+  /** Returns undefined if no leader responded or the client has disconnected. */
   async #claim(charter: Charter, claim: Claim, isWaiting: boolean, signal: AbortSignal) {
     const { clock, peers } = this.#ports;
     const waitMs = isWaiting ? lockBeatMs : 0;

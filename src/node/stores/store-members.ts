@@ -1,4 +1,7 @@
-/** What a member of a store's cohort answers other nodes, and its own. The rules V1.. are in docs/internals/protocols/stores.md. */
+/**
+ * The RPC handlers of a store's cohort member. The invariants V1, V2 and so on are in
+ * docs/internals/protocols/stores.md.
+ */
 import type * as v from "valibot";
 import { requestsMax, type CohortState } from "../../core/cohort/state.ts";
 import { changeStore } from "../../core/cohort/store/change.ts";
@@ -29,15 +32,15 @@ type Written =
   | { readonly kind: "problem"; readonly problem: Problem };
 export type Read = v.InferOutput<typeof methods.readStore.request>;
 
-/** What a steward keeps in memory alone. */
+/** State that a leader keeps only in memory. */
 interface Desk {
   readonly rate: WriteRate;
-  /** By request id, oldest first: a late double of a refused request is refused, too. */
+  /** Refusals by request ID, oldest first, so that a late duplicate of a refused request is refused too. */
   readonly refusals: Map<string, Problem>;
 }
 
 const copyLookMs = 2;
-/** Less than an asker waits for one answer; it asks again. */
+/** Shorter than the caller's timeout for one attempt. The caller retries. */
 const copyMs = 400;
 const noContent = new Uint8Array();
 
@@ -61,7 +64,7 @@ export class StoreMembers {
       member.hasRequest(requestId)
         ? undefined
         : (desk.refusals.get(requestId) ?? refusalOf(member.state, change));
-    // V3: a refusal is a read.
+    // V3: a refusal reveals state, so it needs the same leadership confirmation as a read.
     if (refusal() !== undefined && !(await isConfirmed(member))) return notSteward(member);
     const problem = refusal();
     if (problem !== undefined) {
@@ -83,7 +86,10 @@ export class StoreMembers {
       : { kind: "uncopied" };
   }
 
-  /** V4: a sole voter answers when another machine has the entry on disk, unless no other one is up that could keep it. */
+  /**
+   * V4: a sole voter acknowledges a write only once another machine has it on disk, unless no other machine
+   * is available.
+   */
   async #isCopied(member: Group, index: number): Promise<boolean> {
     const { clock, fleet, peers } = this.#ports;
     const end = clock.now() + copyMs;
@@ -123,12 +129,15 @@ export class StoreMembers {
   }
 }
 
-/** V2: its state has every write that was acknowledged before the call. */
+/** V2: returns true if the member's state has every write that was acknowledged before the call. */
 export async function isConfirmed(member: Group): Promise<boolean> {
   return member.isCurrentSteward && (await member.confirmations.ask()) && member.isCurrentSteward;
 }
 
-/** V5: a sole voter may have died before it said that its last entry is committed. */
+/**
+ * V5: includes uncommitted entries if there is a sole voter, which may have died before announcing that its
+ * last entry is committed.
+ */
 export function newestOf(member: Group): CohortState | undefined {
   return member.status().voters.length === 1 ? member.remains()?.state : member.state;
 }

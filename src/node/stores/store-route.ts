@@ -1,4 +1,7 @@
-/** From whichever node was asked to a store's cohort: to its steward, to a member where that will do, or to founding it. */
+/**
+ * Routes store requests from any node to the store's leader, or to any member for stale reads. Creates the
+ * store on its first write.
+ */
 import type { WriteOptions } from "../../api/writes.ts";
 import { charterWithDeclaration } from "../../core/cohort/charter.ts";
 import type { StoreChange, StoreState } from "../../core/cohort/store/state.ts";
@@ -39,20 +42,20 @@ export interface StoreRoutePorts extends FoundingPorts {
 export type Selection = Pick<Read, "key" | "prefix" | "withContents" | "unlessVersion">;
 
 export interface Found {
-  /** With the values that were selected. */
+  /** Contains only the selected values. */
   readonly state: StoreState;
   readonly freshness: StoreFreshness;
 }
 
-/** For a steward, where a member's word will do; and then for the members. */
+/** Timeout of a stale read: once for the leader, and then once for the other members. */
 const staleMs = 500;
-/** Of a cohort with one voter: so many other machines are asked whether they follow its log. */
+/** For a cohort with one voter, the number of other machines that are queried in case they are learners. */
 const followersMax = 4;
 const conflictPauseMs = 100;
 const conflictsMax = 15;
 
 export class StoreRoute {
-  /** Two foundings at once would make two cohorts. */
+  /** Serializes the creation of each store. Two concurrent runs would create two cohorts. */
   readonly foundings = new OneByOne();
   readonly #ports: StoreRoutePorts;
 
@@ -60,7 +63,7 @@ export class StoreRoute {
     this.#ports = ports;
   }
 
-  /** Of the stores of a namespace, or of all namespaces, by name. */
+  /** Returns the directory records of the stores in a namespace, or in all namespaces, sorted by name. */
   async charters(namespace: string | undefined): Promise<readonly Charter[]> {
     const { directory, groups } = this.#ports;
     const ids = new Set(await directory.storesOf(namespace));
@@ -73,7 +76,10 @@ export class StoreRoute {
       .sort((a, b) => (`${a.namespace}/${a.name}` < `${b.namespace}/${b.name}` ? -1 : 1));
   }
 
-  /** A follower keeps the charter with which it joined, so its state knows better who votes. */
+  /**
+   * Looks up a store's record. A follower keeps the record with which it joined, so its state has a more
+   * recent list of voters.
+   */
   async #lookUp(id: DeploymentId): Promise<LookedUp> {
     const { charter, heard } = await lookUp(this.#ports, id);
     const state = charter?.deleted === false ? this.#ports.groups.get(charter.group)?.state : undefined;
@@ -81,13 +87,14 @@ export class StoreRoute {
     return { charter: own && charter && own.version > charter.version ? own : charter, heard };
   }
 
-  /** `not-found` only from a node that can know: programs take it for their first start. */
+  /** Returns `not-found` only if that is certain, because programs interpret it as their first start. */
   async charterOf(store: StoreKey): Promise<Outcome<Charter, Problem>> {
     const id = storeIdOf(store);
-    // Just after a recovery this node has the old cohort, and is still making its member of the new one.
+    // Just after a recovery, this node has the old cohort and may still be creating its member of the new
+    // one.
     const own = (await this.#ports.groups.madeOf(id))?.charter;
     const { charter: published, heard } = await this.#lookUp(id);
-    // The guardians may be told of the new one in this moment.
+    // The directory nodes may not have the new cohort's record yet.
     const isNewer =
       own !== undefined &&
       published !== undefined &&
@@ -99,7 +106,10 @@ export class StoreRoute {
     return refused(silent.length === 0 ? noStore(store) : unknownStore(store, silent));
   }
 
-  /** A change that would leave an empty store as it is founds none. */
+  /**
+   * Writes to a store, and creates it if necessary. A change that has no effect on an empty store does not
+   * create one.
+   */
   async write(
     store: StoreKey,
     change: StoreChange,
@@ -107,7 +117,7 @@ export class StoreRoute {
   ): Promise<Outcome<ValueWritten, Problem>> {
     for (let attempt = 0; ; attempt++) {
       const outcome = await this.#writeOnce(store, change, options);
-      // Deleted or recovered a moment ago, or founded by another node at the same time.
+      // Retry a conflict: the store was just deleted or recovered, or another node created it concurrently.
       if (outcome.ok || outcome.error.code !== "conflict" || attempt === conflictsMax) return outcome;
       await pause(this.#ports.clock, conflictPauseMs);
     }
@@ -131,7 +141,7 @@ export class StoreRoute {
     return charter.ok ? this.#ask(charter.value, { requestId: options.requestId, change }) : charter;
   }
 
-  /** The charter of a store that is founded first where there is none. */
+  /** Returns the store's directory record, after creating the store if it does not exist. */
   async founded(store: StoreKey): Promise<Outcome<Charter, Problem>> {
     for (let attempt = 0; ; attempt++) {
       const charter = await this.charterOf(store);
@@ -143,7 +153,10 @@ export class StoreRoute {
     }
   }
 
-  /** False where it is there already. `saved`: what a backup has of it, which wins over what is left of that epoch. */
+  /**
+   * Creates a store, or returns false if it exists. `saved` is its state from a backup, which wins over
+   * survivors of that epoch.
+   */
   async found(
     store: StoreKey,
     saved?: { readonly epoch: number; readonly state: StoreState },
@@ -181,7 +194,8 @@ export class StoreRoute {
       if (answer.kind === "written")
         return { kind: "done", value: ok({ version: answer.version, changed: answer.changed }) };
       if (answer.kind === "problem") return { kind: "done", value: refused(answer.problem) };
-      // A steward that lost its majority with the entry in its log says no more than that it does not lead.
+      // A leader that lost its quorum with the entry in its log only responds that it is not the leader, so
+      // the write may still commit.
       mayBeDone ||= answer.kind === "uncopied" || answer.kind === "not-steward";
       return answer.kind === "uncopied"
         ? { kind: "failed", reason: "the second machine has no copy" }
@@ -190,7 +204,8 @@ export class StoreRoute {
     const answer = await askStewardForUser(this.#ports, charter, ask);
     if (answer.ok) return answer.value;
     mayBeDone ||= answer.error.mayBeDone;
-    // The next cohort of the name may not know the request, and would apply it a second time.
+    // Do not retry if the write may have been applied: the store's next cohort may not know the request, and
+    // would apply it twice.
     if (answer.error.isStale && !mayBeDone)
       return refused({
         code: "conflict",
@@ -226,7 +241,10 @@ export class StoreRoute {
     return newest === undefined ? refused(unanswered(charter, view, "read")) : told(newest);
   }
 
-  /** Who may have the log, and is not known to be dead. A charter names no learners. */
+  /**
+   * Returns the nodes that may have the log and are not known to be dead. The directory record does not list
+   * learners.
+   */
   #members({ voters }: Charter): readonly NodeId[] {
     const { alive, suspect } = this.#ports.fleet();
     const up = [...alive, ...suspect].map(({ id }) => id);
@@ -240,7 +258,10 @@ export function storeIdOf(store: StoreKey): DeploymentId {
   return deploymentIdOf(namespace, name);
 }
 
-/** V1: exclusive, so that it never exists twice. No replica is ever made of the template. */
+/**
+ * V1: the spec is exclusive, so that a store never exists twice. No replica is ever created from the
+ * template.
+ */
 function specOf(store: StoreKey): DeploymentSpec {
   const template = singleContainer({ image: "store" });
   return { ...cohortKeyOf(store), replicas: 0, guarantee: "exclusive", template };

@@ -1,4 +1,4 @@
-/** What users are told when a store refuses. */
+/** User-facing errors of stores. */
 import { advise, brieflyForEach } from "../../model/advice-words.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { Problem } from "../../model/problem.ts";
@@ -70,7 +70,10 @@ export function hasMajority({ voters }: Charter, view: FleetView): boolean {
   return 2 * voters.filter((id) => view.member(id)?.status === "alive").length > voters.length;
 }
 
-/** Why no steward has answered. `mayBeDone`: a write may have reached one. */
+/**
+ * Returns the error for a store whose leader did not respond. `mayBeDone` is true if a write may have reached
+ * it.
+ */
 export function unanswered(
   charter: Charter,
   view: FleetView,

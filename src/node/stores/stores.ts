@@ -1,4 +1,7 @@
-/** Users' requests of stores. A secret value is sealed and opened by the node that is asked: logs and calls never have it in the clear. */
+/**
+ * API requests for stores. The node that receives the request encrypts and decrypts secret values, so Raft
+ * logs and RPCs never contain them in plain text.
+ */
 import type { StoresApi } from "../../api/stores.ts";
 import { LockRequests } from "./lock-requests.ts";
 import { bytesIn, type StoredValue } from "../../core/cohort/store/state.ts";
@@ -94,7 +97,8 @@ export class Stores implements StoresApi {
   readonly recover: StoresApi["recover"] = async (store, { lostAreOff = false, evenEmpty = false }) => {
     const lost = await this.route.charterOf(store);
     if (!lost.ok) return lost;
-    // V8: its guardians know enough to found it anew, without one value.
+    // V8: the directory record is enough to recreate the store, but without any values, so require a
+    // surviving copy.
     if (!evenEmpty && !(await this.route.read(lost.value, { withContents: false }, true)).ok)
       return refused(noCopy(lost.value, this.#ports.view));
     const founded = await this.route.foundings.run(lost.value.deployment, async () =>
@@ -123,7 +127,9 @@ export class Stores implements StoresApi {
     return ok({ store: saved, isStale: freshness.source === "member" });
   };
 
-  /** In the epoch after the one that it had, with all its values in the first snapshot. */
+  /**
+   * Recreates a store from a backup in the epoch after its saved one, with all values in the first snapshot.
+   */
   restore({ epoch, version, values: saved, ...store }: SavedStore) {
     const values = saved.map((one) => ({ ...one, content: Buffer.from(one.content, "base64") }));
     return this.route.found(store, { epoch, state: { version, values } });

@@ -1,6 +1,7 @@
 /**
- * The checks of a change that concern other deployments: published ports, and growth at a raised priority. No log spans deployments,
- * so the node that gets the request makes them. If two claims on a port pass at once, `port-table.ts` gives it to the older one.
+ * Admission checks that involve other deployments: published ports, and growth at a raised priority. No Raft
+ * log spans deployments, so the node that receives the request runs the checks. If two claims on a port pass
+ * concurrently, `port-table.ts` gives the port to the older one.
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { WriteAnswer } from "../../../api/writes.ts";
@@ -24,7 +25,7 @@ export interface AdmissionPorts extends TakenPortsPorts {
   readonly quotas: Pick<Quotas, "of">;
 }
 
-/** `run`: a run of a job that a user begins, also by restarting a job without a schedule. */
+/** `run` is a job run that a user starts, including by restarting a job without a schedule. */
 export type AdmittedChange = GatedChange | { readonly kind: "run" };
 
 interface AdmissionOptions extends Confinement {
@@ -67,7 +68,10 @@ export class Admission {
     return beginsRun ? this.pass(spec, { kind: "run" }, confinement, write) : write();
   }
 
-  /** Returns why an editor's declaration would be refused. An operator's plan sees all deployments itself. */
+  /**
+   * Returns the error that an editor's declaration would get. An operator's plan needs no check here, because
+   * it sees all deployments.
+   */
   async plan(spec: DeploymentSpec, { isConfined }: Confinement): Promise<Problem | undefined> {
     const change = { kind: "declare", spec, createOnly: false } as const;
     return isConfined && this.#problemOf(spec, change, { isConfined, isPlan: true });
@@ -81,10 +85,10 @@ export class Admission {
     if (!this.#mayConcernOthers(key, change, options)) return undefined;
     const finding = await findDemand(this.#ports, deploymentIdOf(key.namespace, key.name));
     const held = finding.kind === "declared" ? finding : undefined;
-    // The write says that the name exists, or that it does not.
+    // Let the write itself report that the deployment already exists, or does not exist.
     if (change.kind === "declare" ? change.createOnly && held !== undefined : finding.kind === "absent")
       return undefined;
-    // A declaration brings its own ports and priority, so it can be judged without the one before it.
+    // A declaration contains its own ports and priority, so it can be checked without the current spec.
     const needsHeld = change.kind !== "declare" || hasRaisedPriority(change.spec.place);
     if (finding.kind === "unknown" && (needsHeld || options.isConfined !== true))
       return options.isConfined === true ? unknownProblem(key) : undefined;
@@ -92,7 +96,7 @@ export class Admission {
     return growth ?? this.#portProblem(key, held, change, options);
   }
 
-  /** False for the usual changes, which then cost no request to another node. */
+  /** Returns false for most changes, which then need no request to another node. */
   #mayConcernOthers(key: DeploymentKey, change: AdmittedChange, { isConfined }: Confinement): boolean {
     if (change.kind === "run") return isConfined === true;
     if (change.kind === "undo") return true;
@@ -105,7 +109,7 @@ export class Admission {
 
   async #growthProblem(held: Declared, change: AdmittedChange): Promise<Problem | undefined> {
     const { namespace, name, place } = change.kind === "declare" ? change.spec : held.spec;
-    // The cohort refuses a priority that an editor adds.
+    // The cohort itself refuses a priority that an editor adds.
     if (!hasRaisedPriority(place) || !hasRaisedPriority(held.spec.place)) return undefined;
     const now = this.#sizeOf(held.spec);
     const before = change.kind === "run" ? { ...now, replicas: 0 } : now;
@@ -138,7 +142,8 @@ export class Admission {
     const isAdded = (port: PortSpec): boolean =>
       claimedPlaces([port]).some((one) => !isCovered(claimedPlaces(had), one));
     const added = ports.filter(isAdded);
-    // The cohort compares such ports without `local`, and would let one be opened to other machines.
+    // The cohort ignores `local` when it compares privileged ports, so it would let an editor expose one to
+    // other machines.
     const widened = isConfined === true ? claimedPlaces(added).find(isPrivilegedPort) : undefined;
     if (widened !== undefined && claimedPlaces(had).some((one) => areOne(one, widened)))
       return {
@@ -156,7 +161,8 @@ export class Admission {
       return !mayBeSuccessor || isConfined === true;
     });
     const claimed = takenPortsProblem(key, await this.#taken.confirmed(rivals));
-    // An operator may publish a port that a program has on some machines: it then works on the others.
+    // An operator may publish a port that a host process uses on some machines. The port then works on the
+    // other machines.
     const checked = [...added, ...started].filter(
       (port) =>
         claimedPlaces([port]).length > 0 &&

@@ -1,4 +1,4 @@
-/** The check that a change claims no published port which another deployment or a machine's program has. */
+/** Checks that a change claims no published port that another deployment or a host process already uses. */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { areOne, placeWords, type PortPlace } from "../../../model/network/port-place.ts";
@@ -37,7 +37,10 @@ export class TakenPorts {
     }));
   }
 
-  /** Returns other deployments' claims on these ports, as far as this node follows them. None where machines share no network. */
+  /**
+   * Returns other deployments' claims on these ports, as far as this node knows them. Returns none if the
+   * machines share no network.
+   */
   rivalsFor(key: DeploymentKey, ports: readonly PortSpec[]): readonly RivalClaim[] {
     const { network } = this.#ports;
     const places = claimedPlaces(ports);
@@ -67,7 +70,10 @@ export class TakenPorts {
     );
   }
 
-  /** Drops the claims that their deployments have just given up: this node learns of that a moment later than their leaders. */
+  /**
+   * Filters out claims that their deployments have just released, because this node learns of that slightly
+   * later than their leaders.
+   */
   async confirmed(rivals: readonly RivalClaim[]): Promise<readonly PortHolder[]> {
     const confirm = async ({ namespace, name, ...place }: RivalClaim): Promise<readonly PortHolder[]> => {
       const finding = await findDemand(this.#ports, deploymentIdOf(namespace, name));
@@ -80,7 +86,7 @@ export class TakenPorts {
     return (await Promise.all(rivals.map(confirm))).flat();
   }
 
-  /** Returns the ports that are in use on any machine that responds, outside the claims of deployments. */
+  /** Returns the ports that are in use on any responding machine, apart from the claims of deployments. */
   async onMachines(key: DeploymentKey, ports: readonly PortSpec[]): Promise<readonly PortHolder[]> {
     const { membership, network, peers } = this.#ports;
     if (ports.length === 0 || network?.block === undefined) return [];
@@ -103,7 +109,7 @@ export class TakenPorts {
     const { book, fabric, network } = this.#ports;
     const addresses = network?.machineAddresses() ?? [];
     const summary = book.summary();
-    // A replica in the machine's network listens like any program of the machine.
+    // A replica on the host network listens like any other host process.
     const lines = summary.lines.filter(({ holdsPorts }) => holdsPorts !== true);
     const here = ports.filter(({ address }) => address === undefined || addresses.includes(address));
     const taken = await takenPorts(fabric, { ...summary, lines }, here);

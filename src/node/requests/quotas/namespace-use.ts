@@ -1,7 +1,7 @@
 /**
- * What the deployments of a namespace count towards its quota.
- * The index names them, and their stewards say what is declared: a steward has each change that was acknowledged, while the charter
- * with that change may still be on its way. The charter speaks only for a cohort without a steward.
+ * Computes how much of its quota a namespace uses. The index lists the deployments, and their leaders provide
+ * the specs. A leader has every acknowledged change, while the directory record may lag, so the record is
+ * used only for a cohort without a leader.
  */
 import type { Members } from "../../../core/cohort/messages.ts";
 import { spreadOver } from "../../../core/cohort/places/everywhere.ts";
@@ -69,7 +69,10 @@ export async function findDemand(ports: NamespaceUsePorts, deployment: Deploymen
   return { kind: "unknown", unreachable: charter.voters.map((id) => nodeNameOf(ports.view, id)) };
 }
 
-/** A held update may go on or be taken back without anybody being asked, so the greater of both versions counts. */
+/**
+ * Counts the larger of the current version and a held update, because the update may proceed or be cancelled
+ * without another quota check.
+ */
 function withHeld(demand: Demand, held: HeldUpdateView | undefined): Demand {
   if (held === undefined) return demand;
   const cpuMillis = Math.max(demand.limits.cpuMillis, held.limits.cpuMillis);
@@ -79,7 +82,10 @@ function withHeld(demand: Demand, held: HeldUpdateView | undefined): Demand {
   return { ...demand, replicas: Math.max(demand.replicas, replicas), limits };
 }
 
-/** A deployment that runs everywhere counts the machines that there are for it now. */
+/**
+ * Returns a deployment's quota use. A deployment that runs on every node counts one replica per currently
+ * eligible machine.
+ */
 export function useIn({ fleet }: Pick<NamespaceUsePorts, "fleet">, demand: Demand): DeploymentUse {
   return useOf(demand.place === undefined ? demand : spreadOver(demand, fleet().alive));
 }

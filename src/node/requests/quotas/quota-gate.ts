@@ -1,6 +1,6 @@
 /**
- * Holds users' changes to the quota of their namespace, at the node that is asked. No log spans a namespace, so nodes that are asked at
- * the same time do not see each other's change; one node takes the changes of a namespace one by one.
+ * Enforces namespace quotas on the node that receives the request. Each node serializes the changes of a
+ * namespace. No Raft log spans a namespace, so concurrent requests to different nodes do not see each other.
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { WriteAnswer } from "../../../api/writes.ts";
@@ -31,7 +31,7 @@ export interface QuotaGatePorts extends NamespaceUsePorts {
   readonly logger: Logger;
 }
 
-/** The changes that can raise the use. */
+/** The changes that can increase quota use. */
 export type GatedChange =
   | { readonly kind: "declare"; readonly spec: DeploymentSpec; readonly createOnly: boolean }
   | { readonly kind: "scale"; readonly replicas: number }
@@ -41,7 +41,7 @@ type Written = Outcome<WriteAnswer, Problem>;
 
 export class QuotaGate {
   readonly #ports: QuotaGatePorts;
-  /** By namespace. */
+  /** Serializes growing changes per namespace. */
   readonly #growing = new OneByOne();
 
   constructor(ports: QuotaGatePorts) {
@@ -72,7 +72,7 @@ export class QuotaGate {
     );
   }
 
-  /** In which order `pass` would let all of it through. Changes nothing. */
+  /** Returns an order in which `pass` would accept all the changes. Has no side effects. */
   async plan(namespace: string, { declared, deleted }: Intent): Promise<Outcome<QuotaOrder, Problem>> {
     const quota = await this.#ports.quotas.of(namespace);
     if (quota === undefined) return ok(anyOrder);
@@ -94,7 +94,10 @@ export class QuotaGate {
     return namespaceUse(this.#ports, namespace);
   }
 
-  /** A founding can be acknowledged before the guardians and its last voter know of it, and the next request may come to that node. */
+  /**
+   * Waits until the directory lists a new deployment. Its creation can be acknowledged before the directory
+   * nodes and the last voter know of it, and the next request may go to one of those.
+   */
   async #enter(key: DeploymentKey): Promise<void> {
     const { directory, logger } = this.#ports;
     try {
@@ -120,7 +123,10 @@ function problemOf(
   return breaches.length === 0 ? undefined : overQuotaProblem(namespace, breaches);
 }
 
-/** Undefined where the change comes to nothing: the write itself says why. */
+/**
+ * Returns the demand after the change, or undefined if the write will fail or do nothing. The write then
+ * reports the reason itself.
+ */
 function demandAfter(
   key: DeploymentKey,
   finding: Finding,
@@ -132,7 +138,7 @@ function demandAfter(
   if (finding.kind === "unknown") return refused(unknownUseProblem(key.namespace, finding.unreachable));
   const { spec, demand, rollout, heldUpdate } = finding;
   if (change.kind === "scale") {
-    // A held update gets the number, too, and so is no longer stopped.
+    // Scaling also applies to a held update, which therefore counts even if it was stopped.
     const { replicas } = demandOf({ ...spec, replicas: change.replicas });
     return ok({ ...demand, replicas: Math.max(replicas, heldUpdate?.peak ?? 0) });
   }

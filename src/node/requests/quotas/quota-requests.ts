@@ -1,4 +1,7 @@
-/** What users ask about quotas: to see them with their use, to set them, and whether an apply would pass. */
+/**
+ * API requests for quotas: listing them with their use, setting them, and checking whether an apply would
+ * pass.
+ */
 import type { QuotasApi } from "../../../api/namespaces.ts";
 import type { NamespaceChange, NamespaceView } from "../../../model/network/network-views.ts";
 import { ok, type Outcome } from "../../../model/outcome.ts";
