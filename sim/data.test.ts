@@ -241,7 +241,7 @@ test.each([0, 5_000])(
       const tooLarge = { ...placed, template: singleContainer({ image: "web", resources }) };
       await expect(fleet.declare(tooLarge)).rejects.toThrow("unplaceable");
       await expect(fleet.declare({ ...spec, place: { on: ["node=nobody"] } })).rejects.toThrow("unplaceable");
-      expect((await fleet.declare(placed)).notes.join()).toContain(`not answering: ${only.name}`);
+      expect((await fleet.declare(placed)).notes.join()).toContain(`not responding: ${only.name}`);
       await world.startAgent(only);
       expect(await fleet.home()).toBe(only.name);
     } finally {
@@ -262,7 +262,7 @@ test("the machine of a shared volume is off: nobody takes the volume for a lost 
     await world.run(15_000);
     world.powerOff(home);
     await world.run(30_000);
-    expect(fleet.said.filter((line) => line.includes("lost all machines"))).toEqual([]);
+    expect(fleet.said.filter((line) => line.includes("had a deployment's spec are lost"))).toEqual([]);
   } finally {
     await world.close();
   }

@@ -50,7 +50,7 @@ test("what a forgotten machine had goes elsewhere, and it comes in nowhere when 
   const others = fleet.nodes.filter((node) => node !== home);
   const [asked = home, away = home] = others;
   expect(await fleet.settle(forget(asked, home.name), 20_000)).toMatchObject({
-    error: { code: "conflict", message: `${home.name} is up, and a member` },
+    error: { code: "conflict", message: `${home.name} is up and still a member` },
   });
   expect(await fleet.settle(forget(asked, asked.name), 20_000)).toMatchObject({ ok: false });
   expect(await fleet.settle(forget(asked, "n9"), 20_000)).toMatchObject({ error: { code: "not-found" } });

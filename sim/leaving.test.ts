@@ -156,7 +156,7 @@ test.each(seeds(1, 3))(
         (error: unknown) => (error instanceof ProblemError ? error.problem.message : String(error)),
       );
       expect(await world.settle(refused, 20_000)).toContain(
-        "has not left: without it default/web could not be changed",
+        "has not left: too few other voters are up, so default/web would lose quorum",
       );
       const forced = fleet.down({ keep: false, force: true }).then(() => "left");
       expect(await world.settle(forced, 20_000)).toBe("left");

@@ -52,7 +52,7 @@ test.each(seeds(2, 6))(
         world.settle(defined(steward.agent, "its agent").deployments.cohort(key), 5_000);
       expect(await cohort()).toMatchObject({ ok: true, value: { tolerates: 1 } });
       expect(said.filter((line) => line.includes(`${victim.name} warn`)).join("\n")).toContain(
-        "older than what it has acknowledged",
+        "older than the log entries that this node acknowledged",
       );
       world.powerOff(defined(other, "another voter"));
       await world.run(3_000);
@@ -95,7 +95,7 @@ test.each(seeds(2, 4))(
       const states = world.live.map(({ agent }) => agent?.cohorts()[0]?.state);
       expect(states.map((state) => state?.spec.replicas)).toEqual([6, 6]);
       expect(states[0]?.history).toEqual(defined(states[1], "the learner's state").history);
-      expect(said.some((line) => line.includes("changes that were accepted since are lost"))).toBe(true);
+      expect(said.some((line) => line.includes("changes accepted after that point are lost"))).toBe(true);
       expect(world.failures).toEqual([]);
     } finally {
       await world.close();

@@ -329,7 +329,7 @@ test("a deletion on the side that has the majority is one everywhere", async () 
     world.net.healAll();
     await fleet.whole(0, 20_000);
     await world.run(30_000);
-    const lost = fleet.warnings.filter((line) => line.includes("declared here since"));
+    const lost = fleet.warnings.filter((line) => line.includes("later changes made here are discarded"));
     expect(lost).toEqual([expect.stringMatching(/^\S+ n3 .*"replicas":5,"images":"web"/)]);
     for (const node of world.live) expect(await fleet.view(node)).toBeUndefined();
   });

@@ -552,7 +552,7 @@ export class World {
       this.trace(`${node.name} ${level} ${message} ${JSON.stringify(fields)}`);
       if (/^(group quarantined|the watch has failed)/.test(message))
         this.failures.push(`${node.name}: ${message}: ${JSON.stringify(fields)}`);
-      if (message.startsWith("a deployment was deleted where this cohort was not heard"))
+      if (message.startsWith("a deployment was deleted while this cohort was unreachable"))
         this.deletedElsewhere.add(String(fields["deployment"]));
     };
     const logger: Logger = {

@@ -59,7 +59,7 @@ test("a founding that was refused leaves nothing when the disk has room again", 
   );
   await groups.abandon(charter.group, charter.founder);
   disk.isFull = false;
-  expect(await outcome).toContain("was taken back");
+  expect(await outcome).toContain("was cancelled");
   expect(groups.all()).toEqual([]);
   expect(await store.scan("snapshots")).toEqual([]);
   expect(await store.scan("hard-states")).toEqual([]);

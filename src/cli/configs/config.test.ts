@@ -271,7 +271,7 @@ test.each(["secret", "config"])(
     );
     await out(`${kind} set store`, "text");
     await out("run --name env --env-from A=store web");
-    expect((await node.muster(set)).errors).toContain("default/env has store in the variable A");
+    expect((await node.muster(set)).errors).toContain("default/env uses store in the variable A");
   },
 );
 

@@ -78,8 +78,8 @@ test("apply rejects a secret file with no content to keep, or with content seale
   const fresh = await node.muster("apply -f -", manifest(""));
   expect([fresh.code, fresh.errors]).toEqual([
     1,
-    `muster: default/db has no content of ${place} that could stay; nothing was changed\n` +
-      "next: say once what is in it, as content of the file or by the Compose file that it came from\n",
+    `muster: default/db has no existing content of ${place} to keep; nothing was changed\n` +
+      "next: provide the file's content once, either in the manifest or through the Compose file that it came from\n",
   ]);
   const foreign = await node.muster("apply -f -", manifest(`muster-sealed:${"a".repeat(128)}`));
   expect([foreign.code, foreign.errors]).toEqual([1, expect.stringContaining("sealed by another fleet")]);

@@ -50,13 +50,13 @@ test("a rejected request gives the reason and changes nothing", async () => {
     [`add ${"a".repeat(33)} --role viewer`]: "1 to 32",
     "add ann": "--role",
     "add ann --role admin": "viewer, editor, operator",
-    "add ann --role operator -n shop": "always one of the whole fleet",
+    "add ann --role operator -n shop": "cannot be limited to namespaces",
     "add ann --role editor -n shop blog": "too many arguments",
     "add ann --role editor -n shop,blog": "is not a name",
     "add ann --role editor -n shop -A": "cannot be used together",
     [`add ann --role editor ${tooMany}`]: "1 to 32 namespaces, not 33",
     "rm ann -n shop": "does not accept -n",
-    "rm anne": "these have: ann",
+    "rm anne": "users with access: ann",
   };
   for (const [words, reason] of Object.entries(refusals))
     expect(await node.muster(`access ${words}`), words).toMatchObject({
@@ -75,9 +75,9 @@ test("a full access list accepts no new user, but grants can still be changed an
     takenBack: names.slice(peopleMax),
   });
   const refusal = async (name: string) => (await node.muster(`access add ${name} --role editor`)).errors;
-  expect(await refusal("p3000")).toContain("500 people have access");
+  expect(await refusal("p3000")).toContain("500 users have access");
   expect(await refusal("p1")).toBe("");
   await said("rm p0");
-  expect(await refusal("ann")).toContain("4000 names have had access");
+  expect(await refusal("ann")).toContain("4000 different names have had access");
   expect(await refusal("p3000")).toBe("");
 });

@@ -39,8 +39,8 @@ test("a dead machine is forgotten after confirmation, and unreachable machines a
 });
 
 test.each([
-  ["n2 --yes", "n2 is up, and a member"],
-  ["n1 --yes", "n1 is the machine that was asked"],
+  ["n2 --yes", "n2 is up and still a member"],
+  ["n1 --yes", "n1 received this request and cannot forget itself"],
   ["n9 --yes", "there is no node n9"],
   ["n2", "only a dead machine can be forgotten"],
 ])("forget %s is refused, and changes nothing", async (words, refusal) => {

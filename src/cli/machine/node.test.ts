@@ -41,7 +41,7 @@ test.each([
       .map((key) => `${key}=${"x".repeat(60)}`)
       .join(" ")}`,
     1,
-    "take 400 bytes at most",
+    "are limited to 400 bytes",
   ],
 ])("%s is refused, and changes nothing", async (line, code, words) => {
   const before = await rowOf("n1");

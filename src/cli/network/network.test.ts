@@ -141,7 +141,9 @@ test("resolve handles SRV queries and reverse lookups", async () => {
     );
   const unknown = await node.muster("resolve _81._tcp.web.shop");
   expect(unknown.code).toBe(1);
-  expect(unknown.errors).toContain("shop/web declares no port 81/tcp, so _81._tcp.web.shop leads nowhere\n");
+  expect(unknown.errors).toContain(
+    "shop/web declares no port 81/tcp, so _81._tcp.web.shop does not resolve\n",
+  );
   expect(unknown.errors).toContain("it declares 80/tcp\n");
   expect((await node.muster("resolve 10.1.2.3")).errors).toContain("has the address 10.1.2.3\n");
 });
@@ -171,7 +173,7 @@ test("the allowed callers depend on the querying namespace", async () => {
   await node.muster("namespace close shop");
   expect(await letIn()).toStartWith("nobody");
   const { code, errors } = await node.muster("namespace close shp");
-  expect([code, errors]).toEqual([1, expect.stringContaining("there are: default, shop")]);
+  expect([code, errors]).toEqual([1, expect.stringContaining("existing ones: default, shop")]);
 });
 
 test("resolve fails for a name that does not exist", async () => {

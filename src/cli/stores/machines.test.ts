@@ -87,5 +87,8 @@ test("a secret is printed to a terminal only with --reveal, and too many writes 
   const put = { unix: node.socketPath, method: "PUT", body: "x" };
   const answer = await fetch("http://muster/v1/stores/default/web/values/k", put);
   admits.mockRestore();
-  expect([answer.status, await answer.text()]).toEqual([429, expect.stringContaining("20 writes a second")]);
+  expect([answer.status, await answer.text()]).toEqual([
+    429,
+    expect.stringContaining("20 writes per second"),
+  ]);
 });

@@ -25,7 +25,7 @@ test("values can be set, compared, listed and removed while a deployment has the
   expect((await muster("store rm web colour --if-version 1")).out).toContain("removed");
   expect((await muster("store get web colour")).code).toBe(1);
   expect((await muster("store get web ..")).errors).toContain("is not a key");
-  expect((await muster("store recover web --lost-are-off")).errors).toContain("nothing is to be recovered");
+  expect((await muster("store recover web --lost-are-off")).errors).toContain("there is nothing to recover");
   expect((await muster("store delete web")).code).toBe(2);
   expect((await muster("store delete web --yes")).out).toBe("default/web: deleted\n");
   expect((await muster("ps")).out).toContain("web");

@@ -7,7 +7,7 @@ import type { Logger } from "../../ports/logger.ts";
  */
 export function logConflict(logger: Logger, { kind, deployment, cause }: HistoryEvent): void {
   if (kind === "conflict")
-    logger.warn("a conflict: a change does not hold that was made where this cohort was not heard", {
+    logger.warn("conflict: a change that was accepted while this cohort was unreachable has been discarded", {
       deployment,
       cause,
     });

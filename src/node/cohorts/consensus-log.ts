@@ -22,24 +22,27 @@ export function logConsensus(
   // A member that was dropped and joins again may get an old snapshot, and then a delayed heartbeat that counts on its former log.
   if (event.kind === "self-forgot" && !isResumed)
     logger.info(
-      "the leader counts on the log of this node's former member; the member here joins again",
+      "the leader expects the log from this node's earlier membership; this node joins the cohort again",
       about,
     );
   else if (event.kind === "self-forgot")
-    logger.warn("this disk is older than what it has acknowledged; the cohort's member here begins anew", {
-      ...about,
-      acknowledged: event.acknowledged,
-      has: event.lastIndex,
-    });
+    logger.warn(
+      "this disk is older than the log entries that this node acknowledged; resetting the local cohort member",
+      {
+        ...about,
+        acknowledged: event.acknowledged,
+        has: event.lastIndex,
+      },
+    );
   else if (event.kind === "self-overruled")
-    logger.error("most voters' disks were set back: changes that were accepted since are lost", {
+    logger.error("the disks of most voters were rolled back: changes accepted after that point are lost", {
       ...about,
       from: event.from,
       to: event.committed,
     });
   else if (event.kind === "voter-forgot")
     logger.warn(
-      "a voter lacks log entries: it missed the cohort's creation, or its disk was set back; it catches up before it votes",
+      "a voter lacks log entries: it missed the cohort's creation, or its disk was rolled back; it catches up before it votes",
       {
         ...about,
         voter: event.member,

@@ -38,7 +38,7 @@ export async function runErrand(ports: ErrandPorts, group: Group, errand: Errand
   try {
     await carryOut(ports, group, errand);
   } catch (error) {
-    ports.logger.debug("errand failed", { errand: errand.kind, to: errand.to, error: String(error) });
+    ports.logger.debug("call to a peer failed", { errand: errand.kind, to: errand.to, error: String(error) });
     if (errand.kind !== "call") return;
     const detail = error instanceof TransportError ? error.message : String(error);
     group.feed({

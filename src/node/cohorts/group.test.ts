@@ -128,7 +128,7 @@ test("the outdated-disk warning is logged only by a member that started with a l
   await sentBy(joiningState(), false, (member) =>
     member.receive(candidate, [{ ...envelope, kind: "snapshot", snapshot }, heartbeat]),
   );
-  expect(info).toHaveBeenCalledWith(expect.stringContaining("joins again"), expect.anything());
+  expect(info).toHaveBeenCalledWith(expect.stringContaining("joins the cohort again"), expect.anything());
   expect(warn).not.toHaveBeenCalled();
   await answersTo(foundedState(), heartbeat);
   expect(warn).toHaveBeenCalledWith(expect.stringContaining("this disk is older"), expect.anything());
@@ -230,7 +230,9 @@ describe("data written by a newer release", () => {
     await groups.load();
     await turn.idle();
     expect(groups.all().map(({ id, standing }) => [id, standing.kind])).toEqual([[group, "set-aside"]]);
-    expect(groups.enlist({ ...charter, group: `${hex("e")}.1.0000000a` })).rejects.toThrow("not begun anew");
+    expect(groups.enlist({ ...charter, group: `${hex("e")}.1.0000000a` })).rejects.toThrow(
+      "must not be recreated",
+    );
     expect(writes).toEqual([]);
   });
 });

@@ -256,7 +256,7 @@ export class Group {
   close(): void {
     this.#end();
     this.events.end();
-    this.#requests.fail("the cohort's member on this node ended");
+    this.#requests.fail("the cohort's member on this node has stopped");
     this.#ports.stepped(this);
   }
 
@@ -483,7 +483,7 @@ export class Group {
     this.#end();
     this.#requests.fail(reason);
     this.#ports.stepped(this);
-    this.#ports.logger.error("group quarantined; its containers go on, and other members take over", {
+    this.#ports.logger.error("group quarantined; its containers keep running, and other members take over", {
       group: this.id,
       error: error instanceof Error ? (error.stack ?? error.message) : String(error),
     });

@@ -63,7 +63,7 @@ export class Groups {
         if (charter !== undefined) this.#make(charter, joiningState(), false).setAside(error);
         else {
           this.#unreadable.add(key);
-          this.#ports.logger.error("a cohort on disk cannot be read; this node takes no part in it", {
+          this.#ports.logger.error("a cohort on disk cannot be read; this node does not participate in it", {
             group: key,
             error: String(error),
           });
@@ -185,7 +185,7 @@ export class Groups {
     const value = encode({ charter });
     const writes = [...forgetting(id), { kind: "put", table: "snapshots", key: id, value } as const];
     this.#join(charter, writes, joiningState(), false)?.made.catch((error: unknown) =>
-      this.#ports.logger.debug("group not begun anew", { group: id, error: String(error) }),
+      this.#ports.logger.debug("failed to reset the local group member", { group: id, error: String(error) }),
     );
   }
 
@@ -223,12 +223,12 @@ export class Groups {
     isFounding: boolean,
   ): Joining | undefined {
     const { group } = charter;
-    assert(!this.#unreadable.has(group), "a group that cannot be read is not begun anew");
+    assert(!this.#unreadable.has(group), "an unreadable group must not be recreated");
     if (this.#groups.has(group)) return undefined;
     const existing = this.#joining.get(group);
     if (existing !== undefined) return existing;
     const make = async (isToLead: boolean): Promise<Group> => {
-      if (this.#isClosed) throw new Error("the agent ends");
+      if (this.#isClosed) throw new Error("the agent is shutting down");
       const opened = this.#open(charter, stored, isFounding);
       if (isToLead) await opened.lead();
       return opened;

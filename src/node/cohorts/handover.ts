@@ -52,7 +52,9 @@ export async function handOver(ports: HandoverPorts): Promise<readonly string[]>
     left = left.filter((_, at) => isOver[at] !== true);
   }
   for (const { charter } of left)
-    logger.warn("no other node took the deployment's log over", { deployment: deploymentName(charter) });
+    logger.warn("handover timed out: no other node took over the deployment's log", {
+      deployment: deploymentName(charter),
+    });
   return left.filter((group) => needed.has(group)).map(({ charter }) => cohortWords(charter));
 }
 
@@ -62,8 +64,8 @@ export function neededProblem(node: string, deployments: readonly string[]): Pro
   const which = deployments.length === 1 ? first : `${first} and ${deployments.length - 1} more`;
   return {
     code: "no-quorum",
-    message: `${node} has not left: without it ${which} could not be changed or deleted any more, because too few of the other voters are up`,
-    ...advise`start the machines that are down and run the command again, or see ${briefly(first.startsWith(storeWords) ? { kind: "list-stores" } : { kind: "show-cohort", deployment: first })}; --force leaves all the same`,
+    message: `${node} has not left: too few other voters are up, so ${which} would lose quorum and could not be changed or deleted`,
+    ...advise`start the machines that are down and run the command again, or see ${briefly(first.startsWith(storeWords) ? { kind: "list-stores" } : { kind: "show-cohort", deployment: first })}; use --force to leave anyway`,
   };
 }
 

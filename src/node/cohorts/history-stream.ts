@@ -124,7 +124,7 @@ async function* followMembers(
         yield event;
       }
     } catch (error) {
-      logger.debug("events break off", { error: String(error) });
+      logger.debug("event stream interrupted", { error: String(error) });
     }
     await pause(clock, reopenPauseMs);
     const charter = await ports.charter();
@@ -153,13 +153,13 @@ async function openMember(
       query.signal.addEventListener("abort", () => duplex.abort(), { once: true });
       return ok(parsedEvents(new MessageStream(duplex)));
     } catch (error) {
-      logger.debug("no events from a voter", { voter, error: String(error) });
+      logger.debug("failed to get events from a voter", { voter, error: String(error) });
     }
   }
   return refused({
     code: "unreachable",
     message: `no voter of ${charter.namespace}/${charter.name} can be reached`,
-    ...advise`${{ kind: "list-nodes" }} shows who is up`,
+    ...advise`${{ kind: "list-nodes" }} shows which nodes are up`,
   });
 }
 

@@ -53,7 +53,7 @@ export class Joining {
     else if (effect.kind === "make") this.#made.resolve(this.#ports.make(effect.isToLead));
     else {
       const end = this.#ports.forget().then(() => {
-        throw new Error(`the founding of ${this.#group} was taken back`);
+        throw new Error(`the creation of group ${this.#group} was cancelled`);
       });
       this.#acknowledged.resolve(end);
       this.#made.resolve(end);

@@ -24,7 +24,7 @@ export function unknownDeployment(charter: Charter, self: NodeId, view: FleetVie
       source: "charter",
       node: self,
       index: 0,
-      note: `no member answers (voters: ${voterWords(charter, view)}); only its charter is known`,
+      note: `no member responds (voters: ${voterWords(charter, view)}); only its directory record is known`,
     },
   };
 }
@@ -39,7 +39,7 @@ export function noSteward(
   if (failure?.isStale === true) {
     return {
       code: "conflict",
-      message: `the cohort of ${charter.namespace}/${charter.name} moved on while it was asked`,
+      message: `the cohort of ${charter.namespace}/${charter.name} changed during the request`,
       next: "run the command again",
     };
   }
@@ -49,16 +49,16 @@ export function noSteward(
   const said = [...tried].map(([id, reason]) => `${nodeNameOf(view, id)}: ${reason}`).join("; ");
   const mayBeDone = failure?.mayBeDone === true;
   const list = briefly({ kind: "list-deployments", namespace: charter.namespace });
-  const later = advise`this change may still take effect once they reach each other: ${list} shows it`;
+  const later = advise`this change may still take effect once the voters reconnect: check with ${list}`;
   const recover: Advice = { kind: "recover", deployment: deploymentName(charter) };
   return {
     code,
     message:
       code === "no-quorum"
         ? `${charter.namespace}/${charter.name} cannot be changed: ${up} of its ${charter.voters.length} voters are up and ${needed} are needed (${voterWords(charter, view)})`
-        : `no steward of ${charter.namespace}/${charter.name} answered in time${said === "" ? "" : ` (${said})`}`,
+        : `no leader of ${charter.namespace}/${charter.name} responded in time${said === "" ? "" : ` (${said})`}`,
     ...(code === "no-quorum"
-      ? advise`bring a voter back, or begin it anew from what is left: ${recover}; ${mayBeDone ? later : "what runs goes on meanwhile"}`
+      ? advise`bring a voter back, or recover from the remaining members: ${recover}; ${mayBeDone ? later : "existing replicas keep running"}`
       : advise`try again in a moment${mayBeDone ? advise`; ${later}` : ""}`),
   };
 }
@@ -70,5 +70,10 @@ function voterWords(charter: Charter, view: FleetView): string {
 }
 
 export function memberFreshness(node: NodeId, index: number): DeploymentView["freshness"] {
-  return { source: "member", node, index, note: "no steward answers; this is what this member knew last" };
+  return {
+    source: "member",
+    node,
+    index,
+    note: "no leader responds; this is the last state known to this member",
+  };
 }

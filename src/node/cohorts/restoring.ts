@@ -55,7 +55,9 @@ export async function restoreFleet(
   forgetRestored(dataDirectory);
   ports.logger.info("fleet restored", { deployments: deployments.length });
   if (missing.length > 0)
-    ports.logger.warn("the backup lacks deployments that the fleet had", { deployments: missing.join(", ") });
+    ports.logger.warn("the backup is missing some of the fleet's deployments", {
+      deployments: missing.join(", "),
+    });
 }
 
 async function untilFounded(

@@ -48,8 +48,8 @@ export function sealedSpec(
     if (source === undefined || content === undefined) {
       faults.push({
         code: "invalid-spec",
-        message: `${name} has no content of ${file.path} that could stay; nothing was changed`,
-        next: "say once what is in it, as content of the file or by the Compose file that it came from",
+        message: `${name} has no existing content of ${file.path} to keep; nothing was changed`,
+        next: "provide the file's content once, either in the manifest or through the Compose file that it came from",
       });
       return file;
     }
@@ -58,7 +58,7 @@ export function sealedSpec(
       faults.push({
         code: "invalid-spec",
         message: `the content of ${file.path} of ${name} was sealed by another fleet, or is damaged; nothing was changed`,
-        next: "say what is in it, as content of the file",
+        next: "provide the file's content in plain text",
       });
       return file;
     }
@@ -69,7 +69,7 @@ export function sealedSpec(
       faults.push({
         code: "forbidden",
         message: `the content of ${file.path} of ${name} was sealed for another deployment, container or path, and only an operator may move a sealed file`,
-        next: "say what is in it, as content of the file",
+        next: "provide the file's content in plain text",
       });
     // Derive the binary flag from the bytes, so that kept or already sealed content retains it.
     const { binary: _binary, ...rest } = file;

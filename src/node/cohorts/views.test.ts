@@ -73,7 +73,7 @@ test("the hint for a run-once replica on a dead node names the deployment with i
   const lost = { ...state, spec: { ...spec, namespace: "shop" }, templates: once };
   const fleet = fleetOf(member(a, "alive"), member(b, "dead"), member(c, "alive"));
   expect(deploymentView(lost, fleet, a, freshness).replicas[0]?.message).toBe(
-    "node-b is dead, and this may have run there: it is to run once, so muster restart shop/web decides",
+    "node-b is dead, and this run-once replica may have run there; use muster restart shop/web to run it again",
   );
 });
 

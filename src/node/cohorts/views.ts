@@ -130,7 +130,7 @@ function replicaView(state: CohortState, promise: PromiseRecord, fleet: FleetVie
     const cause = `${nodeNameOf(fleet, promise.node)} ${hasLeft ? "has left the fleet" : "is dead"}`;
     const restart: Advice = { kind: "restart", deployment: deploymentName(state.spec) };
     const { next: message, helps } = isSpent(state, promise)
-      ? advise`${cause}, and this may have run there: it is to run once, so ${restart} decides`
+      ? advise`${cause}, and this run-once replica may have run there; use ${restart} to run it again`
       : advise`${cause}`;
     return { ...replicaView(state, { ...promise, stage: "broken", message }, fleet), ...helpsField(helps) };
   }
@@ -383,9 +383,9 @@ function noLossNote(
   const isExclusive = guarantee === "exclusive";
   if (spare < 0)
     return isExclusive
-      ? `changes wait: ${namesOf(down)} must come back; what runs goes on`
-      : `changes wait until ${namesOf(down)} is back, or taken for lost; what runs goes on`;
-  const howLong = isExclusive ? "until a voter is back" : "for some seconds";
-  if (down.length > 0) return `${namesOf(down)} is down: one more loss stops changes ${howLong}`;
-  return `one loss stops changes ${howLong}: the log is on ${namesOf(voters)}; it takes three nodes to survive the loss of one without a pause`;
+      ? `changes are blocked: ${namesOf(down)} must come back; existing replicas keep running`
+      : `changes are blocked until ${namesOf(down)} is back or declared lost; existing replicas keep running`;
+  const howLong = isExclusive ? "until a voter is back" : "for a few seconds";
+  if (down.length > 0) return `${namesOf(down)} is down: losing one more voter blocks changes ${howLong}`;
+  return `losing one voter blocks changes ${howLong}: the log is on ${namesOf(voters)}; three nodes are needed to survive a failure without a pause`;
 }

@@ -117,7 +117,7 @@ export class ConfigRequests implements ConfigsApi {
     const views = to === undefined ? await this.#ports.deployments.listPatiently(key.namespace) : [];
     const unknown = unknownUserProblem(views, key);
     if (unknown !== undefined)
-      return refused({ ...unknown, next: `name the version to go back to, or ${unknown.next}` });
+      return refused({ ...unknown, next: `specify the version to roll back to, or ${unknown.next}` });
     const found =
       to === undefined
         ? versionToUndoTo(versions.value, views)
@@ -138,7 +138,7 @@ export class ConfigRequests implements ConfigsApi {
       return refused({
         code: "conflict",
         message: `the ${words(key)} is used by ${users.join(", ")}; nothing was removed`,
-        next: "declare these without it, or delete them",
+        next: "remove it from these deployments, or delete them",
       });
     const unknown = unknownUserProblem(views, key);
     return unknown === undefined
@@ -156,7 +156,7 @@ export class ConfigRequests implements ConfigsApi {
       return refused({
         code: "not-found",
         message: `there is no ${words(key)}`,
-        ...advise`${{ kind: `set-${kind}`, namespace, name }} makes it`,
+        ...advise`create it with ${{ kind: `set-${kind}`, namespace, name }}`,
       });
     return kindOf(newest) === kind ? versions : refused(otherKindProblem(key, newest));
   }
@@ -204,7 +204,7 @@ export class ConfigRequests implements ConfigsApi {
     }
     return refused({
       code: "conflict",
-      message: `others set the ${words(key)} again and again`,
+      message: `the ${words(key)} keeps being changed by other requests`,
       next: "try again",
     });
   }
@@ -246,11 +246,11 @@ function versionToUndoTo(
 
 function contentFault(given: FileContent): string | undefined {
   const { content, binary } = given;
-  if (binary === true && !isBase64(content)) return "is said to be binary, but its content is not base64";
+  if (binary === true && !isBase64(content)) return "is marked as binary, but its content is not base64";
   if (bytesOfContent(given).byteLength > configBytesMax)
     return `would be larger than ${configBytesMax / 1024} KiB`;
   const isText = !content.includes("\0") && content.isWellFormed();
-  return isText ? undefined : "would be no text in UTF-8: send it in base64, with binary: true";
+  return isText ? undefined : "is not valid UTF-8 text: send it in base64, with binary: true";
 }
 
 function usersIn(views: readonly ListedDeployment[], config: string): readonly ConfigUser[] {
@@ -293,8 +293,8 @@ function unknownUserProblem(views: readonly ListedDeployment[], key: KindedKey):
 function otherKindProblem({ kind, namespace, name }: KindedKey, held: ShelvedVersion): Problem {
   return {
     code: "conflict",
-    message: `${namespace}/${name} is a ${kindOf(held)}, and no ${kind}`,
-    next: "configs and secrets share their names: take another one, or remove this one first",
+    message: `${namespace}/${name} is a ${kindOf(held)}, not a ${kind}`,
+    next: "a config and a secret cannot have the same name: choose another name, or remove the existing one first",
   };
 }
 
@@ -305,7 +305,7 @@ function noVersionProblem(
 ): Problem {
   return {
     code: "not-found",
-    message: `the ${words(key)} has no ${version === undefined ? "earlier version with another content" : `version ${version}`}`,
-    next: `the versions that are kept: ${kept.map((one) => one.version).join(", ")}`,
+    message: `the ${words(key)} has no ${version === undefined ? "earlier version with different content" : `version ${version}`}`,
+    next: `available versions: ${kept.map((one) => one.version).join(", ")}`,
   };
 }

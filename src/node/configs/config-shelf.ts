@@ -125,7 +125,7 @@ export class ConfigShelf {
       return ok({ name, version, ...head.output, content });
     return refused({
       code: "conflict",
-      message: `the value ${name}@${version} of the store ${namespace}/${configStoreName} is no config or secret of this fleet`,
+      message: `the value ${name}@${version} in the store ${namespace}/${configStoreName} is not a config or secret of this fleet`,
       next: "remove that value from the store",
     });
   }

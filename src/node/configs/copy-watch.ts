@@ -65,7 +65,7 @@ export class CopyWatch {
       const failure = await this.#look(group).catch(String);
       if (this.#watched.get(id) !== watched) return;
       if (failure === undefined) return this.#lookIn(lookEveryMs, id, watched, 0);
-      logger.debug("configs were not looked at", { group: id, error: failure });
+      logger.debug("failed to poll configs", { group: id, error: failure });
       this.#lookIn(Math.min(lookEveryMs, retryMs * 2 ** failures), id, watched, failures + 1);
     };
     watched.cancel = clock.at(clock.now() + delayMs, () => void look());

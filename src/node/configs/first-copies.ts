@@ -34,7 +34,7 @@ export async function withFirstCopies(
   if (names.length > copiesMax)
     return refused({
       code: "invalid-spec",
-      message: `${deploymentName(spec)} names ${names.length} configs and secrets, and may name ${copiesMax}`,
+      message: `${deploymentName(spec)} uses ${names.length} configs and secrets, but the limit is ${copiesMax}`,
     });
   const source = template.oneOff?.from;
   const [read, held] = await Promise.all([
@@ -52,7 +52,7 @@ export async function withFirstCopies(
   if (name !== undefined)
     return refused({
       code: "invalid-spec",
-      message: `${deploymentName(spec)} names ${name}, and the namespace ${namespace} has no such secret or config; nothing was changed`,
+      message: `${deploymentName(spec)} uses ${name}, but the namespace ${namespace} has no such secret or config; nothing was changed`,
       ...advise`set it first: ${{ kind: "set-secret", namespace, name }}, or ${{ kind: "set-config", namespace, name }}`,
     });
   const configs = names.flatMap((one) => copyOf(known, one) ?? []);
@@ -67,15 +67,15 @@ export function copiesProblem(spec: DeploymentSpec, copies: readonly ConfigCopy[
     if (variable !== undefined)
       return {
         code: "invalid-spec",
-        message: `${deploymentName(spec)} has ${name} in the variable ${variable}, and a variable cannot hold binary content; nothing was changed`,
-        next: "use it as a file, or set a text in UTF-8",
+        message: `${deploymentName(spec)} uses ${name} in the variable ${variable}, but a variable cannot hold binary content; nothing was changed`,
+        next: "use it as a file, or set it to UTF-8 text",
       };
   }
   if (copies.reduce((sum, { content }) => sum + Buffer.byteLength(content), 0) <= copiesLengthMax)
     return undefined;
   return {
     code: "invalid-spec",
-    message: `the configs and secrets of ${deploymentName(spec)} would have more than ${copiesLengthMax / 1024} KiB together; nothing was changed`,
+    message: `the configs and secrets of ${deploymentName(spec)} would exceed ${copiesLengthMax / 1024} KiB in total; nothing was changed`,
     next: "put the large ones into the image or onto a volume",
   };
 }

@@ -43,7 +43,7 @@ export class Access implements AccessApi {
     this.#ports = ports;
     this.#record = new FleetRecord(ports, {
       kind: "access",
-      subject: "who has access",
+      subject: "access grants",
     });
     this.#record.listen(() => {
       this.#grants = this.#record.entries.flatMap((entry) => grantOf(entry) ?? []);
@@ -131,8 +131,8 @@ export class Access implements AccessApi {
       return ok({ ...change, changed: !isSame, ...(made === undefined ? {} : { token: made }) });
     return refused({
       code: "conflict",
-      message: `the access of ${name} was changed on another machine too, and the lesser right wins: ${name} ${change.grant === undefined ? "has no access" : `is ${rightWords(change.grant)}`}`,
-      next: "run the command again to replace that",
+      message: `the access of ${name} was also changed on another machine, and the lesser permission wins: ${name} ${change.grant === undefined ? "has no access" : `is ${rightWords(change.grant)}`}`,
+      next: "run the command again to override that change",
     });
   }
 
@@ -192,13 +192,13 @@ export class Access implements AccessApi {
     if (this.#grantOf(name) === undefined && this.#grants.length >= peopleMax)
       return {
         code: "conflict",
-        message: `${peopleMax} people have access, and a fleet has room for no more`,
-        next: "take back the access of somebody else first",
+        message: `${peopleMax} users have access, which is the limit for a fleet`,
+        next: "revoke another user's access first",
       };
     if (this.#record.get(name) === undefined && this.#record.entries.length >= accessNamesMax)
       return {
         code: "conflict",
-        message: `${accessNamesMax} names have had access, and a fleet remembers no more`,
+        message: `${accessNamesMax} different names have had access, which is the limit for a fleet`,
         next: "use the name of an account that had access before",
       };
     return undefined;
@@ -210,7 +210,7 @@ export class Access implements AccessApi {
     return {
       code: "not-found",
       message: `${name} has never had access`,
-      next: names.length === 0 ? "nobody but root has any" : `these have: ${some}`,
+      next: names.length === 0 ? "only root has access" : `users with access: ${some}`,
     };
   }
 }
@@ -220,7 +220,7 @@ function nameProblem(name: string): Problem | undefined {
   if (fault === undefined) return undefined;
   return {
     code: "invalid-request",
-    message: `${JSON.stringify(withoutTokens(name).slice(0, 64))} cannot be named: ${fault}`,
+    message: `${JSON.stringify(withoutTokens(name).slice(0, 64))} is not a valid name: ${fault}`,
   };
 }
 
@@ -238,21 +238,21 @@ function tokenProblem(
       ? undefined
       : {
           code: "conflict",
-          message: `${name} has access by an account, and a name is for an account or for a token`,
-          next: "give the token a name of its own, or take that access back first",
+          message: `${name} already has access as an account, and an account and a token cannot share a name`,
+          next: "give the token a different name, or revoke the account's access first",
         };
   if (isExpired(before?.token, nowMs))
     return {
       code: "conflict",
       message: `the token of ${name} has expired`,
-      next: "ask for a new token, or take the access back",
+      next: "request a new token, or revoke the access",
     };
   return ttlMs === undefined || before?.token !== undefined
     ? undefined
     : {
         code: "invalid-request",
-        message: `only a token expires, and ${name} has none`,
-        next: "ask for a token, or leave the expiry out",
+        message: `only tokens can expire, and ${name} has no token`,
+        next: "request a token, or omit the expiry",
       };
 }
 
@@ -262,13 +262,13 @@ function rightProblem({ role, namespaces }: Caller): Problem | undefined {
   if (role === "operator")
     return {
       code,
-      message: "an operator is always one of the whole fleet",
-      next: "leave the namespaces out, or give the role editor",
+      message: "the operator role cannot be limited to namespaces",
+      next: "omit the namespaces, or use the editor role",
     };
   if (namespaces.length > 0 && namespaces.length <= grantNamespacesMax) return undefined;
   return {
     code,
-    message: `a grant names 1 to ${grantNamespacesMax} namespaces, not ${namespaces.length}`,
-    next: "a grant without a list is for all namespaces",
+    message: `a grant must list 1 to ${grantNamespacesMax} namespaces, not ${namespaces.length}`,
+    next: "omit the list to grant access to all namespaces",
   };
 }

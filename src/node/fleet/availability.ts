@@ -24,7 +24,7 @@ export class OwnAvailability {
     this.#record = new Remembered(ports, {
       key: "availability",
       schema: recordSchema,
-      subject: "whether it takes replicas",
+      subject: "node availability",
     });
   }
 
@@ -46,7 +46,7 @@ export class OwnAvailability {
   #become(availability: Availability): void {
     if (availability === this.#current) return;
     this.#current = availability;
-    this.#ports.logger.info("takes replicas, or does not", { availability });
+    this.#ports.logger.info("node availability changed", { availability });
     this.#ports.changed();
   }
 }

@@ -58,7 +58,7 @@ export class DataPlaces {
   async #put(deployment: DeploymentId, { node, replica, atMs }: DataPlace, isGone: boolean): Promise<void> {
     const entry = { node, ...(replica === undefined ? {} : { replica }), atMs: Math.round(atMs), isGone };
     await this.#ports.directory.put(refOf(deployment), entry).catch((error: unknown) => {
-      this.#ports.logger.warn("where data is was not published", { deployment, error: String(error) });
+      this.#ports.logger.warn("failed to publish a data location", { deployment, error: String(error) });
     });
   }
 }

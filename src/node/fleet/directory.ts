@@ -258,7 +258,7 @@ export class Directory {
 
   #warnOf(publishing: Promise<unknown>, { group }: Charter): void {
     publishing.catch((error: unknown) => {
-      this.#ports.logger.warn("charter not published yet", { group, error: String(error) });
+      this.#ports.logger.warn("failed to publish a directory record", { group, error: String(error) });
     });
   }
 
@@ -312,8 +312,8 @@ export class Directory {
       waiting.delete(requestId);
       return new ProblemError({
         code: "internal",
-        message: `this node cannot answer: ${turn.failure ?? "its disk is too slow"}`,
-        next: "see to its data directory, or ask another node meanwhile",
+        message: `this node cannot serve the request: ${turn.failure ?? "its disk is too slow"}`,
+        next: "check its data directory, and use another node in the meantime",
       });
     });
   }

@@ -42,7 +42,7 @@ export class FleetInvites {
       this.#ended = this.#ended
         .then(() => this.#endOwn())
         .catch((error: unknown) =>
-          logger.warn("invites from before the keys changed are still listed", { error: String(error) }),
+          logger.warn("failed to revoke the invites from before the key rotation", { error: String(error) }),
         );
     });
     peers.handle(methods.invites, async () => ({ json: JSON.stringify(await this.#known()) }));
@@ -105,7 +105,7 @@ export class FleetInvites {
     throw new ProblemError({
       code: found.length === 0 ? "not-found" : "invalid-request",
       message: `${found.length === 0 ? "no" : "more than one"} invite begins with ${wanted}`,
-      ...advise`${{ kind: "list-invites" }} lists them; the token itself will do, too`,
+      ...advise`list them with ${{ kind: "list-invites" }}; you can also pass the token itself`,
     });
   }
 

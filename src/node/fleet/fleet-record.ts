@@ -152,7 +152,7 @@ export class FleetRecord<K extends RecordKind> {
     const merged = this.entries.filter((entry) => names.has(kinds[kind].name(entry)));
     if (merged.length > 0)
       directory.putAll(recordOf<RecordKind>(this.#ref, merged)).catch((error: unknown) => {
-        logger.debug("entries were not put", { kind, error: String(error) });
+        logger.debug("failed to write entries to the directory", { kind, error: String(error) });
       });
     const told = await askMembers(this.#ports.membership.everybody(), ({ id }) =>
       this.#ask(id, entries, tellTimeoutMs),

@@ -58,7 +58,7 @@ export class ForgottenNodes {
     peers.handle(methods.keys, async (from, { chain }) => {
       if (chain !== undefined) await this.#take(chain, from);
       // T13: the caller may have been forgotten after it sent the request.
-      if (!isKnownTo(keyring.chain, from)) throw new Error("it has to join anew");
+      if (!isKnownTo(keyring.chain, from)) throw new Error("the calling machine must join the fleet again");
       return { chain: keyring.chain };
     });
     membership.listen((event) => {
@@ -156,9 +156,9 @@ export class ForgottenNodes {
       try {
         const answer = await peers.call(id, methods.keys, { chain }, handOverMs);
         if (answer.chain.changes.length >= chain.changes.length) return;
-        throw new Error("it did not take them");
+        throw new Error("the member did not accept the keys");
       } catch (error) {
-        logger.warn("a member has the fleet's new keys still to come", {
+        logger.warn("a member has not received the fleet's new keys yet", {
           member: name,
           error: String(error),
         });
@@ -197,7 +197,10 @@ export class ForgottenNodes {
     if (!(await keyring.adopt(chain))) return;
     this.#agreed = undefined;
     for (const { forgotten } of chain.changes.slice(before))
-      logger.warn("the fleet has forgotten a machine, and has new keys", { forgotten: forgotten.name, from });
+      logger.warn("a machine was forgotten, and the fleet's keys were rotated", {
+        forgotten: forgotten.name,
+        from,
+      });
   }
 
   #compare({ id, name, meta }: MemberRecord): void {
@@ -205,9 +208,12 @@ export class ForgottenNodes {
     if (id === peers.self || meta.keys === undefined || meta.keys === keyring.mark) return;
     if (changesIn(meta.keys) > changesIn(keyring.mark)) void this.#catchUp();
     else if (changesIn(meta.keys) === changesIn(keyring.mark))
-      logger.error("a member has keys of another change than this node: one of the two has to join anew", {
-        member: name,
-      });
+      logger.error(
+        "a member has keys from a different rotation than this node: one of the two must join the fleet again",
+        {
+          member: name,
+        },
+      );
   }
 
   /** Fetches keys from members that have newer ones, until no member is ahead. */
@@ -236,14 +242,14 @@ export class ForgottenNodes {
         if (changesIn(ahead.meta.keys) > changesIn(mark) && chain.changes.length > changesIn(mark)) {
           strange.add(ahead.meta.keys ?? "");
           logger.error(
-            "the fleet's keys have changed in a way that this node cannot follow: it has to join anew",
+            "the fleet's keys have diverged from this node's keys: this node must join the fleet again",
             {
               member: ahead.name,
             },
           );
         }
       } catch (error) {
-        logger.debug("the fleet's new keys have not come yet", { from: ahead.name, error: String(error) });
+        logger.debug("failed to fetch the fleet's new keys", { from: ahead.name, error: String(error) });
       }
       await pause(clock, retryMs);
     }
@@ -255,20 +261,20 @@ function minorityProblem(alive: readonly MemberRecord[], staying: readonly Membe
   const away = staying.filter(({ status }) => status !== "alive").map(({ name }) => name);
   return {
     code: "no-quorum",
-    message: `only ${alive.length} of the ${staying.length} machines that stay are up, and the others may be up elsewhere: ${away.join(", ")} would have to join anew if they changed their keys, too`,
-    next: "start more of them; or add --force when they are all gone",
+    message: `only ${alive.length} of the ${staying.length} remaining machines are up, and the others may be running in another network partition: ${away.join(", ")} would have to join again if they also rotated their keys`,
+    next: "start more of them, or add --force if they are all gone",
   };
 }
 
 const otherChangeProblem: Problem = {
   code: "conflict",
   message:
-    "nothing was changed: too few of the other machines agreed, as while another one is being forgotten",
+    "nothing was changed: too few of the other machines agreed; another key rotation may be in progress",
   next: "run the command again in a few seconds",
 };
 
 const untakenProblem: Problem = {
   code: "unreachable",
-  message: "nothing was changed here: no other machine took the fleet's new keys",
+  message: "nothing was changed here: no other machine accepted the fleet's new keys",
   ...advise`see ${{ kind: "list-nodes" }}, and run the command again`,
 };

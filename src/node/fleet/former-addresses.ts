@@ -33,7 +33,7 @@ export class FormerAddresses {
     this.#record = new Remembered(ports, {
       key: "former-addresses",
       schema: v.array(v.string()),
-      subject: "where the machines of the backup were",
+      subject: "machine addresses from the backup",
     });
   }
 

@@ -74,7 +74,8 @@ export class MemberCache {
         member === undefined ? { kind: "delete", ...at } : { kind: "put", ...at, value: encode(member) },
       ])
       .catch((error: unknown) => {
-        if (this.#unwritten.size === 0) logger.warn("member cache not written", { error: String(error) });
+        if (this.#unwritten.size === 0)
+          logger.warn("failed to write the member cache", { error: String(error) });
         if (this.#written.get(id) !== lasting) return;
         this.#unwritten.set(id, member);
         this.#writeLater();

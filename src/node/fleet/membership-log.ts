@@ -21,14 +21,14 @@ export function logMembership(logger: Logger, event: MembershipEvent, nameOf: (i
       });
       return;
     case "member-cut-off":
-      logger.warn("no way to a member: it is reached through another one", {
+      logger.warn("no direct connection to a member: relaying through another one", {
         member: event.member.id,
         name: event.member.name,
         through: nameOf(event.through),
       });
       return;
     case "member-reached":
-      logger.info("a member is reached straight again", {
+      logger.info("direct connection to a member restored", {
         member: event.member.id,
         name: event.member.name,
       });

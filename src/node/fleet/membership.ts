@@ -205,7 +205,7 @@ export class Membership {
     const { clock, logger } = this.#ports;
     this.#cancelWarning = clock.at(clock.now() + searchMs, () => {
       if (!this.#hasMet)
-        logger.warn("nobody of this node's fleet answers where it was told to join", {
+        logger.warn("no member of this node's fleet responds at the join addresses", {
           addresses: places.join(", "),
         });
     });
@@ -434,7 +434,7 @@ export class Membership {
       error instanceof TransportError && error.info.code === "identity" ? error.info.verdict : undefined;
     if (reason === undefined) return;
     if (reason !== this.#toldRefusal)
-      this.#ports.logger.warn("a machine of the fleet does not let this one in", { reason });
+      this.#ports.logger.warn("a member of the fleet refuses this node", { reason });
     this.#refusal = this.#toldRefusal = reason;
   }
 

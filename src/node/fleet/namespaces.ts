@@ -162,13 +162,13 @@ export class Namespaces implements NamespacesApi {
     if (twin !== undefined)
       return {
         code: "conflict",
-        message: `packets of the namespace ${namespace} could not be told from those of ${twin}: of 65,535 names two are alike`,
+        message: `the namespace ${namespace} would get the same network number as ${twin}, so their packets could not be told apart (there are 65,535 numbers)`,
         next: "choose another name for the namespace",
       };
     // There is no need to wait: the entry is sent to the directory nodes before the deployment record, and is
     // stored on this node's disk.
     this.#enter(turned(firstEntryOf(namespace))).catch((error: unknown) => {
-      this.#ports.logger.warn("a namespace was not entered yet", { namespace, error: String(error) });
+      this.#ports.logger.warn("failed to register a namespace", { namespace, error: String(error) });
     });
     return undefined;
   }
@@ -205,8 +205,8 @@ export class Namespaces implements NamespacesApi {
     }
     return refused({
       code: "conflict",
-      message: `others open and close ${namespace} at the same time`,
-      ...advise`${{ kind: "list-namespaces" }} shows what it has come to`,
+      message: `other requests are opening and closing ${namespace} at the same time`,
+      ...advise`check its current state with ${{ kind: "list-namespaces" }}`,
     });
   }
 
@@ -230,8 +230,8 @@ export class Namespaces implements NamespacesApi {
       code: "not-found",
       message: `there is no namespace ${namespace}`,
       ...(names.length === 0
-        ? { next: "one begins with its first deployment" }
-        : advise`${{ kind: "list-namespaces" }} shows those that there are: ${names.slice(0, 5).join(", ")}${names.length > 5 ? " and others" : ""}`),
+        ? { next: "a namespace is created with its first deployment" }
+        : advise`${{ kind: "list-namespaces" }} shows the existing ones: ${names.slice(0, 5).join(", ")}${names.length > 5 ? " and others" : ""}`),
     };
   }
 
@@ -276,7 +276,7 @@ export class Namespaces implements NamespacesApi {
     this.#cancel = clock.at(when, () => {
       void this.#look()
         .catch((error: unknown) => {
-          logger.debug("namespaces were not looked at", { error: String(error) });
+          logger.debug("failed to poll namespaces", { error: String(error) });
           return lookMs;
         })
         .then((pauseMs) => this.#lookAt(clock.now() + pauseMs));

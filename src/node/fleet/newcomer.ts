@@ -31,7 +31,7 @@ export class Newcomer {
     this.#record = new Remembered(ports, {
       key: "newcomer",
       schema: v.literal(1),
-      subject: "that it is new in the fleet",
+      subject: "new-member flag",
     });
   }
 

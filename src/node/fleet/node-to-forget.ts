@@ -31,29 +31,29 @@ export function nodeToForget(wanted: string, known: KnownNodes): Outcome<Named, 
     return refused({
       code: "not-found",
       message: `there is no node ${wanted}`,
-      next: `there are ${names.join(", ")}; one that nobody remembers is named by its whole id`,
+      next: `known nodes: ${names.join(", ")}; for any other node, give its full id`,
     });
   }
   if (others.length > 0)
     return refused({
       code: "invalid-request",
       message: `${others.length + 1} nodes are called ${wanted}`,
-      ...advise`give the start of an id, as ${{ kind: "list-nodes" }} shows it`,
+      ...advise`use an id prefix from ${{ kind: "list-nodes" }}`,
     });
   const { id, name } = first;
   if (id === self)
     return refused({
       code: "conflict",
-      message: `${name} is the machine that was asked`,
-      ...advise`${{ kind: "leave", nodeName: name }} lets it leave for good`,
+      message: `${name} received this request and cannot forget itself`,
+      ...advise`remove it permanently with ${{ kind: "leave", nodeName: name }}`,
     });
   const status = members.find((member) => member.id === id)?.status;
   if (isForgotten(id) || (status !== "alive" && status !== "suspect")) return ok(first);
   return refused({
     code: "conflict",
-    message: `${name} is ${status === "alive" ? "up, and a member" : "suspect: it may be up"}`,
+    message: `${name} is ${status === "alive" ? "up and still a member" : "suspect: it may be up"}`,
     ...(status === "alive"
-      ? advise`${{ kind: "leave", nodeName: name }} on that machine lets it leave for good; one that is in other hands has to be cut off first`
+      ? advise`run ${{ kind: "leave", nodeName: name }} on that machine to remove it permanently; if you do not control the machine, disconnect it from the network first`
       : advise`run the command again when ${{ kind: "list-nodes" }} shows it as dead`),
   });
 }

@@ -83,7 +83,7 @@ export class Outdated {
       datagram: (from, payload) => handlers.datagram(from, payload),
       post: (from, channel, payload) => (this.has(from) ? undefined : handlers.post(from, channel, payload)),
       call: async (from, method, payload) => {
-        if (method !== except && this.has(from)) throw new Error(outdatedWords("the machine that asks"));
+        if (method !== except && this.has(from)) throw new Error(outdatedWords("the calling machine"));
         return handlers.call(from, method, payload);
       },
       open: (from, method, header, stream) =>

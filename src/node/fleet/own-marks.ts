@@ -37,7 +37,7 @@ export class OwnMarks {
     this.#record = new Remembered(ports, {
       key: "marks",
       schema: recordSchema,
-      subject: "changes of its labels and taints",
+      subject: "label and taint changes",
     });
     this.#settings = labels;
     this.#current = changedMarks(labels, noChange);
@@ -52,13 +52,10 @@ export class OwnMarks {
     this.#current = changedMarks(this.#settings, this.#change);
     const bytes = bytesOf(this.#current);
     if (bytes > marksBytesMax)
-      this.#ports.logger.warn(
-        "this node has more labels than it can tell others: no deployment is placed by them",
-        {
-          bytes,
-          max: marksBytesMax,
-        },
-      );
+      this.#ports.logger.warn("this node's labels are too large to gossip: the scheduler ignores them", {
+        bytes,
+        max: marksBytesMax,
+      });
   }
 
   /** Resolves once the change is on disk. */
@@ -75,8 +72,8 @@ export class OwnMarks {
     if (bytes > marksBytesMax && bytes > bytesOf(this.#current))
       return refused({
         code: "invalid-request",
-        message: `labels and taints of a node take ${marksBytesMax} bytes at most, and these would take ${bytes}`,
-        next: "take some away, or shorten them",
+        message: `a node's labels and taints are limited to ${marksBytesMax} bytes, and these would take ${bytes}`,
+        next: "remove some, or shorten them",
       });
     await this.#record.save({ change });
     this.#change = change;

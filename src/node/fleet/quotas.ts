@@ -88,7 +88,7 @@ export class Quotas {
       return ok({ changed: !isSameQuota(known?.quota ?? {}, quota), unreachable });
     return refused({
       code: "conflict",
-      message: `the quota of ${name} was changed on another machine too, and that change wins`,
+      message: `the quota of ${name} was also changed on another machine, and that change wins`,
       next: "run the command again to replace it",
     });
   }
@@ -110,7 +110,7 @@ export class Quotas {
     if (this.#record.entries.length < quotaNamesMax) return this.#ports.namespaces.admit(name);
     return {
       code: "conflict",
-      message: `${quotaNamesMax} namespaces have had a quota, and a fleet remembers no more`,
+      message: `${quotaNamesMax} different namespaces have had a quota, which is the limit for a fleet`,
       next: "use a namespace that had a quota before",
     };
   }

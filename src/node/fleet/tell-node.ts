@@ -28,8 +28,8 @@ export async function tellNode<Answer>(
   } catch (error) {
     return refused({
       code: "unreachable",
-      message: `${member.name} does not answer: ${errorMessage(error)}`,
-      next: "what a machine takes it says itself; its replicas go to others when it is dead",
+      message: `${member.name} does not respond: ${errorMessage(error)}`,
+      next: "a machine must be up to change its settings; its replicas are rescheduled once it is declared dead",
     });
   }
 }
@@ -43,11 +43,11 @@ function findMember(members: readonly MemberRecord[], wanted: string): Outcome<M
   const names = present.map(({ name }) => name).toSorted();
   return refused(
     first === undefined
-      ? { code: "not-found", message: `there is no node ${wanted}`, next: `there are ${names.join(", ")}` }
+      ? { code: "not-found", message: `there is no node ${wanted}`, next: `known nodes: ${names.join(", ")}` }
       : {
           code: "invalid-request",
           message: `${found.length} nodes are called ${wanted}`,
-          ...advise`give the start of an id, as ${{ kind: "list-nodes" }} shows it`,
+          ...advise`use an id prefix from ${{ kind: "list-nodes" }}`,
         },
   );
 }

@@ -71,7 +71,8 @@ export class Twins {
 
   /** Handles the other machine's check. The response says whether the caller is the copy. */
   answer(from: NodeId, payload: Uint8Array): Uint8Array {
-    if (from !== this.#self.id) throw new Error("only a machine with the same identity asks this");
+    if (from !== this.#self.id)
+      throw new Error("only a machine with the same identity may send this request");
     const other = decodeAs(startSchema, payload);
     const isCopy = isFirst(this.#start(), other);
     this.#settle(!isCopy, other.address);
@@ -90,7 +91,7 @@ export class Twins {
       return;
     }
     logger.warn(
-      "another machine runs with this node's identity: it is a copy of this one, and is told to end",
+      "another machine runs with this node's identity: it is a copy of this one, and is told to shut down",
       {
         at: other,
       },

@@ -76,10 +76,7 @@ export class VolumeHomes {
     if (!this.#taken.has(volume)) {
       while (!membership.isSettled) await pause(clock, searchPauseMs);
       if (!this.#seesMost())
-        throw failure(
-          volume,
-          "it is not known yet whether another machine has it: too few of the fleet are up",
-        );
+        throw failure(volume, "another machine may have it, and too few machines are up to find out");
     }
     const taken = await this.#take(volume);
     const isToMake = taken.node === this.#self && !taken.isMade;
@@ -128,7 +125,7 @@ export class VolumeHomes {
         return home.isMade ? { ...refusal, home: home.node } : refusal;
       } catch (error) {
         if (!(error instanceof ProblemError)) throw error;
-        return refuse("busy", `who has ${volume} could not be found out: ${error.message}`);
+        return refuse("busy", `cannot find out which node has ${volume}: ${error.message}`);
       }
     }
     return undefined;
@@ -143,7 +140,7 @@ export class VolumeHomes {
       this.#here(volume, (known?.epoch ?? 0) + 1),
     );
     if (claim === undefined)
-      throw new ProblemError({ code: "unreachable", message: "the fleet took too long to say" });
+      throw new ProblemError({ code: "unreachable", message: "the directory lookup timed out" });
     return this.#noted(claim.entry.node === this.#self ? await this.#keep(claim.entry) : claim.entry);
   }
 
@@ -201,5 +198,5 @@ function refOf(volume: SharedVolume): RecordRef<"volume-home"> {
 }
 
 function failure(volume: SharedVolume, detail: string): VolumeError {
-  return new VolumeError(`${volume} cannot be made: ${detail}`, { code: "failed", volume, detail });
+  return new VolumeError(`${volume} cannot be created: ${detail}`, { code: "failed", volume, detail });
 }

@@ -45,7 +45,7 @@ export async function gatherRemains(
       const { newest, held } = await defined(calls[at], "a call for each machine");
       remains.push({ node, log: newest === undefined ? undefined : { decided: 0, ...newest }, held });
     } catch (error) {
-      logger.info("a machine has yet to say what it knows of a deployment", {
+      logger.info("failed to get a deployment's surviving state from a machine", {
         node: name,
         error: String(error),
       });
@@ -68,7 +68,7 @@ export async function foundAnew(ports: FoundAnewPorts, left: Left): Promise<Outc
   const { charter, newest, remains } = left;
   const known =
     newest === undefined
-      ? defined(declaredState(charter), "what its guardians know to be declared")
+      ? defined(declaredState(charter), "the spec in the directory record")
       : withRuns(stateIn(newest.state), charter, newest.node);
   const state = withHeld(known, remains);
   const { spec, templateHash, epoch, deployment } = state;
@@ -78,7 +78,8 @@ export async function foundAnew(ports: FoundAnewPorts, left: Left): Promise<Outc
     ...{ requestId: "anew", mayWait: true, hasBegun: true, isOpen: true },
     left: { state, cause },
   });
-  if (outcome.ok) ports.logger.info("founded anew", { deployment: deploymentName(charter), cause });
+  if (outcome.ok)
+    ports.logger.info("recovered after quorum loss", { deployment: deploymentName(charter), cause });
   return outcome;
 }
 

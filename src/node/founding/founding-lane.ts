@@ -106,7 +106,8 @@ export class FoundingLane {
 
   #goOn(input: FoundingInput): void {
     if (this.#isClosed) return;
-    if (this.#options.isOver?.() === true) this.#fail(new Error("it is this node's business no more"));
+    if (this.#options.isOver?.() === true)
+      this.#fail(new Error("this node is no longer responsible for creating the cohort"));
     else this.feed(input);
   }
 
@@ -154,7 +155,7 @@ export class FoundingLane {
       return await answer;
     } catch (error) {
       this.#directoryError = error;
-      this.#ports.logger.debug("the guardians were not asked about a founding", { error: String(error) });
+      this.#ports.logger.debug("directory call failed while creating a cohort", { error: String(error) });
       return undefined;
     }
   }
@@ -166,7 +167,7 @@ export class FoundingLane {
     const { group, voters } = charter;
     for (const node of voters)
       peers.call(node, methods.abandon, { group }, abandonTimeoutMs).catch((error: unknown) => {
-        logger.debug("abandoned group not forgotten yet", { node, error: String(error) });
+        logger.debug("failed to remove an abandoned group from a voter", { node, error: String(error) });
       });
   }
 }

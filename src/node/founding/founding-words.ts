@@ -20,8 +20,8 @@ type Policy = Pick<PlacementPolicy, "explain">;
 export function fullProblem(spec: DeploymentSpec): Problem {
   return {
     code: "conflict",
-    message: `${deploymentName(spec)} was not created: the namespace ${spec.namespace} has 9,000 deployments, and no room for more`,
-    next: "use another namespace, or delete what is not needed",
+    message: `${deploymentName(spec)} was not created: the namespace ${spec.namespace} has reached its limit of 9,000 deployments`,
+    next: "use another namespace, or delete unused deployments",
   };
 }
 
@@ -29,8 +29,8 @@ export function unplaceableProblem(policy: Policy, asked: AskedFor, { refusals }
   const { lines } = policy.explain(refusals, [], callFor(asked.deployment, asked.spec));
   const isMisplaced = refusals.some(({ reason }) => reason === "place");
   const next = isMisplaced
-    ? advise`look at ${{ kind: "list-nodes" }}: ${{ kind: "label-node" }} and taint say what a machine is for`
-    : "free resources, ask for less, or add a node";
+    ? advise`check ${{ kind: "list-nodes" }}, and change a node's labels with ${{ kind: "label-node" }} or its taints`
+    : "free resources, request less, or add a node";
   return {
     code: "unplaceable",
     message: `no node can run ${deploymentName(asked.spec)}: ${lines.join("; ")}`,
@@ -42,8 +42,8 @@ export function nobodyProblem(spec: DeploymentSpec, failure: string | undefined)
   const because = failure === undefined ? "" : ` (${failure})`;
   return {
     code: "unreachable",
-    message: `${cohortWords(spec)} was not founded: no node said whether it has room${because}`,
-    ...advise`try again; ${{ kind: "list-nodes" }} shows who is up`,
+    message: `${cohortWords(spec)} was not created: no node responded to the request for offers${because}`,
+    ...advise`try again; ${{ kind: "list-nodes" }} shows which nodes are up`,
   };
 }
 
@@ -55,8 +55,8 @@ export function unwitnessedProblem(
   const names = silent.map((id) => members.find((one) => one.id === id)?.name ?? id).toSorted();
   return {
     code: "no-quorum",
-    message: `${cohortWords(spec)} was not founded: it ${isStore(spec) ? "may exist" : "is exclusive, and may run"} where ${names.join(", ")} ${names.length === 1 ? "is" : "are"}`,
-    ...advise`run the command again when these machines answer; for one that never comes back: ${brieflyForEach("forget-node", names)}`,
+    message: `${cohortWords(spec)} was not created: it ${isStore(spec) ? "may already exist" : "is exclusive, and may already be running"} on ${names.join(", ")}, which ${names.length === 1 ? "does" : "do"} not respond`,
+    ...advise`run the command again when these machines respond; if one is gone permanently: ${brieflyForEach("forget-node", names)}`,
   };
 }
 
@@ -66,35 +66,35 @@ export function obstacleProblem(
   obstacle: Exclude<Obstacle, { readonly kind: "nobody" | "objection" | "unplaceable" | "unwitnessed" }>,
 ): Problem {
   const name = cohortWords(spec);
-  const again = "run the command again: it will reach that cohort";
+  const again = "run the command again: it will apply to the existing one";
   switch (obstacle.kind) {
     case "no-fleet":
       return {
         code: "unreachable",
-        message: `${name} was not founded: this node has just started and has met nobody of its fleet`,
-        next: "try again in a moment, or ask another node",
+        message: `${name} was not created: this node has just started and has not reached any other member of its fleet`,
+        next: "try again in a moment, or use another node",
       };
     case "exists":
-      return { code: "conflict", message: `${name} exists already`, next: "run the command again" };
+      return { code: "conflict", message: `${name} already exists`, next: "run the command again" };
     case "no-quorum": {
       const { durable, voters, reason } = obstacle;
       const because = reason === undefined ? "" : ` (${reason})`;
       return {
         code: "no-quorum",
-        message: `${name} was not founded: ${durable} of ${voters} voters made it durable${because}`,
-        ...advise`try again; ${{ kind: "list-nodes" }} shows who is up`,
+        message: `${name} was not created: only ${durable} of ${voters} voters wrote it to disk${because}`,
+        ...advise`try again; ${{ kind: "list-nodes" }} shows which nodes are up`,
       };
     }
     case "unanswered":
       return {
         code: "conflict",
-        message: `the fleet took too long to say whether ${name} exists`,
+        message: `timed out while checking whether ${name} exists`,
         next: again,
       };
     case "rival":
       return {
         code: "conflict",
-        message: `${name} was founded by another node at the same moment`,
+        message: `${name} was created by another node at the same time`,
         next: again,
       };
     default:
@@ -109,6 +109,6 @@ export function waitingNote(
   { refusals, offers, awaited }: Volunteers,
 ): string {
   const { lines } = policy.explain(refusals, offers, callFor(deployment, spec));
-  const away = awaited.length === 0 ? [] : [`would do, but not answering: ${awaited.slice(0, 5).join(", ")}`];
-  return `${spec.replicas - placeable} of ${spec.replicas} replicas have no place yet: ${[...lines, ...away].join("; ")}`;
+  const away = awaited.length === 0 ? [] : [`suitable but not responding: ${awaited.slice(0, 5).join(", ")}`];
+  return `${spec.replicas - placeable} of ${spec.replicas} replicas are not scheduled yet: ${[...lines, ...away].join("; ")}`;
 }

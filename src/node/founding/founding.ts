@@ -201,7 +201,7 @@ class Sponsor {
   /** Sends the same initial state to all voters: first to the others, then to this node. */
   #found({ charter, lead, nodes }: Extract<RoleEffect, { kind: "found" }>): void {
     const { peers, clock, logger } = this.#ports;
-    const first = defined(this.#first, "the first places");
+    const first = defined(this.#first, "the initial placement");
     this.#founded ??= firstState(charter, this.#request, first, { lead, atMs: clock.wallMs() });
     const request = { charter, snapshot: this.#founded.snapshot, lead };
     const calls = peers.callEach(nodes, methods.found, request, foundTimeoutMs);
@@ -209,7 +209,7 @@ class Sponsor {
       defined(calls[at], "a call for each node").then(
         () => this.#lane.feed({ kind: "durable", node }),
         (error: unknown) => {
-          logger.debug("a voter has not made a founding durable", { node, error: String(error) });
+          logger.debug("a voter failed to persist a new cohort", { node, error: String(error) });
           const reason = errorMessage(error);
           this.#lane.feed({ kind: "not-durable", node, reason });
         },
@@ -221,7 +221,7 @@ class Sponsor {
     const { peers, logger } = this.#ports;
     // In a recovery, the new leader takes care of the existing promises.
     if (this.#request.left !== undefined) return;
-    const { state, charter } = defined(this.#founded, "a founding");
+    const { state, charter } = defined(this.#founded, "the initial state");
     const { group, deployment, epoch, founder, voters } = charter;
     const { place } = state.spec;
     const cohort = {
@@ -230,24 +230,24 @@ class Sponsor {
     };
     for (const [node, promises] of firstAwards(state))
       peers.call(node, methods.award, { cohort, promises }, foundTimeoutMs).catch((error: unknown) => {
-        logger.debug("a first holder was not reached", { node, error: String(error) });
+        logger.debug("failed to send an initial award", { node, error: String(error) });
       });
   }
 
   #lead(node: NodeId): void {
     const { peers, groups, logger } = this.#ports;
-    const { state, charter } = defined(this.#founded, "a founding");
+    const { state, charter } = defined(this.#founded, "the initial state");
     const { group } = charter;
     if (node === peers.self) return groups.lead(group, state.promises.size < state.spec.replicas);
     peers.call(node, methods.lead, { group }, foundTimeoutMs).catch((error: unknown) => {
       // Without this call, the voters elect a leader themselves shortly afterwards.
-      logger.debug("the first steward was not reached", { node, error: String(error) });
+      logger.debug("failed to reach the first leader", { node, error: String(error) });
     });
   }
 
   #accepted({ voters }: Charter): WriteAnswer {
     const { deployment, spec, templateHash, epoch } = this.#request;
-    const { placeable, isWaiting } = defined(this.#first, "the first places");
+    const { placeable, isWaiting } = defined(this.#first, "the initial placement");
     const notes = [...toleranceNotes(voters, fleetOf(this.#ports.fleet()), spec)];
     if (placeable < spec.replicas && !isWaiting)
       notes.push(

@@ -23,7 +23,10 @@ export async function settleFounding(ports: LateFoundingPorts, group: Group): Pr
       isFleetKnown: () => ports.membership.isSettled,
       isOver: () => !group.isSteward,
       carryOut: async ({ kind }) => {
-        if (kind === "refuse") ports.logger.info("a founding came too late", { group: charter.group });
+        if (kind === "refuse")
+          ports.logger.info("an unconfirmed cohort was superseded and is discarded", {
+            group: charter.group,
+          });
         if (kind === "accept" || kind === "refuse") resolve(kind === "accept");
       },
       failed: () => resolve(false),

@@ -25,31 +25,31 @@ export function refusalProblem(
     case "led":
       return {
         code: "conflict",
-        message: `${name} is led by a majority of its voters: nothing is to be recovered`,
+        message: `${name} has a leader and a quorum: there is nothing to recover`,
       };
     case "unanswered":
       return {
         code: "unreachable",
-        message: `not every machine that is up has said what it knows of ${name}`,
+        message: `not every machine that is up has reported its state of ${name}`,
         next: "run the command again",
       };
     case "exclusive":
       if (isStore(charter))
         return {
           code: "conflict",
-          message: `${name} may go on where nobody sees it: ${deadVoters(ports, charter).join(", ")}`,
+          message: `${name} may still be running on unreachable machines: ${deadVoters(ports, charter).join(", ")}`,
           ...advise`make sure that these machines are off, then give up ${recoveryLoss(charter)}: ${{ kind: "recover-store", store: storeName(storeKeyOf(charter)) }}`,
         };
       return {
         code: "conflict",
-        message: `${name} is exclusive, and may run where nobody sees it: ${deadVoters(ports, charter).join(", ")}`,
+        message: `${name} is exclusive, and may still be running on unreachable machines: ${deadVoters(ports, charter).join(", ")}`,
         ...advise`make sure that these machines are off, then: ${{ kind: "recover-exclusive", deployment: name }}`,
       };
     case "failed":
       return {
         code: "internal",
         message: `${name} was not recovered: ${refusal.error}`,
-        next: "ask another node",
+        next: "use another node",
       };
     default:
       return unreachable(refusal);
@@ -82,10 +82,10 @@ function deadVoters({ fleet, view }: NamingPorts, { voters }: Charter): readonly
 }
 
 const failures = {
-  founding: ["warn", "not founded anew yet"],
+  founding: ["warn", "recovery after quorum loss has not succeeded yet"],
   yielding: ["debug", "a lineage has not yielded yet"],
-  confirming: ["debug", "led without a word of the guardians"],
-  leftovers: ["warn", "leftovers were not looked for"],
+  confirming: ["debug", "leading without confirmation from the directory nodes"],
+  leftovers: ["warn", "failed to check for leftover cohorts"],
 } as const;
 
 export function logRecovery(logger: Logger, event: RecoveryEvent): void {
@@ -93,35 +93,41 @@ export function logRecovery(logger: Logger, event: RecoveryEvent): void {
   switch (event.kind) {
     case "unlinked":
       return logger.warn(
-        "nothing is founded anew here while this machine's link is down or its gateway is silent",
+        "recovery after quorum loss is suspended while this machine's link is down or its gateway does not respond",
       );
     case "exclusive-waits":
-      return logger.warn("what may run only once waits for most of the machines that lead it", about);
+      return logger.warn("an exclusive deployment is waiting for a majority of its voters", about);
     case "nothing-left":
-      return logger.error("a deployment has lost all machines that knew what was declared", about);
+      return logger.error("all machines that had a deployment's spec are lost", about);
     case "not-founded":
-      return logger.warn("not founded anew yet", { ...about, reason: event.reason });
+      return logger.warn("recovery after quorum loss has not succeeded yet", {
+        ...about,
+        reason: event.reason,
+      });
     case "reminded":
       return logger.warn(
-        "what was declared last had been forgotten: disks were set back; the guardians knew it",
+        "the latest spec was lost when disks were rolled back; restored it from the directory",
         about,
       );
     case "holds":
-      return logger.info("this lineage holds", { ...about, other: event.other });
+      return logger.info("this lineage wins", { ...about, other: event.other });
     case "deleted-elsewhere":
-      return logger.info("deleted where this cohort was not heard", { ...about, other: event.other });
+      return logger.info("the deployment was deleted while this cohort was unreachable", {
+        ...about,
+        other: event.other,
+      });
     case "yielded":
-      return logger.info("another lineage of the deployment holds", {
+      return logger.info("another lineage of the deployment wins", {
         group: event.group,
         holding: event.holding,
       });
     case "declared-in-vain":
       return logger.warn(
-        "a deployment was deleted where this cohort was not heard, and declared here since",
+        "a deployment was deleted while this cohort was unreachable; later changes made here are discarded",
         {
           deployment: deploymentName(event.spec),
           ...{ replicas: event.spec.replicas, images: imageWords(event.spec.template) },
-          next: "whoever wants it applies it again",
+          next: "apply the deployment again if you still need it",
         },
       );
     case "failed": {

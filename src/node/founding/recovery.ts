@@ -167,8 +167,8 @@ export class Recovery {
 
 const agentEnds: Recovered = refused({
   code: "unreachable",
-  message: "the agent ends",
-  next: "ask another node",
+  message: "the agent is shutting down",
+  next: "use another node",
 });
 
 function reply<Value>(waiting: Map<number, (value: Value) => void>, request: number, value: Value): void {

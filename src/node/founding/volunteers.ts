@@ -66,7 +66,7 @@ export async function callForVolunteers(
       answers.set(node, await ports.peers.call(node, methods.call, request, timeoutMs));
     } catch (error) {
       failure ??= errorMessage(error);
-      ports.logger.debug("no answer to a call", { node, error: String(error) });
+      ports.logger.debug("no response to a request for offers", { node, error: String(error) });
     }
   });
   await Promise.all(pending);

@@ -46,7 +46,7 @@ export class GivingUp {
     const charter = await this.#ports.livingCharterOf(key);
     const spec = charter === undefined ? undefined : await this.#ports.specOf(charter);
     if (charter !== undefined && spec === undefined)
-      return refused(unknownProblem(key, "nothing was given up"));
+      return refused(unknownProblem(key, "no data was abandoned"));
     const lost = await lostData(this.#ports, key, node, spec);
     if (!lost.ok) return lost;
     const change = { kind: "forget-data", node: lost.value.node } as const;
@@ -69,7 +69,7 @@ export class GivingUp {
     if (deployment === undefined) return ok(undefined);
     return refused({
       code: "no-steward",
-      message: `the data of ${deploymentName(key)} is given up, but no leader of ${missed.flat().join(", ")} responds, which shared it and still waits for ${node}`,
+      message: `the data of ${deploymentName(key)} is abandoned, but ${missed.flat().join(", ")} shared it and still waits for ${node}, because its leader does not respond`,
       ...advise`when it responds: ${{ kind: "forget-data", deployment, nodeName: node }}`,
     });
   }
@@ -96,7 +96,7 @@ export class GivingUp {
       );
       if (!outcome.ok)
         logger.warn(
-          `a deployment has not heard that its data was removed: ${commandName("forget-data")} tells it`,
+          `failed to notify a deployment that its data was removed: run ${commandName("forget-data")}`,
           {
             deployment: deploymentName(charter),
             reason: outcome.error.message,

@@ -21,7 +21,7 @@ const marginMs = 10_000;
 
 export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
   const { book, clock, logger } = ports;
-  logger.info("stopping all containers: the machine goes off");
+  logger.info("stopping all containers: the machine is shutting down");
   await takeOutAll(ports, self, haltCause);
   book.halt();
   const over = new AbortController();
@@ -32,7 +32,7 @@ export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
   // Use a timeout, because a failing store or an unkillable process must not block the shutdown.
   const isHalted = await Promise.race([halted(), pause(clock, longestMs(book.entries()), over.signal)]);
   over.abort();
-  if (isHalted !== true) logger.warn("some containers have not ended in their time");
+  if (isHalted !== true) logger.warn("some containers did not stop in time");
 }
 
 /**

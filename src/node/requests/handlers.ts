@@ -239,7 +239,7 @@ async function relayed(
   try {
     return await peers.call(steward, methods.change, { ...request, isRelayed: true }, relayTimeoutMs);
   } catch (error) {
-    logger.debug("the steward was not reached for another node", { steward, error: String(error) });
+    logger.debug("failed to forward a change to the leader", { steward, error: String(error) });
     return notSteward(member);
   }
 }
@@ -287,7 +287,7 @@ export class ConsensusInbox {
       );
     else if (messages.some(isFromLeader))
       this.#meet(group, from).catch((error: unknown) =>
-        this.#ports.logger.debug("group not joined", { group, error: String(error) }),
+        this.#ports.logger.debug("failed to join a group", { group, error: String(error) }),
       );
   }
 

@@ -86,7 +86,7 @@ export function absence(
   return {
     code: "no-quorum",
     message: `${key.namespace}/${key.name} is not known here, and ${names.join(", ")}, which would know it, cannot be reached`,
-    ...advise`ask another machine, or run the command again when these answer; for one that never comes back: ${brieflyForEach("forget-node", names)}`,
+    ...advise`try another machine, or run the command again when these respond; if one is gone permanently: ${brieflyForEach("forget-node", names)}`,
   };
 }
 

@@ -70,15 +70,15 @@ export async function lostData(
   if (id === undefined || (places.length === 0 && volumes.length === 0 && !isRemoved))
     return refused({
       code: "not-found",
-      message: `nothing is known of data that ${deploymentName(key)} has on ${node}`,
-      ...advise`${briefly({ kind: "inspect", deployment: deploymentName(key) })} says for which machine a replica waits`,
+      message: `${deploymentName(key)} has no known data on ${node}`,
+      ...advise`${briefly({ kind: "inspect", deployment: deploymentName(key) })} shows which machine a replica is waiting for`,
     });
   // Another deployment may have abandoned the shared volume, which was then created elsewhere.
   const isMoved = homes.some((home) => home !== undefined && home.node !== id);
   if (isThere && !isMoved && !isRemoved)
     return refused({
       code: "conflict",
-      message: `${known.name} is there, and has the data`,
+      message: `${known.name} is up and still has the data`,
       ...removalAdvice(
         key,
         known.name,

@@ -45,7 +45,7 @@ export async function resolveName(
   if (isUnavailable)
     return refused({
       code: "unreachable",
-      message: `nobody who answers knows what ${query} is`,
+      message: `cannot resolve ${query}: the nodes that would know it do not respond`,
       ...advise`${{ kind: "list-nodes" }} shows which machines are missing`,
     });
   const [owner, ...others] = ownersOf(ports.names, name, records);
@@ -132,10 +132,10 @@ async function portProblem(names: FollowedNames, name: string, from: string): Pr
   if (owner === undefined) return undefined;
   const declared = [...new Set(owner.ports.map((port) => `${port.container}/${port.protocol}`))];
   const isNumber = /^\d+$/.test(label);
-  const lacking = isNumber ? `no port ${label}/${protocol}` : `not exactly one ${protocol} port`;
+  const lacking = isNumber ? `no port ${label}/${protocol}` : `no single ${protocol} port`;
   return {
     code: "not-found",
-    message: `${owner.namespace}/${owner.name} declares ${lacking}, so ${name} leads nowhere`,
+    message: `${owner.namespace}/${owner.name} declares ${lacking}, so ${name} does not resolve`,
     next:
       declared.length === 0
         ? `declare it: ports: [${isNumber ? label : "5432"}] in its manifest`
@@ -144,28 +144,28 @@ async function portProblem(names: FollowedNames, name: string, from: string): Pr
 }
 
 function unknownProblem(query: string, name: string, from: string, { hiddenBy, records }: Heard): Problem {
-  const told = records.length === 0 ? "" : `; replicas hear ${records.map(valueOf).join(", ")}`;
+  const told = records.length === 0 ? "" : `; replicas get ${records.map(valueOf).join(", ")}`;
   if (addressOfReverse(name.toLowerCase()) !== undefined)
     return {
       code: "not-found",
-      message: `no deployment that this machine leads connections to has the address ${query}${told}`,
-      ...advise`${{ kind: "resolve" }} NAME shows the addresses of one, and makes its addresses known here`,
+      message: `no deployment that this machine routes to has the address ${query}${told}`,
+      ...advise`${{ kind: "resolve" }} NAME shows a deployment's addresses, and makes them known to this machine`,
     };
   if (hiddenBy !== undefined)
     return {
       code: "not-found",
-      message: `the fleet has no name ${query}, and does not ask outside for it: ${hiddenBy} is a namespace here`,
-      ...advise`${{ kind: "list-deployments", namespace: hiddenBy }} lists its deployments; a replica reaches a host of that name outside by extraHosts`,
+      message: `the fleet has no name ${query}, and does not forward the query upstream because ${hiddenBy} is a namespace`,
+      ...advise`${{ kind: "list-deployments", namespace: hiddenBy }} lists its deployments; to reach an external host with that name, add it to extraHosts`,
     };
   if (records.length > 0)
     return {
       code: "not-found",
-      message: `${query} is no name of a deployment${told}`,
+      message: `${query} is not the name of a deployment${told}`,
       ...advise`${{ kind: "list-deployments" }} lists the deployments`,
     };
   return {
     code: "not-found",
     message: `the fleet has no name ${query} for replicas of the namespace ${from}`,
-    ...advise`they hear what their machine's resolvers say; ${{ kind: "list-deployments" }} lists the deployments`,
+    ...advise`their query is forwarded to the machine's resolvers; ${{ kind: "list-deployments" }} lists the deployments`,
   };
 }

@@ -104,8 +104,8 @@ export class NetworkRequests implements NetworkApi {
     if (network?.block === undefined)
       return refused({
         code: "unsupported",
-        message: `replicas on ${this.#self.name} are told no names: ${network === undefined ? noPart : network.problem}`,
-        ...advise`${{ kind: "look-at-network" }} shows how each machine stands`,
+        message: `replicas on ${this.#self.name} cannot resolve fleet names: ${network === undefined ? noPart : network.problem}`,
+        ...advise`${{ kind: "look-at-network" }} shows the network status of each machine`,
       });
     return resolveName({ ...this.#ports, names: network.names }, query, from);
   }
@@ -168,7 +168,9 @@ export class NetworkRequests implements NetworkApi {
     const { membership } = this.#ports;
     return membership.everybody().flatMap(({ id, name }) => {
       const way = membership.through(id);
-      return way === undefined ? [] : [`no way to ${name}: its agent is reached through another machine`];
+      return way === undefined
+        ? []
+        : [`no direct connection to ${name}: its agent is reached through another machine`];
     });
   }
 

@@ -34,7 +34,7 @@ export interface NodeVolumesPorts {
   readonly givingUp: Pick<GivingUp, "volumeRemoved">;
 }
 
-const whereToLook = advise`${{ kind: "list-volumes" }} lists those of all nodes; ${commandName("remove-data")} is for the machine that has it`;
+const whereToLook = advise`${{ kind: "list-volumes" }} lists the volumes of all nodes; run ${commandName("remove-data")} on the machine that has the volume`;
 
 export class NodeVolumes implements VolumesApi {
   readonly #ports: NodeVolumesPorts;
@@ -120,7 +120,7 @@ export class NodeVolumes implements VolumesApi {
       throw new ProblemError({
         code: "conflict",
         message: `volume ${volume} ${of} is in use by replica ${user.replica}${name === undefined ? ` of ${deploymentName(user)}` : ""}`,
-        ...advise`stop the deployment first, or take the volume out of it: ${{ kind: "stop", deployment: deploymentName(user) }} --wait`,
+        ...advise`remove the volume from the deployment, or stop the deployment first: ${{ kind: "stop", deployment: deploymentName(user) }} --wait`,
       });
     if (!(await told(this.#ports.volumes.remove(owner, volume))))
       throw new ProblemError({
@@ -133,7 +133,10 @@ export class NodeVolumes implements VolumesApi {
     );
     // The volume is already gone, so a failed notification does not fail the request.
     await this.#ports.givingUp.volumeRemoved({ ...key, volume }, left).catch((error: unknown) => {
-      this.#ports.logger.warn("nobody was told that a volume was removed", { volume, error: String(error) });
+      this.#ports.logger.warn("failed to notify deployments that a volume was removed", {
+        volume,
+        error: String(error),
+      });
     });
   }
 
@@ -170,7 +173,7 @@ export class NodeVolumes implements VolumesApi {
 /** `of` follows the volume's name in a message. */
 function ownerOf({ namespace, name }: VolumeKey, volume: string): { owner: DeploymentId; of: string } {
   return name === undefined
-    ? { owner: volumeIdOf(`${namespace}/${volume}`), of: `that ${namespace} shares` }
+    ? { owner: volumeIdOf(`${namespace}/${volume}`), of: `shared in ${namespace}` }
     : { owner: deploymentIdOf(namespace, name), of: `of ${namespace}/${name}` };
 }
 

@@ -34,7 +34,7 @@ export async function withSource(
   )
     return refused({
       code: "invalid-spec",
-      message: `${deploymentName(spec)} is a one-off, which has one replica and is no job`,
+      message: `${deploymentName(spec)} is a one-off, so it can have only one replica and cannot be a job`,
     });
   if (from === undefined) return ok(spec);
   const source = await deployments.inspect({ namespace, name: from });
@@ -46,7 +46,7 @@ export async function withSource(
     return refused({
       code: "conflict",
       message: `no machine has data of replica ${replica} of ${namespace}/${from}, so its volumes cannot be mounted`,
-      next: "let that replica start once, or make the volume a shared one",
+      next: "start that replica once, or make the volume shared",
     });
   return sealedSpec(spec, source.value.spec, seal, confinement);
 }

@@ -53,7 +53,7 @@ export async function shareData(
         const [name, where] = [deploymentName(spec), view.member(node)?.name ?? node];
         return {
           code: "unreachable",
-          message: `${name} is to share ${volume}, and ${where}, which has its data, does not do its part: ${String(error)}`,
+          message: `${name} cannot share ${volume}: the request to ${where}, which has its data, failed: ${String(error)}`,
           ...awayDataAdvice(name, where),
         };
       }

@@ -44,7 +44,7 @@ export async function askTags(
   const abort = new AbortController();
   const late = Promise.withResolvers<Omit<TagAnswer, "image">>();
   const cancel = clock.at(clock.now() + patienceMs, () =>
-    late.resolve({ message: `its registry has not answered within ${patienceMs / 1_000} s` }),
+    late.resolve({ message: `its registry did not respond within ${patienceMs / 1_000} s` }),
   );
   const ask = async (image: string): Promise<TagAnswer> => {
     const asked = images.digestOf(image, abort.signal).then(

@@ -89,8 +89,8 @@ export class LockRequests {
     if (await this.#leave(charter.value, holding)) return ok({});
     return refused({
       code: "no-quorum",
-      message: `no steward of the store ${store.namespace}/${store.name} answers`,
-      next: "the lock ends with its lease all the same",
+      message: `no leader of the store ${store.namespace}/${store.name} responds`,
+      next: "the lock is still released when its lease expires",
     });
   }
 

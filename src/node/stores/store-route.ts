@@ -209,7 +209,7 @@ export class StoreRoute {
     if (answer.error.isStale && !mayBeDone)
       return refused({
         code: "conflict",
-        message: "the store moved on while it was asked",
+        message: "the store's cohort changed during the request",
         next: "try again",
       });
     return refused(unanswered(charter, view, "write", mayBeDone));

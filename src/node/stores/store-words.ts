@@ -17,7 +17,7 @@ export function noStore(store: StoreKey): Problem {
   return {
     code: "not-found",
     message: `there is no store ${storeName(store)}`,
-    ...advise`${{ kind: "list-stores" }} lists the stores; the first write founds one`,
+    ...advise`${{ kind: "list-stores" }} lists the stores; the first write creates one`,
   };
 }
 
@@ -29,14 +29,14 @@ export function unknownStore(store: StoreKey, silent: readonly string[]): Proble
   return {
     code: "no-quorum",
     message: `the store ${storeName(store)} is not known here, and ${silent.join(", ")}, which would know it, cannot be reached`,
-    ...advise`ask another machine, or ask again when these answer; for one that never comes back: ${brieflyForEach("forget-node", silent)}`,
+    ...advise`try another machine, or try again when these respond; if one is gone permanently: ${brieflyForEach("forget-node", silent)}`,
   };
 }
 
 export function tooManyWrites(store: StoreKey): Problem {
   return {
     code: "too-many-requests",
-    message: `the store ${storeName(store)} takes ${writesPerSecond} writes a second, in bursts of ${writeBurstMax}; nothing was changed`,
+    message: `the store ${storeName(store)} accepts ${writesPerSecond} writes per second, in bursts of ${writeBurstMax}; nothing was changed`,
     next: "try again in a moment",
   };
 }
@@ -44,8 +44,8 @@ export function tooManyWrites(store: StoreKey): Problem {
 export function tooManyStores(store: StoreKey): Problem {
   return {
     code: "over-quota",
-    message: `the store ${storeName(store)} was not founded: the namespace has ${storesMax} stores`,
-    next: "use a store that is there, or delete one",
+    message: `the store ${storeName(store)} was not created: the namespace has reached its limit of ${storesMax} stores`,
+    next: "use an existing store, or delete one",
   };
 }
 
@@ -61,8 +61,8 @@ export function noCopy(charter: Charter, view: FleetView): Problem {
   const voters = charter.voters.map((id) => nodeNameOf(view, id)).join(", ");
   return {
     code: "conflict",
-    message: `the store ${storeName(storeKeyOf(charter))} was not recovered: no machine that answers has a copy, so all its values would be lost`,
-    next: `bring back a voter (${voters}); or give the values up with --even-empty`,
+    message: `the store ${storeName(storeKeyOf(charter))} was not recovered: no responding machine has a copy, so all its values would be lost`,
+    next: `bring back a voter (${voters}), or discard the values with --even-empty`,
   };
 }
 
@@ -85,13 +85,13 @@ export function unanswered(
   if (hasMajority(charter, view))
     return {
       code: "no-steward",
-      message: `the machines of the store ${store} did not answer in time${unsure}`,
+      message: `the machines of the store ${store} did not respond in time${unsure}`,
       next: "try again in a moment",
     };
   const voters = charter.voters.map(
     (id) => `${nodeNameOf(view, id)} is ${view.member(id)?.status ?? "unknown"}`,
   );
-  const stale = what === "read" ? "read with stale what a member knew last; or " : "";
+  const stale = what === "read" ? "use a stale read to get a member's last known state; or " : "";
   return {
     code: "no-quorum",
     message: `the store ${store} has no majority of its voters (${voters.join(", ")})${unsure}`,

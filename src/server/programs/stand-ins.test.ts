@@ -82,8 +82,8 @@ test("adding again keeps the token or replaces it, and says which", async () => 
   for (const words of [`access rm ${first}`, `ps ${first} ${first}`, `--host ${first} ps`])
     expect((await node.muster(words)).errors).not.toContain(first.slice(10, 30));
   for (const [words, reason] of [
-    ["ann --role viewer --token", "has access by an account"],
-    ["ann --role viewer --expires 1h", "only a token expires"],
+    ["ann --role viewer --token", "already has access as an account"],
+    ["ann --role viewer --expires 1h", "only tokens can expire"],
     ["new --role viewer --token --expires 0", "is not between 1s"],
   ] as const)
     expect(await node.muster(`access add ${words}`)).toMatchObject({

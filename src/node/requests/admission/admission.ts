@@ -148,7 +148,7 @@ export class Admission {
     if (widened !== undefined && claimedPlaces(had).some((one) => areOne(one, widened)))
       return {
         code: "forbidden",
-        message: `${deploymentName(key)} asks for the machines' port ${placeWords(widened)} on more addresses, and only an operator may add that to a deployment`,
+        message: `${deploymentName(key)} would publish host port ${placeWords(widened)} on more addresses, which only an operator may do`,
       };
     const started = held?.spec.replicas === 0 && replicas > 0 ? ports.filter((port) => !isAdded(port)) : [];
     // A renamed service is declared without replicas while its predecessor still has the port.

@@ -104,7 +104,7 @@ export class QuotaGate {
       const { charter } = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
       if (charter !== undefined) await directory.confirm(charter);
     } catch (error) {
-      logger.warn("a new deployment is not in its index yet", {
+      logger.warn("failed to add a new deployment to the namespace index", {
         name: deploymentName(key),
         error: String(error),
       });
@@ -149,7 +149,7 @@ function demandAfter(
   if (rollout !== undefined && former === undefined) return ok(undefined);
   return refused({
     code: "no-steward",
-    message: `${key.namespace} has a quota, and no steward of ${deploymentName(key)} tells the limits of its former versions; nothing was changed`,
-    next: "try again in a moment, or apply the former version's file",
+    message: `${key.namespace} has a quota, and no leader of ${deploymentName(key)} responds with the limits of its earlier versions; nothing was changed`,
+    next: "try again in a moment, or apply the earlier version's manifest",
   });
 }
