@@ -1,4 +1,7 @@
-/** All processes below this one, also those that have left its session or lost their parent. Needs no rights and no control group. */
+/**
+ * Tracks and signals all descendants of this process, including orphans and processes that started their own
+ * session. Needs neither privileges nor a cgroup.
+ */
 import { readdirSync, readFileSync } from "node:fs";
 import { isErrno } from "./files.ts";
 import { openLibc, SystemCallError } from "./libc.ts";
@@ -13,13 +16,16 @@ export class Descendants {
     waitpid: { args: ["i32", "ptr", "i32"], returns: "i32" },
   });
 
-  /** From here on orphans become children of this process, not of process 1. */
+  /** Makes this process a child subreaper, so that orphans are reparented to it instead of PID 1. */
   constructor() {
     if (this.#libc.symbols.prctl(setChildSubreaper, 1, 0, 0, 0) !== 0)
       throw new SystemCallError("adopting orphans", this.#libc.errno());
   }
 
-  /** Returns how many there were. Those that have ended are reaped, but for `own`, which the engine waits for. */
+  /**
+   * Signals every descendant and returns their number. Reaps zombies, except for the child `own`, which Bun
+   * waits for.
+   */
   signal(signal: NodeJS.Signals | 0, own: number): number {
     const all = readdirSync("/proc").flatMap((name) => (/^\d+$/.test(name) ? (statOf(name) ?? []) : []));
     const children = Map.groupBy(all, ({ parent }) => parent);
@@ -37,12 +43,15 @@ export class Descendants {
   }
 }
 
-/** Whether the keys of a terminal send their signals to this process, and so to its children. */
+/**
+ * Returns whether this process is in the terminal's foreground process group, so that Ctrl-C signals it and
+ * its children.
+ */
 export function isInForeground(): boolean {
   return statOf("self")?.isInForeground ?? false;
 }
 
-/** proc_pid_stat(5). Undefined: the process is gone, or hidden. */
+/** Parses /proc/PID/stat; see proc_pid_stat(5). Returns undefined if the process has exited or is hidden. */
 function statOf(name: string) {
   try {
     const text = readFileSync(`/proc/${name}/stat`, "latin1");

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { diskUsage } from "./disk-usage.ts";
 
-test("each directory has its own sum, and one that is gone has none", async () => {
+test("reports the size of each directory, and omits a missing directory", async () => {
   const root = mkdtempSync(join(tmpdir(), "muster-usage-"));
   try {
     const [full, empty, gone] = [join(root, "a full one"), join(root, "empty"), join(root, "gone")];

@@ -1,8 +1,8 @@
 import { runProgram } from "./run-program.ts";
 
 /**
- * Bytes on disk by directory, without what is mounted in it.
- * Left out is one that is gone, and what was not counted in time.
+ * Returns the disk usage of each directory in bytes, excluding other file systems mounted below it. Omits
+ * directories that are missing or were not counted before the timeout.
  */
 export async function diskUsage(
   directories: readonly string[],
@@ -11,7 +11,7 @@ export async function diskUsage(
   const used = new Map<string, number>();
   if (directories.length === 0) return used;
   const { stdout } = await runProgram(["du", "-skx", "--", ...directories], { timeoutMs });
-  // Files that go while they are counted make its exit code say nothing.
+  // The exit code is ignored, because du also fails when a file is deleted during the scan.
   for (const line of stdout.split("\n")) {
     const [, kibibytes, directory] = /^(\d+)\t(.*)$/.exec(line) ?? [];
     if (directory !== undefined) used.set(directory, Number(kibibytes) * 1024);

@@ -1,8 +1,8 @@
-/** Files that are either there in full or not there at all, also after a power loss. */
+/** Atomic, durable file writes: even after a power loss, a file is either complete or absent. */
 import { open, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 
-/** Replaces the content of `path` in one step. */
+/** Atomically replaces the content of `path`. */
 export async function writeDurably(path: string, content: string | Uint8Array): Promise<void> {
   const part = `${path}.${Bun.randomUUIDv7()}.part`;
   try {
@@ -20,13 +20,13 @@ export async function writeDurably(path: string, content: string | Uint8Array): 
   }
 }
 
-/** Renames, and returns when the new name is durable. What is renamed must be durable already. */
+/** Renames a file and syncs the target directory. The caller must have synced the file itself. */
 export async function renameDurably(from: string, to: string): Promise<void> {
   await rename(from, to);
   await syncDirectory(dirname(to));
 }
 
-/** Makes the names in it durable. */
+/** Calls fsync on a directory, which makes its entries durable. */
 export async function syncDirectory(path: string): Promise<void> {
   const directory = await open(path, "r");
   try {

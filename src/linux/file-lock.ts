@@ -1,4 +1,7 @@
-/** A lock between processes that the kernel gives up with its holder, however that ends: flock(2). */
+/**
+ * An inter-process lock based on flock(2). The kernel releases it when the owning process exits for any
+ * reason.
+ */
 import { closeSync, constants, fstatSync, openSync } from "node:fs";
 import { constants as system } from "node:os";
 import { openLibc, SystemCallError } from "./libc.ts";
@@ -7,12 +10,17 @@ const exclusive = 2;
 const withoutWaiting = 4;
 
 export interface FileLock {
-  /** False once the file is removed: somebody else can then make another one, and lock that. */
+  /**
+   * Returns false once the lock file has been deleted, because another process could then create and lock a
+   * new file.
+   */
   isHeld(): boolean;
   release(): void;
 }
 
-/** Makes the file when it is missing. Undefined when somebody else has the lock. */
+/**
+ * Tries to lock `path`, creating the file if necessary. Returns undefined if another process holds the lock.
+ */
 export function tryLock(path: string): FileLock | undefined {
   const descriptor = openSync(path, constants.O_CREAT | constants.O_RDWR | constants.O_NOFOLLOW, 0o600);
   const libc = openLibc({ flock: { args: ["i32", "i32"], returns: "i32" } });

@@ -1,7 +1,9 @@
-/** Files that may not be there, on disk and in /proc. */
+/** Functions for reading files that may not exist, on disk and in /proc. */
 import { readFileSync } from "node:fs";
 
-/** A file's text; undefined when it does not exist (or its process is gone, for files in /proc). */
+/**
+ * Returns the text of a file, or undefined if the file does not exist or, in /proc, its process has exited.
+ */
 export function readIfThere(path: string): string | undefined {
   try {
     return readFileSync(path, "utf8");
@@ -11,7 +13,7 @@ export function readIfThere(path: string): string | undefined {
   }
 }
 
-/** Whether a call failed for one of these reasons, such as `ENOENT`. */
+/** Returns whether `error` has one of the given codes, such as `ENOENT`. */
 export function isErrno(error: unknown, ...codes: readonly string[]): boolean {
   return (
     error instanceof Error && "code" in error && typeof error.code === "string" && codes.includes(error.code)

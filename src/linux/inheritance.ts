@@ -22,7 +22,7 @@ const [defaultHandler, ignoreHandler] = [0, 1];
 const [setFdFlags, closeOnExec] = [2, 1];
 const [spawnSetDefaults, spawnSetMask] = [4, 8];
 const noHang = 1;
-/** More than `sigset_t`, `posix_spawnattr_t` and `posix_spawn_file_actions_t` need. */
+/** An upper bound on the sizes of `sigset_t`, `posix_spawnattr_t` and `posix_spawn_file_actions_t`. */
 const structBytes = 512;
 
 const openCalls = () =>
@@ -49,7 +49,7 @@ export function readInheritance(): Inheritance {
   const ignored = Array.from({ length: 31 }, (_, index) => index + 1).filter(
     (signal) => isIgnored(signal) && ![...ignoredByBun, SIGCHLD].includes(signal),
   );
-  // Bun's own descriptors are those of its event loop.
+  // The anon_inode descriptors belong to Bun's event loop, so they were not inherited.
   return { ignored, fds: openFds().filter((fd) => targetOf(fd)?.startsWith("anon_inode:") === false) };
 }
 
@@ -58,7 +58,10 @@ function openFds(): readonly number[] {
   return fds.filter((fd) => fd > 2).toSorted((a, b) => a - b);
 }
 
-/** Returns undefined for a descriptor that is closed by now, such as that of the listing. */
+/**
+ * Returns the path behind a descriptor, or undefined if it has been closed, like the one that listed
+ * /proc/self/fd.
+ */
 function targetOf(fd: number): string | undefined {
   try {
     return readlinkSync(`/proc/self/fd/${fd}`);
@@ -73,7 +76,7 @@ export function ignoreSignals(signals: readonly number[]): void {
   for (const signal of signals) libc().signal(signal, ignoreHandler);
 }
 
-/** Ends this process by the signal's default action. */
+/** Terminates this process with the signal's default action. */
 export function dieBy(signal: "SIGINT"): void {
   libc().signal(constants.signals[signal], defaultHandler);
   process.kill(process.pid, signal);
@@ -92,7 +95,8 @@ export class InheritingChild {
     for (const fd of openFds()) libc().fcntl(fd, setFdFlags, closeOnExec);
     const lines = Object.entries(env).map(([name, value = ""]) => `${name}=${value}`);
     let { pid, errno } = spawn(command, lines, fds);
-    // A script without a line `#!` is the shell's. The command's words are arguments, and are never parsed.
+    // A script without a `#!` line is run by the shell. The command is passed as arguments, so the shell
+    // never parses it.
     if (errno === constants.errno.ENOEXEC)
       ({ pid, errno } = spawn(["/bin/sh", "-c", 'exec "$0" "$@"', ...command], lines, fds));
     if (errno !== 0) throw new SystemCallError(`${JSON.stringify(command[0])} cannot be run`, errno);
@@ -109,7 +113,7 @@ export class InheritingChild {
     return this.#exitCode;
   }
 
-  /** Does nothing after the child's end, or if the child has become another user's. */
+  /** Signals the child. Does nothing if the child has exited or has switched to another user. */
   kill(signal: NodeJS.Signals): void {
     try {
       if (this.poll() === undefined) process.kill(this.pid, signal);
@@ -128,7 +132,7 @@ function spawn(command: readonly string[], env: readonly string[], fds: readonly
   );
   libc().posix_spawnattr_init(attributes);
   libc().posix_spawnattr_setsigdefault(attributes, defaults);
-  // The mask of a fresh attribute is empty.
+  // A newly initialised attribute has an empty signal mask, so the child starts with no signal blocked.
   libc().posix_spawnattr_setflags(attributes, spawnSetDefaults | spawnSetMask);
   libc().posix_spawn_file_actions_init(actions);
   // No target is below its source, so the descending order overwrites no source.

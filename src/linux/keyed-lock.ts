@@ -1,4 +1,4 @@
-/** One at a time per key, in order of asking. */
+/** A mutex per key. Callers with the same key run one at a time, in FIFO order. */
 export class KeyedLock {
   readonly #tails = new Map<string, Promise<unknown>>();
 

@@ -1,11 +1,13 @@
-/** Calls to this machine's C library, glibc or musl, for what neither Bun nor a file in /proc has a way to do. */
+/**
+ * FFI bindings to the host's C library (glibc or musl), for operations that neither Bun nor /proc provides.
+ */
 import { constants } from "node:os";
 import { dlopen, read, type FFIFunction, type Library } from "bun:ffi";
 
 /**
- * By this name musl gives its own library, too (ldso/dynlink.c: all that begins with `libc.` is itself).
- * Another name would not do: what the system does not find, Bun looks for in the working directory, and this runs as
- * root.
+ * musl resolves this name too: it maps every name that begins with `libc.` to itself (ldso/dynlink.c). Trying
+ * other names would be unsafe, because Bun searches the working directory for a library that the system
+ * cannot find, and this code runs as root.
  */
 const libraryName = "libc.so.6";
 
@@ -13,7 +15,7 @@ type Signatures = Record<string, FFIFunction>;
 
 export interface Libc<Fns extends Signatures> {
   readonly symbols: Library<Fns>["symbols"];
-  /** Of the call that failed; only right directly after it. */
+  /** Returns errno. The value is valid only immediately after the failed call. */
   errno(): number;
   close(): void;
 }
@@ -34,11 +36,11 @@ export function openLibc<const Fns extends Signatures>(signatures: Fns): Libc<Fn
   };
 }
 
-/** A system call that the kernel refused. */
+/** The error of a failed system call. */
 export class SystemCallError extends Error {
   override readonly name = "SystemCallError";
   readonly errno: number;
-  /** `what` was attempted, with the name of what it was done to. */
+  /** `what` names the operation and its target. */
   constructor(what: string, errno: number) {
     super(`${what}: ${errnoName(errno)}`);
     this.errno = errno;
@@ -49,13 +51,16 @@ export function hasErrno(error: unknown, ...errnos: readonly number[]): boolean 
   return error instanceof SystemCallError && errnos.includes(error.errno);
 }
 
-/** Such as `EEXIST`. */
+/** Returns the symbolic name of an error number, such as `EEXIST`. */
 export function errnoName(errno: number): string {
   const known = Object.entries(constants.errno).find(([, value]) => value === errno);
   return known?.[0] ?? `errno ${errno}`;
 }
 
-/** A text as C has it. Whoever passes its address keeps it until the call is over. */
+/**
+ * Returns a NUL-terminated C string. A caller that passes its address must keep the buffer alive until the
+ * call returns.
+ */
 export function cString(text: string): Buffer {
   return Buffer.from(`${text}\0`);
 }

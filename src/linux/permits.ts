@@ -1,4 +1,4 @@
-/** Lets so many run at a time; the others wait in order of arrival. */
+/** A counting semaphore. At most `count` tasks run concurrently, and the others wait in FIFO order. */
 export class Permits {
   #free: number;
   readonly #waiting: (() => void)[] = [];

@@ -1,6 +1,6 @@
 /**
- * Removes a directory with all that is in it: name by name from open handles,
- * so that no link is ever followed.
+ * Removes a directory recursively. Each entry is removed relative to an open directory descriptor, so
+ * symlinks are never followed.
  */
 import { constants } from "node:os";
 import { hasErrno } from "./libc.ts";

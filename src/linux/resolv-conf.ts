@@ -1,13 +1,13 @@
-/** What resolv.conf(5) says. */
+/** A parser for resolv.conf(5). */
 
-/** The addresses of the resolvers, in the file's order. */
+/** Returns the `nameserver` addresses in file order. */
 export function nameserversOf(text: string): readonly string[] {
   return wordsOf(text).flatMap(([keyword, address]) =>
     keyword === "nameserver" && address !== undefined ? [address] : [],
   );
 }
 
-/** In which short names are looked for. The last line that names any counts. */
+/** Returns the search domains. The last `search` or `domain` line takes precedence. */
 export function domainsOf(text: string): readonly string[] {
   const [, ...domains] = wordsOf(text).findLast(([word]) => word === "search" || word === "domain") ?? [];
   return domains;

@@ -1,19 +1,22 @@
-/** Runs a program to its end, for what it says: a tool of the machine, or a child of this program. Never by a shell. */
+/** Runs a host tool or a child of this binary to completion and captures its output. No shell is involved. */
 export interface ProgramOptions {
-  /** All of its standard input. */
+  /** The complete standard input. */
   readonly input?: string;
-  /** In place of this process's environment. */
+  /** Replaces the environment of this process. */
   readonly env?: Readonly<Record<string, string | undefined>>;
-  /** The program is killed after this time, at the signal, or when it has written more than this. */
+  /**
+   * The program is killed after `timeoutMs`, when `signal` aborts, or when its output exceeds
+   * `outputBytesMax`.
+   */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
   readonly outputBytesMax?: number;
-  /** In a session of its own, out of reach of the terminal's Ctrl-C. */
+  /** Runs the program in its own session, so that Ctrl-C in the terminal does not reach it. */
   readonly detached?: boolean;
 }
 
 export interface ProgramEnd {
-  /** 128 and the signal's number when a signal ended it. */
+  /** The exit status, or 128 plus the signal number if a signal killed the program. */
   readonly exitCode: number;
   readonly isKilled: boolean;
   readonly stdout: string;
@@ -21,8 +24,8 @@ export interface ProgramEnd {
 }
 
 /**
- * Rejects only when the program cannot be started.
- * The program has begun when the call returns, so it is in the namespaces that the caller is in.
+ * Runs a program and returns its exit code and output. Rejects only if the program cannot be started. The
+ * process is spawned synchronously, so it inherits the caller's current namespaces.
  */
 export async function runProgram(
   words: readonly string[],

@@ -1,6 +1,9 @@
 import { readFileSync } from "node:fs";
 
-/** Of CLOCK_BOOTTIME, to a hundredth of a second: all processes share it, and it goes on while the machine sleeps. */
+/**
+ * Returns CLOCK_BOOTTIME with a resolution of 10 ms. All processes share this clock, and it keeps running
+ * during suspend.
+ */
 export function sinceBootMs(): number {
   return Number(readFileSync("/proc/uptime", "utf8").split(" ")[0]) * 1_000;
 }

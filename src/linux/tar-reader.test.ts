@@ -8,7 +8,7 @@ interface Found {
   data: string;
 }
 
-/** Reads `archive` in pieces that end at `cuts`. */
+/** Parses `archive` in chunks that end at the offsets in `cuts`. */
 function read(archive: Uint8Array, cuts: readonly number[] = []): readonly Found[] {
   const found: Found[] = [];
   const reader = new TarReader({
@@ -28,7 +28,7 @@ function read(archive: Uint8Array, cuts: readonly number[] = []): readonly Found
   return found;
 }
 
-/** Somebody else's writer. */
+/** Builds an archive with an independent tar implementation. */
 async function write(...entries: readonly [Partial<Header> & { name: string }, string][]): Promise<Buffer> {
   const stream = pack();
   for (const [header, data] of entries) stream.entry(header, data);
@@ -53,7 +53,7 @@ const sample = () =>
     [{ name: "ä" }, ""],
   );
 
-test("what another writer wrote", async () => {
+test("reads an archive written by another tar implementation", async () => {
   const found = read(await sample());
   expect(found.map(({ entry, data }) => [entry.kind, entry.path, entry.linkPath, data.length])).toEqual([
     ["file", "a", "", 7],
@@ -68,7 +68,7 @@ test("what another writer wrote", async () => {
   expect(found[5]?.entry).toMatchObject({ deviceMajor: 1, deviceMinor: 3 });
 });
 
-test("how the bytes are cut makes no difference", async () => {
+test("the result does not depend on chunk boundaries", async () => {
   const archive = await sample();
   const whole = read(archive);
   fc.assert(
@@ -79,7 +79,7 @@ test("how the bytes are cut makes no difference", async () => {
   expect(read(archive, Array.from(archive.keys()))).toEqual(whole);
 });
 
-test("whatever bytes come, the answer is entries or an ArchiveError", async () => {
+test("corrupt input yields entries or an ArchiveError, and no other error", async () => {
   const archive = await sample();
   fc.assert(
     fc.property(fc.array(fc.tuple(fc.nat(archive.length - 1), fc.nat(255)), { maxLength: 8 }), (flips) => {
@@ -95,7 +95,7 @@ test("whatever bytes come, the answer is entries or an ArchiveError", async () =
   );
 });
 
-test("an archive that ends early", async () => {
+test("a truncated archive is rejected unless only padding or the end marker is missing", async () => {
   const archive = await write([{ name: "f" }, "x".repeat(600)]);
   expect(() => read(archive.subarray(0, 300))).toThrow(ArchiveError);
   expect(() => read(archive.subarray(0, 1000))).toThrow(ArchiveError);
@@ -104,7 +104,7 @@ test("an archive that ends early", async () => {
   expect(read(Buffer.alloc(0))).toEqual([]);
 });
 
-test("attributes keep bytes that are no UTF-8", async () => {
+test("extended attributes preserve bytes that are not valid UTF-8", async () => {
   const value = Buffer.from([0xff, 0x00, 0x3d, 0x0a, 0xfe]);
   const record = Buffer.concat([Buffer.from(" SCHILY.xattr.security.x="), value, Buffer.from("\n")]);
   const length = record.length + 2;

@@ -1,12 +1,15 @@
 /**
- * A push parser for tar: bytes in, entries out, no I/O. Reads ustar, GNU (long names, base-256 numbers) and
- * pax (POSIX.1-2001), as image layers use them (image-spec layer.md).
+ * A push parser for tar that performs no I/O. Reads the formats that image layers use (image-spec layer.md):
+ * ustar, GNU (long names, base-256 numbers) and pax (POSIX.1-2001).
  *
- * Names are kept as byte strings: one character per byte, because a file name on Linux is bytes and need not
- * be UTF-8. `displayName` is for people.
+ * Names are byte strings with one character per byte, because a Linux file name need not be valid UTF-8. Use
+ * `displayName` to show a name to users.
  */
 
-/** The archive breaks a rule. `entry` is the name as the archive has it; empty when there is no entry yet. */
+/**
+ * An invalid archive. `entry` is the name of the offending entry as stored in the archive, or empty if no
+ * entry has been read yet.
+ */
 export class ArchiveError extends Error {
   override readonly name = "ArchiveError";
   readonly entry: string;
@@ -23,7 +26,7 @@ export interface TarEntry {
   readonly kind: TarEntryKind;
   /** Byte string, as in the archive. */
   readonly path: string;
-  /** Byte string; empty unless a link. */
+  /** The link target as a byte string. Empty unless the entry is a link. */
   readonly linkPath: string;
   /** Permission bits with setuid, setgid and sticky. */
   readonly mode: number;
@@ -38,7 +41,7 @@ export interface TarEntry {
   readonly attributes: ReadonlyMap<string, Uint8Array>;
 }
 
-/** Receives what the reader finds, in archive order. `data` is valid only during the call. */
+/** Receives the parsed entries in archive order. The chunk passed to `data` is valid only during the call. */
 export interface TarSink {
   entry(entry: TarEntry): void;
   data(chunk: Uint8Array): void;
@@ -46,7 +49,7 @@ export interface TarSink {
 }
 
 const blockBytes = 512;
-/** Bound on one pax header or GNU long name; Go's archive/tar has the same. */
+/** Size limit for one pax header or GNU long name. Go's archive/tar uses the same limit. */
 const specialBytesMax = 1 << 20;
 const attributePrefix = "SCHILY.xattr.";
 
@@ -64,7 +67,7 @@ const kinds: ReadonlyMap<string, TarEntryKind> = new Map([
 
 const specialTypes: ReadonlySet<string> = new Set(["x", "X", "g", "L", "K"]);
 
-/** A byte string as a person should see it: UTF-8 where it is, control characters escaped. */
+/** Formats a byte string for display: decodes it as UTF-8 and escapes control characters. */
 export function displayName(bytes: string): string {
   const text = Buffer.from(bytes, "latin1").toString("utf8");
   return text.replace(/[\p{Cc}\p{Cf}]/gu, (char) => {
@@ -86,7 +89,7 @@ export class TarReader {
   readonly #header = Buffer.alloc(blockBytes);
   #headerFilled = 0;
   #entryName = "";
-  /** Bytes of entry data still to come, then padding to skip. */
+  /** Remaining bytes of the entry's data, and of the padding after it. */
   #dataLeft = 0;
   #paddingLeft = 0;
   #inEntry = false;
@@ -101,11 +104,14 @@ export class TarReader {
     this.#sink = sink;
   }
 
-  /** Reads the next piece of the archive, of any length. Throws ArchiveError. */
+  /**
+   * Parses the next chunk of the archive, which may have any length. Throws ArchiveError if the archive is
+   * invalid.
+   */
   push(chunk: Uint8Array): void {
     let at = 0;
     while (at < chunk.length) {
-      // What follows the end marker is not part of the archive.
+      // Bytes after the end marker are not part of the archive.
       if (this.#zeroBlocks >= 2) return;
       if (this.#dataLeft > 0) at += this.#takeData(chunk, at);
       else if (this.#paddingLeft > 0) {
@@ -116,7 +122,10 @@ export class TarReader {
     }
   }
 
-  /** Instead of pushing the data of the entry at hand: how many bytes of the archive to leave out. */
+  /**
+   * Skips the data of the current entry. Returns the number of archive bytes that the caller must omit
+   * instead of pushing them.
+   */
   skip(): number {
     if (!this.#inEntry) return 0;
     const skipped = this.#dataLeft + this.#paddingLeft;
@@ -127,8 +136,9 @@ export class TarReader {
   }
 
   /**
-   * The archive is over. Departure from POSIX: padding and end marker may be missing, as in the archives of
-   * umoci before 0.5, which every Go reader takes.
+   * Signals the end of the input, and throws if the archive is truncated. Unlike POSIX, this allows the
+   * padding and the end marker to be missing: umoci before 0.5 writes such archives, and every Go reader
+   * accepts them.
    */
   end(): void {
     const inHeader = this.#header.subarray(0, this.#headerFilled);
@@ -175,7 +185,7 @@ export class TarReader {
   #readHeader(header: Buffer): void {
     const name = fieldString(header, 0, 100);
     if (!checksumHolds(header)) {
-      // Of what is no tar file the name would be mere bytes.
+      // If the input is not a tar file, the name field holds arbitrary bytes, so the error omits it.
       const isTar = this.#entryName !== "" || header.toString("latin1", 257, 262) === "ustar";
       throw isTar
         ? new ArchiveError(name, "the checksum of a header is wrong")
@@ -247,14 +257,16 @@ export class TarReader {
   }
 }
 
-/** The bytes up to the first NUL. */
+/** Returns the bytes of a field up to the first NUL. */
 function fieldString(block: Buffer, at: number, length: number): string {
   const field = block.subarray(at, at + length);
   const end = field.indexOf(0);
   return field.toString("latin1", 0, end === -1 ? field.length : end);
 }
 
-/** Octal digits between blanks and NULs, or base-256 when the top bit is set (GNU). */
+/**
+ * Parses a numeric field: octal digits padded with spaces or NULs, or base-256 if the top bit is set (GNU).
+ */
 function fieldNumber(block: Buffer, at: number, length: number, entry: string): number {
   const field = block.subarray(at, at + length);
   const first = field[0] ?? 0;
@@ -272,7 +284,10 @@ function fieldNumber(block: Buffer, at: number, length: number, entry: string): 
   return Number.parseInt(text, 8);
 }
 
-/** The sum of all bytes with the checksum field read as blanks; some old writers summed signed bytes. */
+/**
+ * Verifies the header checksum: the sum of all bytes, with the checksum field counted as spaces. Also accepts
+ * the signed sum that some old implementations wrote.
+ */
 function checksumHolds(header: Buffer): boolean {
   const text = fieldString(header, 148, 8).trim();
   if (!/^[0-7]+$/.test(text)) return false;
@@ -287,7 +302,10 @@ function checksumHolds(header: Buffer): boolean {
   return expected === unsigned || expected === signed;
 }
 
-/** Reads `length key=value\n` records (pax); an empty value takes the key away. */
+/**
+ * Parses pax records of the form `length key=value`, each ending in a newline. An empty value deletes the
+ * key.
+ */
 function readRecords(bytes: Buffer, into: Records): void {
   let at = 0;
   while (at < bytes.length && bytes[at] !== 0) {

@@ -14,7 +14,7 @@ function entriesIn(...pieces: readonly Uint8Array[]): readonly TarEntry[] {
   return entries;
 }
 
-test("what is written is read back", () => {
+test("the reader parses a file that the writer wrote", () => {
   const content = Buffer.from("hello");
   const header = tarHeader({ kind: "file", path: "blobs/sha256/ab", sizeBytes: content.length });
   const pieces = [header, content, tarPadding(content.length), tarEnd];
@@ -24,7 +24,7 @@ test("what is written is read back", () => {
   ]);
 });
 
-test("what ustar has no room for is read back as well", () => {
+test("values too large for ustar survive a round trip", () => {
   const entry = {
     kind: "symlink",
     path: "a".repeat(300),
@@ -37,25 +37,28 @@ test("what ustar has no room for is read back as well", () => {
   expect(entriesIn(header, tarEnd)).toMatchObject([{ ...entry, mtimeNs: -1_500_000_000n }]);
 });
 
-test("a device keeps its numbers", () => {
+test("device numbers survive a round trip", () => {
   const device = { kind: "block-device", path: "sda", deviceMajor: 8, deviceMinor: 1 } as const;
   expect(entriesIn(tarHeader({ ...device, sizeBytes: 0 }))).toMatchObject([device]);
 });
 
-test.each([0, 511, 512, 8 ** 11 - 1, 8 ** 11, 2 ** 40])("a file of %d bytes", (sizeBytes) => {
-  const sizes: number[] = [];
-  const reader = new TarReader({
-    entry: (entry) => void sizes.push(entry.sizeBytes),
-    data: () => {},
-    entryEnd: () => {},
-  });
-  reader.push(tarHeader({ kind: "file", path: "large", sizeBytes }));
-  expect(sizes).toEqual([sizeBytes]);
-  const rest = sizeBytes % 512;
-  const skipped = reader.skip();
-  expect(skipped).toBe(sizeBytes === 0 ? 0 : sizeBytes + (rest === 0 ? 0 : 512 - rest));
-  expect(tarPadding(sizeBytes)).toHaveLength(rest === 0 ? 0 : 512 - rest);
-  // Having left it out, the reader stands before the next header.
-  reader.push(tarHeader({ kind: "file", path: "next", sizeBytes: 0 }));
-  expect(sizes).toHaveLength(2);
-});
+test.each([0, 511, 512, 8 ** 11 - 1, 8 ** 11, 2 ** 40])(
+  "a file of %d bytes has the right size and padding",
+  (sizeBytes) => {
+    const sizes: number[] = [];
+    const reader = new TarReader({
+      entry: (entry) => void sizes.push(entry.sizeBytes),
+      data: () => {},
+      entryEnd: () => {},
+    });
+    reader.push(tarHeader({ kind: "file", path: "large", sizeBytes }));
+    expect(sizes).toEqual([sizeBytes]);
+    const rest = sizeBytes % 512;
+    const skipped = reader.skip();
+    expect(skipped).toBe(sizeBytes === 0 ? 0 : sizeBytes + (rest === 0 ? 0 : 512 - rest));
+    expect(tarPadding(sizeBytes)).toHaveLength(rest === 0 ? 0 : 512 - rest);
+    // After the skip, the reader expects the next header.
+    reader.push(tarHeader({ kind: "file", path: "next", sizeBytes: 0 }));
+    expect(sizes).toHaveLength(2);
+  },
+);

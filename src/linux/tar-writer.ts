@@ -1,11 +1,11 @@
 import type { TarEntryKind } from "./tar-reader.ts";
 
 /**
- * The headers of a tar archive (POSIX.1-2001): ustar, with a pax header before what ustar has no room for. Names
- * are byte strings, one character per byte, as in the reader.
+ * Builds tar headers (POSIX.1-2001): ustar, preceded by a pax header if a value does not fit in ustar. As in
+ * the reader, names are byte strings with one character per byte.
  */
 
-/** What is left out is 0 or empty, so that the same files make the same archive; the mode is 0644. */
+/** Omitted fields default to 0 or empty, and `mode` to 0644, so that archives are reproducible. */
 export interface TarHeader {
   readonly kind: TarEntryKind;
   readonly path: string;
@@ -35,10 +35,10 @@ const types: Readonly<Record<TarEntryKind, string>> = {
 };
 const paxType = "x";
 
-/** Two empty blocks. */
+/** The end-of-archive marker: two zero blocks. */
 export const tarEnd: Uint8Array = new Uint8Array(2 * blockBytes);
 
-/** Zeros that fill the last block of so many bytes of data. */
+/** Returns the zeros that pad `sizeBytes` of data to a block boundary. */
 export function tarPadding(sizeBytes: number): Uint8Array {
   return new Uint8Array((blockBytes - (sizeBytes % blockBytes)) % blockBytes);
 }
@@ -91,7 +91,7 @@ function block(header: Required<TarHeader>, type: string, sizeBytes: number): Bu
   return bytes;
 }
 
-/** `length key=value\n`, where the length counts its own digits. */
+/** Encodes a pax record: `length key=value` and a newline. The length includes its own digits. */
 function record(key: string, value: string): Buffer {
   const rest = ` ${key}=${value}\n`;
   let length = rest.length + 1;

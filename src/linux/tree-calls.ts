@@ -1,12 +1,18 @@
 /**
- * The system calls that unpacking and copying need and node:fs lacks: everything relative to a directory handle, devices,
- * extended attributes, and openat2, by which the kernel itself keeps a path within a directory.
- * Names are byte strings (one character per byte). Used only in children that have changed their root.
+ * System calls for unpacking and copying directory trees that node:fs lacks: operations relative to a
+ * directory descriptor, device nodes, extended attributes, and openat2, which lets the kernel confine a path
+ * to a directory.
+ *
+ * Names are byte strings (one character per byte). Only child processes that have called chroot use this
+ * module.
  */
 import { readdirSync } from "node:fs";
 import { openLibc, SystemCallError } from "./libc.ts";
 
-/** From the kernel's headers; the same on x86-64 and arm64 except where chosen below. */
+/**
+ * Constants from the kernel headers. They are the same on x86-64 and arm64, except where the code checks the
+ * architecture.
+ */
 const openat2Number = 437;
 const resolveNoMagicLinks = 0x02n;
 const resolveNoSymlinks = 0x04n;
@@ -14,7 +20,7 @@ const resolveInRoot = 0x10n;
 const atSymlinkNoFollow = 0x100;
 const atRemoveDirectory = 0x200;
 const parentDeathSignal = 1;
-/** PATH_MAX and XATTR_SIZE_MAX, which is also that of the list of names. */
+/** PATH_MAX and XATTR_SIZE_MAX. The latter also limits the list of attribute names. */
 const pathBytesMax = 4096;
 const attributeBytesMax = 65_536;
 const noFollow = process.arch === "arm64" ? 0o100000 : 0o400000;
@@ -77,12 +83,15 @@ function timespec(timeNs: bigint): readonly [seconds: bigint, nanoseconds: bigin
 export class TreeCalls {
   readonly #libc = openCalls();
 
-  /** Opens `path` as if `directory` were the root: neither `..` nor any link in it leads outside. */
+  /** Opens `path` as if `directory` were the root, so that neither `..` nor a symlink can escape it. */
   openInRoot(directory: number, path: string, flags: number): number {
     return this.#open2(directory, path, flags, resolveInRoot | resolveNoMagicLinks);
   }
 
-  /** The same, and a symbolic link on the way is an error (ELOOP); one at the end is opened itself, with `pathOnly`. */
+  /**
+   * Like `openInRoot`, but fails with ELOOP on a symlink in the path. With `pathOnly`, a symlink in the last
+   * component is opened without being followed.
+   */
   openPlain(directory: number, path: string, flags: number): number {
     return this.#open2(directory, path, flags | openFlags.noFollow, resolveInRoot | resolveNoSymlinks);
   }
@@ -93,7 +102,7 @@ export class TreeCalls {
     return this.#check("openat2", Number(fd));
   }
 
-  /** Opens a single name in `directory`. */
+  /** Opens a single path component in `directory`. */
   openAt(directory: number, name: string, flags: number, mode: number): number {
     const all = flags | openFlags.closeOnExec | openFlags.noFollow;
     const fd = this.#libc.symbols.openat(directory, text(name), all, mode);
@@ -123,12 +132,12 @@ export class TreeCalls {
     this.#check("unlinkat", this.#libc.symbols.unlinkat(directory, text(name), 0));
   }
 
-  /** Of an empty one. */
+  /** Removes an empty directory. */
   removeDirectory(directory: number, name: string): void {
     this.#check("unlinkat", this.#libc.symbols.unlinkat(directory, text(name), atRemoveDirectory));
   }
 
-  /** What an open directory holds. Changes the working directory. */
+  /** Lists the entries of an open directory. Changes the working directory as a side effect. */
   namesIn(directory: number): readonly string[] {
     this.#check("fchdir", this.#libc.symbols.fchdir(directory));
     return readdirSync(".", { encoding: "buffer" }).map((name) => name.toString("latin1"));
@@ -139,7 +148,7 @@ export class TreeCalls {
     this.#check("symlinkat", status);
   }
 
-  /** Of a symbolic link that was opened itself. */
+  /** Returns the target of a symlink that was opened without being followed. */
   readLink(fd: number): string {
     const target = Buffer.alloc(pathBytesMax);
     const length = this.#check(
@@ -149,7 +158,7 @@ export class TreeCalls {
     return target.toString("latin1", 0, length);
   }
 
-  /** The extended attributes of an open file or directory. */
+  /** Returns the extended attributes of an open file or directory. */
   attributesOf(fd: number): readonly { readonly name: string; readonly value: Uint8Array }[] {
     const names = Buffer.alloc(attributeBytesMax);
     const length = this.#check("flistxattr", Number(this.#libc.symbols.flistxattr(fd, names, names.length)));
@@ -164,7 +173,7 @@ export class TreeCalls {
       });
   }
 
-  /** A second name for `fromName`; a symbolic link is linked itself, never followed. */
+  /** Creates a hard link to `fromName`. Does not follow symlinks. */
   link(from: number, fromName: string, to: { readonly directory: number; readonly name: string }): void {
     const status = this.#libc.symbols.linkat(from, text(fromName), to.directory, text(to.name), 0);
     this.#check("linkat", status);
@@ -183,7 +192,7 @@ export class TreeCalls {
     this.#check("mknodat", status);
   }
 
-  /** Of the name itself, were it a symbolic link. */
+  /** Changes the owner of an entry. Does not follow symlinks. */
   changeOwner(directory: number, name: string, owner: { readonly uid: number; readonly gid: number }): void {
     const status = this.#libc.symbols.fchownat(
       directory,
@@ -195,7 +204,7 @@ export class TreeCalls {
     this.#check("fchownat", status);
   }
 
-  /** Follows symbolic links: only for names known to be none. */
+  /** Follows symlinks, so call this only for entries that are known not to be symlinks. */
   changeMode(directory: number, name: string, mode: number): void {
     const status = this.#libc.symbols.fchmodat(directory, text(name), mode, 0);
     this.#check("fchmodat", status);
@@ -207,14 +216,17 @@ export class TreeCalls {
     this.#check("utimensat", status);
   }
 
-  /** Of the name itself. Changes the working directory: there is no lsetxattrat in the kernels we run on. */
+  /**
+   * Sets an extended attribute without following symlinks. Changes the working directory, because the
+   * supported kernels have no lsetxattrat.
+   */
   setAttribute(
     directory: number,
     name: string,
     attribute: { readonly name: string; readonly value: Uint8Array },
   ): void {
     this.#check("fchdir", this.#libc.symbols.fchdir(directory));
-    // An empty view has no address to pass.
+    // An empty buffer has no address to pass to the C function.
     const value = attribute.value.length === 0 ? Buffer.alloc(1) : attribute.value;
     const status = this.#libc.symbols.lsetxattr(
       text(name),
@@ -230,7 +242,7 @@ export class TreeCalls {
     this.#check("chroot", this.#libc.symbols.chroot(text(path)));
   }
 
-  /** The kernel sends `signal` to this process when the one that started it is gone. */
+  /** Makes the kernel send `signal` to this process when its parent exits. */
   dieWithParent(signal: number): void {
     const status = this.#libc.symbols.prctl(parentDeathSignal, signal, 0, 0, 0);
     this.#check("prctl", status);

@@ -1,6 +1,6 @@
 /**
- * Which container a request is about: its replica is chosen where the request came in,
- * its newest run found where it is.
+ * Resolves the container that a request refers to. The node that receives the request selects the replica,
+ * and the replica's node finds the container's latest run.
  */
 import type { ContainerChoice } from "../../api/containers.ts";
 import { advise } from "../../model/advice-words.ts";
@@ -16,11 +16,14 @@ import type { Book } from "../promises/book.ts";
 
 export interface ChosenContainer {
   readonly replica: ReplicaView;
-  /** Its name in the template. */
+  /** The container's name in the template. */
   readonly container: string;
 }
 
-/** The first replica that is chosen and fit; without a name the first container of the spec. */
+/**
+ * Returns the first replica that matches `choice` and satisfies `isFit`. The container defaults to the first
+ * one in the spec.
+ */
 export function chosenContainer(
   view: DeploymentView,
   choice: ContainerChoice,
@@ -38,8 +41,8 @@ export function chosenContainer(
 }
 
 /**
- * Why only an operator may enter the replica. The holder is then asked for this very promise, whose template never changes: a later
- * declaration cannot come between.
+ * Returns a problem if only an operator may access the replica. The request to the replica's node names this
+ * exact promise, whose template is immutable, so a later spec change cannot bypass the check.
  */
 export function entryProblem(view: DeploymentView, replica: ReplicaView): Problem | undefined {
   const isItsVersion = ({ templateHash }: { readonly templateHash: string }): boolean =>
@@ -51,14 +54,17 @@ export function entryProblem(view: DeploymentView, replica: ReplicaView): Proble
   return former === undefined ? unknownReachProblem(name) : machineProblem(name, former.machineAccess ?? []);
 }
 
-/** Why only an operator may have a one-off from this deployment: the one-off writes to its volumes, and is let in as it is. */
+/**
+ * Returns a problem if only an operator may start a one-off from this deployment. Such a one-off writes to
+ * the deployment's volumes and gets the same access as the deployment.
+ */
 export function sourceProblem(view: DeploymentView): Problem | undefined {
   return (
     viewProblem(view) ?? view.replicas.map((one) => entryProblem(view, one)).find((one) => one !== undefined)
   );
 }
 
-/** The refusal of a name that no container of the deployment has; undefined when it has one, or none was asked for. */
+/** Returns a not-found problem if `container` is given and the deployment has no container with that name. */
 export function unknownContainer(view: DeploymentView, container: string | undefined): Problem | undefined {
   const { containers, initContainers } = view.spec.template;
   const names = [...containers, ...initContainers].map((one) => one.name);
@@ -67,7 +73,10 @@ export function unknownContainer(view: DeploymentView, container: string | undef
   return { code: "not-found", message };
 }
 
-/** One that is there and does not run is in conflict with what was asked for; one that is not there is not found. */
+/**
+ * Returns the problem for a request that matched no replica: a conflict if the replica exists but is not
+ * running, and not-found otherwise.
+ */
 export function noReplica(view: DeploymentView, replica: number | undefined): Problem {
   const { replicas } = view;
   const isThere = replicas.some((one) => replica === undefined || one.replica === replica);
@@ -80,23 +89,26 @@ export function noReplica(view: DeploymentView, replica: number | undefined): Pr
   };
 }
 
-/** Others of the replica may be down meanwhile. */
+/** Returns whether the container is running. Other containers of the replica may be down. */
 export function isRunning({ replica, container }: ChosenContainer): boolean {
   const { phase, containers } = replica;
   return phase === "running" || containers.some((one) => one.name === container && one.phase === "running");
 }
 
-/** A one-off waits in this phase for somebody to attach. */
+/** Also true for a one-off in the `starting` phase, where it waits for a client to attach. */
 export function isAttachable(chosen: ChosenContainer, { spec }: DeploymentView): boolean {
   return isRunning(chosen) || (spec.template.oneOff !== undefined && chosen.replica.phase === "starting");
 }
 
-/** Its files are there before it runs and after. */
+/** Returns whether the container has a file system, which also exists before it starts and after it exits. */
 export function hasFiles({ replica: { phase } }: ChosenContainer): boolean {
   return phase !== "awarded" && phase !== "admitted" && phase !== "broken" && phase !== "stopped";
 }
 
-/** The id of a container's newest run on this node; without a name, of the first that is no init container. */
+/**
+ * Returns the ID of a container's latest run on this node. Defaults to the first container that is not an
+ * init container.
+ */
 export function runOf(
   book: Pick<Book, "get">,
   promise: PromiseId,
@@ -106,7 +118,7 @@ export function runOf(
   return containers?.find((one) => (container === undefined ? !one.isInit : one.name === container))?.id;
 }
 
-/** The same; throws when the replica has left since it was looked for. */
+/** Like `runOf`, but throws if the replica has left this node since the lookup. */
 export function heldRunOf(
   book: Pick<Book, "get">,
   promise: PromiseId,

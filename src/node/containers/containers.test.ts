@@ -1,4 +1,7 @@
-/** One fault has one code, whatever is asked for and whichever node holds the container. */
+/**
+ * Checks that a failure maps to the same problem code for every operation, on whichever node the container
+ * runs.
+ */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { ContainersApi } from "../../api/containers.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
@@ -11,7 +14,7 @@ import { isKnown } from "../../model/listed-deployment.ts";
 import { RuntimeError, type ContainerRuntime } from "../../ports/container-runtime.ts";
 
 const key = { namespace: "default", name: "web" };
-/** What the runtimes of all nodes say to whoever wants to speak with a program. */
+/** The error that every node's runtime throws for requests to a container. */
 let failure: RuntimeError | undefined;
 let node: MemoryNode;
 let containers: ContainersApi;
@@ -38,7 +41,7 @@ function failing(runtime: ContainerRuntime): ContainerRuntime {
   return { ...runtime, attach: orFail(attach), copyOut: orFail(copyOut), exec: orFail(exec) };
 }
 
-/** Of both replicas, each asked for a command, its program and a file. */
+/** Returns the problems of exec, attach and copy for both replicas. */
 async function told(): Promise<readonly (Problem | undefined)[]> {
   const request = { args: ["exit", "0"], env: [] };
   const outcomes: Outcome<unknown, Problem>[] = [];
@@ -56,7 +59,7 @@ test.each<[RuntimeError["info"], ProblemCode, string]>([
   [{ code: "no-such-container", id: "x" }, "conflict", "the container is not running"],
   [{ code: "bad-command", id: "x", detail: "there is no user y" }, "invalid-request", "there is no user y"],
   [{ code: "failed", id: "x", detail: "no luck" }, "internal", "no luck"],
-])("%p is told alike by both nodes", async (info, code, message) => {
+])("%p is reported identically by both nodes", async (info, code, message) => {
   failure = new RuntimeError("x failed", info);
   try {
     const expected = [0, 0, 0, 1, 1, 1].map((replica) => ({
@@ -69,11 +72,11 @@ test.each<[RuntimeError["info"], ProblemCode, string]>([
   }
 });
 
-test("a replica that does not run is in conflict with what is asked, one that is not there is not found", async () => {
+test("a stopped replica yields conflict, and a missing replica yields not-found", async () => {
   await withoutReadiness(node.agent, () => node.muster("run job --restart never --wait"));
   const job = { ...key, name: "job" };
   const request = { args: ["exit", "0"], env: [] };
-  // On a busy machine it is well for a moment before it ends.
+  // On a busy machine, the job is briefly running before it exits.
   await waitFor("the job has ended", async () =>
     (await containers.exec(job, {}, request)).ok ? undefined : true,
   );
@@ -93,7 +96,7 @@ test("a replica that does not run is in conflict with what is asked, one that is
     expect(await asked).toMatchObject({ ok: false, error: { code: "not-found" } });
 });
 
-test("a node that is gone is unreachable", async () => {
+test("a request to a powered-off node fails as unreachable", async () => {
   const view = await node.agent.deployments.inspect(key);
   const there = view.ok ? view.value.replicas.find(({ nodeName }) => nodeName === "n2") : undefined;
   node.world.powerOff(node.world.node(2));

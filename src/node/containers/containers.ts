@@ -1,4 +1,7 @@
-/** What users may do with single containers, wherever they run: the deployment is looked up, then its holder asked. */
+/**
+ * The API for operations on a single container on any node. Each operation looks up the deployment, then
+ * calls the replica's node.
+ */
 import type { ContainersApi, ContainerChoice, LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { advise } from "../../model/advice-words.ts";
@@ -191,8 +194,8 @@ export class Containers implements ContainersApi {
   }
 
   /**
-   * Looks the deployment up, chooses among its containers, and tells every failure in the same words,
-   * with where it was.
+   * Looks up the deployment, selects a container and calls `act` on it. Converts any failure into a problem
+   * that names the replica.
    */
   async #at<T>(
     key: DeploymentKey,

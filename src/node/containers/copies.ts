@@ -1,4 +1,4 @@
-/** Archives in and out of containers, wherever they are. */
+/** Copies tar archives into and out of containers on any node. */
 import * as v from "valibot";
 import { ProblemError } from "../../model/problem.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
@@ -20,7 +20,7 @@ export interface CopiesPorts {
 }
 
 const openTimeoutMs = 2_000;
-/** Well under the longest message between nodes. */
+/** Well below the size limit of a message between nodes. */
 const pieceBytesMax = 256 * 1024;
 
 export class Copies {
@@ -57,7 +57,7 @@ export class Copies {
     }
   }
 
-  /** Undefined when another node holds it. */
+  /** Returns the local container ID, or undefined if the replica is on another node. */
   #runHere({ container, replica: { promise, node } }: ChosenContainer): string | undefined {
     const { book, peers } = this.#ports;
     return node === peers.self ? heldRunOf(book, promise, container) : undefined;
@@ -94,7 +94,7 @@ export class Copies {
 
 type Frame = v.InferOutput<typeof copyFrameSchema>;
 
-/** The next frame; a problem is thrown. */
+/** Parses the next frame. Throws if it is a problem frame or the stream has ended. */
 function frameOf(next: IteratorResult<unknown>): Frame {
   if (next.done === true)
     throw new ProblemError({ code: "unreachable", message: "the node went away during the copy" });
@@ -129,10 +129,14 @@ async function* dataOf(messages: AsyncGenerator<unknown>): AsyncGenerator<Uint8A
   }
 }
 
-/** Ends with whichever comes first: the holder says that it has it all or why it has not, or the archive breaks off. */
+/**
+ * Sends the archive. Settles as soon as the replica's node reports success or an error, or reading the
+ * archive fails.
+ */
 async function sendAll(stream: MessageStream, archive: AsyncIterable<Uint8Array>): Promise<void> {
   const answer = stream.messages().next().then(frameOf);
-  // Why the stream broke the answer tells. A holder that gave up reads no more, so there may never be room.
+  // Send errors are ignored, because the response carries the reason. A node that has failed stops reading,
+  // so a send may block forever.
   const isSent = (frame: object): Promise<boolean> =>
     stream.send(frame).then(
       () => true,

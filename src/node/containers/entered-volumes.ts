@@ -1,4 +1,7 @@
-/** This node's volumes, entered in the fleet's register of data for as long as they are there. */
+/**
+ * Wraps this node's volume store, and keeps each volume listed in the fleet's data register for as long as it
+ * exists.
+ */
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -15,11 +18,11 @@ import { VolumeHomes, type VolumeHomesPorts } from "../fleet/volume-homes.ts";
 
 export interface DataPorts extends DataPlacesPorts, VolumeHomesPorts {
   readonly directory: Directory;
-  /** Of the machine. */
+  /** The local volume store. */
   readonly volumes: VolumeStore;
 }
 
-/** What this node keeps for deployments, and the fleet's registers of who has what. */
+/** Creates this node's volume store and the fleet's registers of which node has which data. */
 export function openData(
   ports: DataPorts,
   self: NodeId,
@@ -58,8 +61,8 @@ export class EnteredVolumes implements VolumeStore {
   }
 
   /**
-   * Enters what is here, from now on: an entry is lost when all who kept it are lost at once, and was never made by a release that
-   * had no register.
+   * Registers all local volumes, now and periodically. An entry is lost if all nodes that stored it fail
+   * together, and releases without the register never created one.
    */
   start(): void {
     this.#enterAll()
@@ -90,7 +93,8 @@ export class EnteredVolumes implements VolumeStore {
     user: VolumeUser,
   ): Promise<{ readonly path: string; readonly sinceMs: number }> {
     if (owner.name === undefined) {
-      // What is there is this node's; what is not may have begun on another one.
+      // A volume that exists locally belongs to this node. A missing volume may already have been created on
+      // another node.
       if (!(await this.#has(owner.deployment))) await this.#homes.make(`${owner.namespace}/${volume}`);
       return this.#store.directory(owner, volume, user);
     }
@@ -140,7 +144,7 @@ export class EnteredVolumes implements VolumeStore {
     return (await this.#store.owners()).some((one) => one.owner.deployment === owner);
   }
 
-  /** Takes the deployment from the register when nothing of it is left after the change. */
+  /** Runs `change`, and removes the deployment from the register if none of its data is left on this node. */
   async #without(deployment: DeploymentId, change: () => Promise<boolean>): Promise<boolean> {
     const isOf = ({ owner }: OwnedData): boolean => owner.deployment === deployment;
     const before = (await this.#store.owners()).find(isOf);

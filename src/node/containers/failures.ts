@@ -1,4 +1,4 @@
-/** What is told of a failure with a container: the same whichever node it happened on, and whatever was asked for. */
+/** Maps container errors to API problems, identically for every node and every operation. */
 import { advise } from "../../model/advice-words.ts";
 import { helpsField } from "../../model/advice.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
@@ -24,7 +24,10 @@ export function problemFrom(error: unknown): Problem {
   };
 }
 
-/** A node that goes away in the middle is no fault of the agent that tells of it. */
+/**
+ * Converts a transport error into an `unreachable` problem, because losing a peer mid-request is not an
+ * internal error of this agent.
+ */
 export function brokenOff(what: string, nodeName: string, error: unknown): unknown {
   if (!(error instanceof TransportError)) return error;
   return new ProblemError(

@@ -1,4 +1,7 @@
-/** Connections to ports of replicas, wherever they run: made by the node that has the replica, and passed on as a session. */
+/**
+ * Port forwarding to replicas on any node. The replica's node opens the connection and relays it as a
+ * session.
+ */
 import type { ExecSession } from "../../model/container/exec.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { replicaAddress } from "../../model/network/address.ts";
@@ -17,7 +20,7 @@ export interface ForwardsPorts {
   readonly clock: Clock;
   readonly book: Pick<Book, "get">;
   readonly fabric: Pick<Fabric, "list">;
-  /** Connects to the first of the addresses that takes it. */
+  /** Connects to the first address that accepts the connection. */
   readonly connect: (addresses: readonly string[], port: number) => Promise<ExecSession>;
 }
 

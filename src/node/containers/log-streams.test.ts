@@ -10,7 +10,7 @@ async function* longLines(): AsyncGenerator<LogLine> {
   for (let line = 0; line < lineCount; line += 1) yield { stream: "stdout", atMs: line, text: long };
 }
 
-test("the longest lines come from every node, however many there are at once", async () => {
+test("streams many maximum-length lines from every node", async () => {
   const runtime = (own: ContainerRuntime): ContainerRuntime => ({ ...own, logs: longLines });
   const node = await createMemoryNode({ nodes: 2, doubles: { runtime } });
   try {

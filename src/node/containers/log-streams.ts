@@ -1,7 +1,8 @@
 /**
- * Logs of replicas, wherever they run. Who follows a replica follows it through the restarts of its container, of
- * its holder's agent, and to its next node: the deployment is looked at again and again, each promise of a wanted
- * replica is read once, and a reading that broke off goes on behind the last line that came.
+ * Streams the logs of replicas on any node. A follower keeps receiving a replica's logs across container
+ * restarts, agent restarts and moves to another node. To achieve this, it polls the deployment, keeps one
+ * reader for each promise of a selected replica, and resumes an interrupted reader after the last line
+ * received.
  */
 import * as v from "valibot";
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
@@ -35,17 +36,20 @@ export interface LogStreamsPorts {
 const openTimeoutMs = 2_000;
 const linesInFlightMax = 1_024;
 const linesPerMessageMax = 64;
-/** A longer line counts as several: what is in flight is bounded, and stays below the largest message. */
+/**
+ * A line longer than this counts as several, which bounds the buffered bytes and keeps a batch below the
+ * message size limit.
+ */
 const lineLength = 16 * 1024;
 const weigh = ({ text }: LogLine): number => Math.max(1, text.length / lineLength);
-/** How late a follower notices at worst that a replica has moved. */
+/** Poll interval, and thus the longest delay before a follower notices that a replica has moved. */
 const lookPauseMs = 1_000;
-/** While there is nothing to read yet; then twice as long each time. */
+/** Initial poll interval while there is no replica to read. It doubles after each poll. */
 const firstLookPauseMs = 100;
-/** For the last lines of a deployment that is no more. */
+/** Time to wait for the final lines of a deleted deployment. */
 const lastWordsMs = 2_000;
 
-/** What is asked of one holder. */
+/** The range of lines to request from one replica's node. */
 interface Range {
   readonly follow: boolean;
   readonly tail?: number;
@@ -70,7 +74,10 @@ export class LogStreams {
     ports.peers.handleStream(logsMethod, (_from, header, stream) => void this.#serve(header, stream));
   }
 
-  /** Lines as they come; those of one replica in order. `look` asks for the deployment as it is then. */
+  /**
+   * Streams lines as they arrive, in order for each replica. `look` fetches the current state of the
+   * deployment.
+   */
   logs(view: DeploymentView, query: LogQuery, look: Look): Outcome<AsyncIterable<ReplicaLogLine>, Problem> {
     const stranger = unknownContainer(view, query.container);
     if (stranger !== undefined) return refused(stranger);
@@ -89,7 +96,7 @@ export class LogStreams {
     return ok(channel.read());
   }
 
-  /** Rejects when all have had their say, with the first that broke off. */
+  /** Waits for all copies to finish, then rejects with the first error, if any. */
   async #copyAll(
     wanted: readonly ReplicaView[],
     query: LogQuery,
@@ -111,7 +118,7 @@ export class LogStreams {
       readings.set(replica.promise, reading);
       if (reading.isUnderWay) return;
       reading.isUnderWay = true;
-      // Of a replica that comes later every line is news.
+      // `tail` does not apply to a replica that appears later, because all of its lines are new.
       const begin = isNew ? rangeOf({ ...query, tail: undefined }) : rangeOf(query);
       const range = reading.position.resume(begin);
       const task = this.#copy(replica, range, { query, channel, position: reading.position })
@@ -130,7 +137,7 @@ export class LogStreams {
       pauseMs = readings.size === 0 ? Math.min(2 * pauseMs, lookPauseMs) : lookPauseMs;
       await pause(this.#ports.clock, pauseMs, query.signal);
       const seen = await look();
-      // Who cannot be asked now may be asked in a moment; what is read goes on.
+      // The lookup may succeed at the next poll, and running readers continue meanwhile.
       if (!seen.ok && seen.error.code !== "not-found") continue;
       if (!seen.ok || seen.value.status === "deleted") break;
       for (const replica of wantedOf(seen.value, query)) read(replica, true);
@@ -138,7 +145,10 @@ export class LogStreams {
     await Promise.race([Promise.all(underWay), pause(this.#ports.clock, lastWordsMs, query.signal)]);
   }
 
-  /** One holder's lines into the channel. Rejects when the holder cannot be reached or breaks off. */
+  /**
+   * Copies one replica's lines into the channel. Rejects if its node is unreachable or the stream is
+   * interrupted.
+   */
   async #copy(
     replica: ReplicaView,
     range: Range,
@@ -155,7 +165,7 @@ export class LogStreams {
     }
   }
 
-  /** Rejects when the holder cannot be reached or breaks off. */
+  /** Yields one replica's lines. Rejects if its node is unreachable or the stream is interrupted. */
   async *linesOf(replica: Holder, range: Range, signal: AbortSignal): AsyncGenerator<LogLine> {
     const { promise, node } = replica;
     if (node === this.#ports.peers.self) {
@@ -177,12 +187,15 @@ export class LogStreams {
     }
   }
 
-  /** The try of a job leaves its lines here when its container goes, also in the middle of a reading. */
+  /**
+   * Yields the container's lines, then the saved output. A job attempt's output is saved when its container
+   * is removed, which can happen during a read.
+   */
   async *#linesHere(
     promise: PromiseId,
     range: Range & { readonly signal: AbortSignal },
   ): AsyncGenerator<LogLine> {
-    // Each run's log begins with those of the runs before it.
+    // The log of each run begins with the lines of earlier runs, so the position filters duplicates.
     const position = new LogPosition();
     yield* this.#linesOfContainer(promise, range, position);
     const { sinceMs = 0, tail = Infinity } = position.resume(range);
@@ -217,7 +230,8 @@ export class LogStreams {
       } catch (error) {
         if (!(error instanceof RuntimeError) || error.info.code !== "no-such-container") throw error;
         if (!range.follow) return;
-        // The book names a container before it is made: to be read when it is there.
+        // The promise table records a container's ID before the container is created, so retry after the next
+        // change.
         last = undefined;
         await this.#ports.book.nextChange(signal);
         continue;
@@ -251,7 +265,10 @@ function wantedOf(view: DeploymentView, { replica }: LogQuery): readonly Replica
   return view.replicas.filter((one) => isHeld(one) && (replica === undefined || one.replica === replica));
 }
 
-/** What was asked for a moment ago has no holder yet. */
+/**
+ * Returns whether the requested replica is expected soon, as in a deployment that was just created and has no
+ * node yet.
+ */
 function isToCome({ desired, unplaced }: DeploymentView, { replica = 0 }: LogQuery): boolean {
   return replica < desired && unplaced.length === 0;
 }
@@ -279,6 +296,6 @@ async function drain(duplex: Duplex): Promise<void> {
   try {
     while ((await reader.next()).done !== true);
   } catch {
-    // The other end went away: what was being sent to it has no reader any more.
+    // The peer has disconnected, which ends the stream as a clean close does.
   }
 }
