@@ -1,4 +1,7 @@
-/** The images of this node, as its edges see them: what users do with them, and what must stay because it runs. */
+/**
+ * The image API of this node: list, pull, load, save, push and remove. Also protects images that are in use
+ * from removal.
+ */
 import type { ImageEvent, ImagesApi } from "../../api/images.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { keptImages } from "../../core/cohort/versions/pins.ts";
@@ -31,18 +34,18 @@ export interface NodeImagesPorts {
   readonly images: ImageStore & ImageExchange;
   readonly clock: Clock;
   readonly book: { entries(): Iterable<HeldImages> };
-  /** Those that this node is a member of: it keeps the images of their versions. */
+  /** Returns the cohorts that this node is a member of. The node keeps the images of their versions. */
   readonly cohorts: () => readonly { readonly state: CohortState | undefined }[];
 }
 
-/** A promise as far as images are concerned. */
+/** The parts of a promise that refer to images. */
 interface HeldImages {
   readonly terms: PromiseTerms;
-  /** As the template has them, init containers first. */
+  /** In template order, with init containers first. */
   readonly containers: readonly { readonly imageDigest?: string }[];
 }
 
-/** Between two words on how far a pull is. */
+/** Minimum interval between progress events. */
 const progressPauseMs = 100;
 const broughtMax = 256;
 const exposedPortsWithinMs = 10_000;
@@ -52,7 +55,7 @@ export class NodeImages implements ImagesApi {
   readonly #clock: Clock;
   readonly #book: NodeImagesPorts["book"];
   readonly #cohorts: NodeImagesPorts["cohorts"];
-  /** By digest, oldest first. */
+  /** The time of the last user pull or load, by digest, oldest first. */
   readonly #brought = new Map<string, number>();
 
   constructor(ports: NodeImagesPorts) {
@@ -62,7 +65,7 @@ export class NodeImages implements ImagesApi {
     this.#cohorts = ports.cohorts;
   }
 
-  /** From here on nothing that the book needs is removed. */
+  /** Starts protecting the images that the promise table needs from removal. */
   start(): void {
     this.#images.protect(() => imagesInUse(this.#book.entries(), this.#cohorts()));
   }
@@ -105,7 +108,10 @@ export class NodeImages implements ImagesApi {
     );
   }
 
-  /** Wall clock when a person last pulled or loaded it; undefined: not since this agent started. */
+  /**
+   * Returns the wall-clock time when a user last pulled or loaded the image, or undefined if none has since
+   * this agent started.
+   */
   broughtAtMs(digest: string): number | undefined {
     return this.#brought.get(digest);
   }
@@ -149,9 +155,9 @@ export class NodeImages implements ImagesApi {
 }
 
 /**
- * What must stay: the images of all that is promised, and those that run under a name that has moved on.
- * The latter are named by digest too, as the store keeps them then:
- * other names of the same image are not in use for it.
+ * Returns the images that must not be removed: the images of all promises, and images that still run although
+ * their tag has moved. The latter are also listed as `name@digest`, which is how the store keeps them. Other
+ * names of the same image do not count as in use.
  */
 function imagesInUse(
   entries: Iterable<HeldImages>,
@@ -174,7 +180,10 @@ function imagesInUse(
   return { references, digests, kept };
 }
 
-/** Progress at the reader's pace and not too often: what was overtaken meanwhile is left out. */
+/**
+ * Runs `work` and yields its progress, throttled and at the reader's pace. Superseded progress updates are
+ * dropped.
+ */
 async function* watched(
   clock: Clock,
   work: (signal: AbortSignal, onProgress: (progress: PullProgress) => void) => Promise<readonly Image[]>,
@@ -202,7 +211,10 @@ async function* watched(
   }
 }
 
-/** Only a pull has a way around the registry: a push meets the same refusals. */
+/**
+ * Adds the hint to load the image from a file. A push fails with the same errors, but the hint applies only
+ * to a pull.
+ */
 function failedPull(error: unknown): never {
   if (!(error instanceof ImageError)) throw error;
   const { info } = error;
@@ -211,7 +223,7 @@ function failedPull(error: unknown): never {
   throw new ProblemError({ ...problem, ...withLoadHint(next, info.reference) }, { cause: error });
 }
 
-/** The port's failures as problems. */
+/** Runs `work`, converting an ImageError into a ProblemError. */
 async function told<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work();

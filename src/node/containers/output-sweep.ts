@@ -1,9 +1,12 @@
-/** Removes the output of runs that their job no longer keeps. Nobody tells a node that has nothing else of a job, so it asks. */
+/**
+ * Deletes the saved output of runs that are past their job's retention. A node that has only a job's output
+ * gets no notification, so it polls.
+ */
 import type { DeploymentId } from "../../model/ids.ts";
 import type { RunLogsPorts } from "./run-logs.ts";
 
 const sweepPauseMs = 600_000;
-/** After a try: one sweep serves all that end meanwhile. */
+/** Debounce delay after a job attempt ends. Attempts that end within this delay share one sweep. */
 const settleMs = 5_000;
 
 export class OutputSweep {
@@ -47,7 +50,8 @@ export class OutputSweep {
     if (first === undefined) return;
     this.#later(deployment, sweepPauseMs);
     const listed = await this.#ports.runs(first);
-    // It is deleted, or a service by now; any other refusal leaves open what it keeps.
+    // These two codes mean that the job was deleted or has become a service. After any other error, it is
+    // unknown which runs to keep.
     if (!listed.ok && listed.error.code !== "not-found" && listed.error.code !== "invalid-request") return;
     const runs = listed.ok ? listed.value.runs : [];
     await outputs.drop(

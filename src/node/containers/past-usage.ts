@@ -1,6 +1,7 @@
 /**
- * Takes a reading of this machine at each step, and gathers the past of all machines for whoever asks.
- * Steps go by the monotonic clock and travel as ages, so a clock that is set or wrong moves no figure against another.
+ * Samples this node's resource usage at a fixed interval (a step), and collects the usage history of all
+ * nodes on request. Steps follow the monotonic clock and are sent as ages, so a wrong or adjusted wall clock
+ * cannot shift samples against each other.
  */
 import type { MemberRecord } from "../../model/member.ts";
 import {
@@ -26,14 +27,14 @@ export interface PastUsagePorts {
   readonly membership: { members(): readonly MemberRecord[] };
 }
 
-/** Steps of all containers in one answer, some 3 MB; the machines that are asked have equal shares. */
+/** Limit on the container samples in one response, about 3 MB. The queried nodes get equal shares. */
 const answerStepsMax = 600 * pastSteps;
 
 export class PastUsage {
   readonly #ports: PastUsagePorts;
   readonly #read: () => Promise<Reading>;
   readonly #rings = new UsageRings();
-  /** When step 0 ended. */
+  /** The time at which step 0 ended. */
   readonly #origin: number;
   #lastStep = 0;
   #cancel: (() => void) | undefined;
@@ -56,7 +57,9 @@ export class PastUsage {
     this.#cancel?.();
   }
 
-  /** `within`: the only namespaces that the caller may see. */
+  /**
+   * Collects the usage history of the selected nodes. `within` lists the namespaces that the caller may see.
+   */
   async gather(query: PastUsageQuery, within?: readonly string[]): Promise<PastUsageView> {
     const { clock, membership, peers } = this.#ports;
     const members = membership.members().filter(({ id }) => query.scope !== "node" || id === peers.self);
@@ -88,7 +91,7 @@ export class PastUsage {
 
   #own(question: PastQuestion): OwnPast {
     const sinceMs = this.#ports.clock.now() - this.#origin;
-    // A step whose reading is overdue is a gap: the figures before it do not pass for new ones.
+    // An overdue step is reported as a gap, so that old samples do not appear to be current.
     const until = Math.max(this.#lastStep, Math.round(sinceMs / pastStepMs) - 1);
     const ageMs = Math.max(0, Math.round(sinceMs - until * pastStepMs));
     return { ageMs, ...this.#rings.read(until, question) };
@@ -103,7 +106,7 @@ export class PastUsage {
     });
     if (this.#isClosed) return;
     this.#isFailing = reading === undefined;
-    // A late reading counts for the nearest step, so the next one is at least half a step away.
+    // A late sample is assigned to the nearest step, so the next sample is at least half a step later.
     const step = (this.#lastStep = Math.round((clock.now() - this.#origin) / pastStepMs));
     if (reading !== undefined) this.#rings.record(step, reading);
     this.#cancel = clock.at(this.#origin + (step + 1) * pastStepMs, () => void this.#sample());
@@ -117,7 +120,7 @@ function questionOf(
 ): PastQuestion {
   if (!containers) return { namespaces: [], steps, containersMax: 0 };
   const namespaces = namespace === undefined ? within : [namespace];
-  // The names of a container weigh as much as some steps.
+  // The lower bound of 30 accounts for the space that a container's names take in the response.
   const containersMax = Math.ceil(answerStepsMax / Math.max(steps, 30) / machines);
   return {
     ...(namespaces === undefined ? {} : { namespaces }),

@@ -1,4 +1,7 @@
-/** The last lines of the run that failed last. Its replica may be gone and its node in no cohort of the deployment, so all nodes are asked. */
+/**
+ * Returns the last log lines of the most recent failed run. Queries all nodes, because the replica may no
+ * longer exist and its node may not be in the deployment's cohort.
+ */
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import { advise, briefly } from "../../model/advice-words.ts";
 import type { MemberRecord } from "../../model/member.ts";

@@ -1,6 +1,7 @@
 /**
- * The output of a job's run: its machines are asked which tries they have, and each try is read as a replica's log is.
- * The lines of a machine that does not answer are missing, but for the end that the cohort has.
+ * Streams the output of a job's run. Queries the run's nodes for their attempts, then reads each attempt like
+ * a replica's log. If a node does not respond, only the tail of the output that the cohort stores is
+ * available.
  */
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
@@ -25,17 +26,17 @@ export interface RunLogsPorts extends LogStreamsPorts {
   readonly runs: (key: DeploymentKey) => Promise<Outcome<RunsView, Problem>>;
 }
 
-/** How late a follower gets a line at worst. */
+/** Poll interval, and thus the longest delay before a follower receives a line. */
 const lookPauseMs = 500;
-/** So many lines are held at most for a `tail`. */
+/** Maximum number of lines buffered for `tail`. */
 const tailMax = 65_536;
 
 type Try = HeldTry & Holder;
 
-/** What one reader has been told of one run. */
+/** The progress of one reader through one run. */
 interface Reading {
   readonly positions: Map<PromiseId, LogPosition>;
-  /** Tries that have ended and are read to their end. */
+  /** Attempts that have finished and have been read completely. */
   readonly done: Set<PromiseId>;
   last?: PromiseId;
   lastNode?: NodeId;
@@ -52,8 +53,10 @@ export class RunLogs {
     peers.handle(methods.runTries, (_from, key) => ({ tries: [...book.outputs.tries(key, book.entries())] }));
   }
 
-  /** Of `query.run`, or of the newest run that has begun; with `previous`, that has failed.
-   Who follows a schedule without naming a run gets the later runs, too. */
+  /**
+   * Streams the output of `query.run`. The default is the latest started run, or with `previous` the latest
+   * failed run. Following a scheduled job without a run number also streams later runs.
+   */
   async logs(
     view: DeploymentView,
     query: LogQuery,
@@ -67,7 +70,7 @@ export class RunLogs {
     if (newest === undefined && !(query.follow && query.run === undefined))
       return refused(noRun(view, query));
     if (query.follow) return ok(this.#follow(view, newest, query));
-    // Both sides of a cut may have had a run of this number.
+    // After a network partition, both sides may have had a run with this number.
     return ok(this.#whole(view, query.run === undefined ? chosen.slice(0, 1) : chosen, query));
   }
 
@@ -107,7 +110,7 @@ export class RunLogs {
     }
   }
 
-  /** What `reading` has not had yet, try by try. */
+  /** Yields the lines that this reader has not received yet, one attempt after another. */
   async *#news(
     view: DeploymentView,
     run: RunView,
@@ -179,7 +182,10 @@ function hasOutput({ result, nodes }: RunView): boolean {
   return result === "working" || nodes.length > 0;
 }
 
-/** Undefined where the lines need none. */
+/**
+ * Returns the heading for an attempt's lines, or undefined if the run has one attempt and its output is
+ * complete.
+ */
 function headingOf({ number, tries, completions }: RunView, one: Try): string | undefined {
   if (tries <= 1 && !one.isCut) return undefined;
   const completion = completions > 1 ? `completion ${one.completion}, ` : "";
@@ -194,7 +200,7 @@ function lackOf(
   const end = hasEnd ? `; these are only the last ${outputBytesKept / 1024} KiB of its last try` : "";
   if (silent.length > 0) return `no answer from ${joined(silent)}, with output of run ${run.number}${end}`;
   if (isAnyKept) return undefined;
-  // Its program may never have started.
+  // The run's process may never have started.
   if (run.nodes.length > 0 && hasFailed(run) && !hasEnd)
     return `no machine has output of run ${run.number}, which ${run.result === "lost" ? "was lost" : "failed"}: ${run.reason ?? "nobody saw how"}`;
   if (run.nodes.length > 0 && isOver(run)) return `no machine has the output of run ${run.number}${end}`;
@@ -203,7 +209,7 @@ function lackOf(
     : `run ${run.number} has not begun yet`;
 }
 
-/** Notes do not count, and only the last one stays. */
+/** Yields the last `tail` lines. Notes do not count as lines, and only the last note is kept. */
 async function* lastOf(
   lines: AsyncIterable<ReplicaLogLine>,
   tail: number | undefined,

@@ -1,4 +1,7 @@
-/** A session with a program on another node: input and output as messages over one stream between the two. */
+/**
+ * Relays a session with a process on another node. Input and output travel as messages over one stream
+ * between the two nodes.
+ */
 import * as v from "valibot";
 import type { ExecSession } from "../../model/container/exec.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -8,12 +11,18 @@ import { execInputSchema, execOutputSchema } from "../../wire/stream-headers.ts"
 import { MessageStream } from "../peers/message-stream.ts";
 import { brokenOff, problemFrom } from "./failures.ts";
 
-/** The word to end a program waits behind its input. After this the stream is cut, which tells the same. */
+/**
+ * A kill message queues behind pending input. After this timeout the stream is aborted, which also kills the
+ * process.
+ */
 const killPatienceMs = 2_000;
-/** How often the holder looks whether the other end is still there, while a program takes no input. */
+/**
+ * Interval at which the replica's node checks that the client is still connected, while the process is not
+ * reading its input.
+ */
 const lookMs = 1_000;
 
-/** The asking end. Rejects with the problem that kept the session from beginning. */
+/** Opens the client side of a session. Rejects with the problem if the session cannot start. */
 export async function openSession(clock: Clock, duplex: Duplex, nodeName: string): Promise<ExecSession> {
   const stream = new MessageStream(duplex);
   const messages = stream.messages();
@@ -30,7 +39,7 @@ export async function openSession(clock: Clock, duplex: Duplex, nodeName: string
   return remoteSession(clock, stream, messages, nodeName);
 }
 
-/** The holder's end; what keeps the session from beginning or going on is told as a problem. */
+/** Serves a session on the replica's node. Any failure is sent to the client as a problem. */
 export async function serveSession(
   clock: Clock,
   duplex: Duplex,
@@ -56,7 +65,7 @@ export async function serveSession(
   }
 }
 
-/** What comes from the other end goes to the process; when the other end is gone, so is the process. */
+/** Forwards client messages to the process, and kills the process if the client disconnects. */
 async function feedSession(clock: Clock, stream: MessageStream, session: ExecSession): Promise<void> {
   try {
     for await (const message of stream.messages()) {
@@ -73,8 +82,8 @@ async function feedSession(clock: Clock, stream: MessageStream, session: ExecSes
 }
 
 /**
- * Waits until the program has taken some input; what it no longer reads is lost, as with a pipe. Nobody reads the stream meanwhile, so
- * only writing to it shows that the other end is gone.
+ * Waits until the process has consumed a write. As with a pipe, input that it never reads is lost. The stream
+ * is not read during the wait, so empty messages are sent to detect a disconnected client.
  */
 async function fed(
   clock: Clock,
@@ -103,7 +112,7 @@ function remoteSession(
   nodeName: string,
 ): ExecSession {
   const exit = Promise.withResolvers<number>();
-  // Without a reader of the exit code a broken stream must not end the agent.
+  // An unhandled rejection would crash the agent if the stream breaks while no caller awaits the exit code.
   exit.promise.catch(() => {});
   const cutSoon = (): void => void clock.at(clock.now() + killPatienceMs, () => stream.abort());
   const output = async function* (): AsyncGenerator<{ stream: "stdout" | "stderr"; data: Uint8Array }> {
@@ -121,7 +130,7 @@ function remoteSession(
       exit.reject(failure);
       throw failure;
     } finally {
-      // A connection has room for only so many streams, and one counts until both ends have ended it.
+      // A connection allows a limited number of streams, and a stream counts until both sides have closed it.
       void stream.finish().catch(() => undefined);
       cutSoon();
     }

@@ -1,4 +1,4 @@
-/** Sessions with programs in containers, wherever they run: commands beside the container's own program, and that one. */
+/** Exec and attach sessions for containers on any node. */
 import type { ExecRequest, ExecSession, TerminalSize } from "../../model/container/exec.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { PromiseId } from "../../model/ids.ts";
@@ -23,7 +23,7 @@ const openTimeoutMs = 2_000;
 
 export class Sessions {
   readonly #ports: SessionsPorts;
-  /** Containers of one-off runs whose input a session supplies. */
+  /** IDs of one-off containers whose stdin is owned by a session. */
   readonly #inputOwners = new Set<string>();
 
   constructor(ports: SessionsPorts) {
@@ -54,7 +54,10 @@ export class Sessions {
     return this.#open(chosen, here, { method: attachMethod, header });
   }
 
-  /** A one-off begins by this, and takes signals from its callers. */
+  /**
+   * Attaches to a local container. For a one-off, attaching starts the run, and the client may send it
+   * signals.
+   */
   async #attachHere(
     promise: PromiseId,
     id: string,
@@ -71,7 +74,7 @@ export class Sessions {
         next: "read its logs instead",
       });
     const session = await runtime.attach(id, { terminal, ownsInput }).catch((error: unknown) => {
-      // The book names a container before it is made.
+      // The promise table records a container's ID before the container is created.
       const isEarly = error instanceof RuntimeError && error.info.code === "no-such-container";
       throw isEarly
         ? new ProblemError({
@@ -84,8 +87,8 @@ export class Sessions {
     book.attended(promise, id);
     if (ownsInput) this.#inputOwners.add(id);
     void session.exitCode.catch(() => undefined).then(() => this.#inputOwners.delete(id));
-    // A program that has gone needs no signal.
-    // A spread would lose the methods of a session that is of a class.
+    // Signal errors are ignored, because the process may have exited. The methods are copied one by one,
+    // because a spread would lose the methods of a class instance.
     return {
       output: session.output,
       exitCode: session.exitCode,

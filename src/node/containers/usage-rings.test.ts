@@ -28,7 +28,7 @@ function bench() {
   };
 }
 
-test("a restart, a counter that falls and a missed reading are gaps", () => {
+test("a restart, a decreasing counter and a missed sample leave gaps", () => {
   const { record, read } = bench();
   record(0, [run("a", 100)]);
   record(1, [run("a", 130)]);
@@ -46,14 +46,14 @@ test("a restart, a counter that falls and a missed reading are gaps", () => {
   ]);
 });
 
-test("two runs in one place count together", () => {
+test("two runs of the same container and replica are summed", () => {
   const { record, read } = bench();
   record(0, [run("old", 0), run("new", 0)]);
   record(1, [run("old", 1), run("new", 2)]);
   expect(read(1, { steps: 1 }).containers).toMatchObject([{ cpuMillis: [3], memoryBytes: [8_192] }]);
 });
 
-test("a crash loop has one ring, and an ended replica keeps its figures for an hour", () => {
+test("a crash loop uses one ring, and a stopped replica keeps its samples for an hour", () => {
   const { record, read } = bench();
   record(0, [run("ended", 0, 1)]);
   for (let step = 1; step < pastSteps; step++) record(step, [run(`run ${step}`, 1)]);
@@ -62,7 +62,7 @@ test("a crash loop has one ring, and an ended replica keeps its figures for an h
   expect(read(pastSteps).containers.map(({ replica }) => replica)).toEqual([0]);
 });
 
-test("figures of the hour before do not show through a gap", () => {
+test("samples from the previous hour do not reappear in a gap", () => {
   const { record, read } = bench();
   for (let step = 0; step < pastSteps; step++) record(step, [run("a", step)]);
   record(pastSteps + 2, [run("a", 0)]);
@@ -73,7 +73,7 @@ test("figures of the hour before do not show through a gap", () => {
   expect(read(9_999).machine.memoryBytes.filter((figure) => figure !== null)).toHaveLength(1);
 });
 
-test("memory and answers are bounded, and running containers come first", () => {
+test("memory and response size are bounded, and running containers have priority", () => {
   const { record, read } = bench();
   const runs = (from: number, length: number) =>
     Array.from({ length }, (_, index) => run(`${from + index}`, 0, from + index));

@@ -1,4 +1,7 @@
-/** An hour of figures for this machine and for each place of a container on it. Steps are numbers here: there is no clock. */
+/**
+ * Ring buffers with one hour of usage samples, for this node and for each container of each replica on it.
+ * Steps are plain numbers; this module has no clock.
+ */
 import {
   pastSteps,
   type ContainerPast,
@@ -8,14 +11,17 @@ import {
 } from "../../model/usage/past-usage.ts";
 import type { ContainerUsageView, NodeUsageView } from "../../model/usage/usage.ts";
 
-/** 2.8 KiB each. */
+/** Each ring takes 2.8 KiB. */
 export const ringsMax = 4_000;
 
 type Place = Omit<ContainerPast, keyof PastFigures>;
 export type Reading = Pick<NodeUsageView, "atMs" | "machine" | "containers">;
 
 class Ring {
-  /** CPU and memory of each step side by side; NaN is unknown. 24 bits hold any number of pages up to 64 GiB exactly. */
+  /**
+   * CPU and memory of each step, interleaved. NaN means unknown. A 24-bit mantissa represents any whole
+   * number of pages up to 64 GiB exactly.
+   */
   readonly #figures = new Float32Array(2 * pastSteps).fill(NaN);
   readonly #first: number;
   last: number;
@@ -31,7 +37,10 @@ class Ring {
     this.last = step;
   }
 
-  /** Both steps included; they lie within an hour of each other, and `until` is not before the last. */
+  /**
+   * Returns the samples from `from` to `until`, inclusive. The range must span at most an hour, and `until`
+   * must not precede the last sample.
+   */
   read(from: number, until: number): PastFigures {
     const first = Math.max(from, this.#first);
     const column = (offset: number) =>
@@ -46,13 +55,16 @@ class Ring {
 
 export class UsageRings {
   readonly #machine = new Ring(0);
-  /** By place and not by run, so a crash loop has one ring. In the order in which they were last seen running. */
+  /**
+   * Keyed by replica and container name instead of by run, so a crash loop uses one ring. Ordered by when
+   * each was last seen running.
+   */
   readonly #rings = new Map<string, { readonly place: Place; readonly ring: Ring }>();
   /** Running containers for which no ring was free. */
   #unkept: readonly Place[] = [];
   #before: { readonly step: number; readonly reading: Reading } | undefined;
 
-  /** Steps count from 0 and only grow. One that is left out stays a gap. */
+  /** Records a sample. Steps start at 0 and only increase. A skipped step remains a gap. */
   record(step: number, reading: Reading): void {
     const before = this.#before?.step === step - 1 ? this.#before.reading : undefined;
     this.#before = { step, reading };
@@ -64,7 +76,7 @@ export class UsageRings {
     this.#machine.put(step, rate(cpuMicros, before?.machine.cpuMicros), memoryBytes);
 
     const counted = new Map(before?.containers.map((run) => [run.id, run.cpuMicros]));
-    // A place has two runs while an update starts the new one first.
+    // A key has two runs during a start-first update.
     const places = Map.groupBy(reading.containers, keyOf);
     this.#unkept = this.#makeRoom(step, places);
     for (const [key, runs] of places) {
@@ -76,7 +88,10 @@ export class UsageRings {
     }
   }
 
-  /** Up to the step `until`, which is not before the last one recorded. Where not all fit, those that ran last are told. */
+  /**
+   * Returns the samples up to step `until`, which must not precede the last recorded step. If there are more
+   * than `containersMax` containers, the most recently running ones are returned.
+   */
   read(until: number, { namespaces, name, steps, containersMax }: PastQuestion): Omit<OwnPast, "ageMs"> {
     const from = until - Math.min(steps, pastSteps) + 1;
     const isAsked = (place: Place): boolean =>
@@ -90,7 +105,10 @@ export class UsageRings {
     };
   }
 
-  /** Gives each running place a ring, at the cost of those that ended first. Returns the places that get none. */
+  /**
+   * Allocates a ring for each running container, evicting the rings of the containers that stopped earliest.
+   * Returns the containers that got no ring.
+   */
   #makeRoom(step: number, running: ReadonlyMap<string, readonly ContainerUsageView[]>): readonly Place[] {
     const added = new Map<string, Place>();
     for (const [key, [run]] of running) {

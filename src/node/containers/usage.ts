@@ -1,4 +1,4 @@
-/** What runs on this node uses, and what runs on all of them. */
+/** Current resource usage of the containers on this node, and on all nodes. */
 import { containerLabel, deploymentLabel, replicaLabel } from "../../core/keeper/container-ids.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
@@ -33,7 +33,7 @@ export async function ownUsage(
   };
 }
 
-/** Undefined for a container that no deployment owns. */
+/** Returns undefined for a container that belongs to no deployment. */
 function containerView({ labels, atMs: _atMs, ...usage }: ContainerUsage): ContainerUsageView | undefined {
   const [namespace, name] = (labels[deploymentLabel] ?? "").split("/");
   const replica = Number(labels[replicaLabel]);
@@ -47,7 +47,7 @@ function byPlace(a: ContainerUsageView, b: ContainerUsageView): number {
   return a.replica - b.replica || (a.container < b.container ? -1 : 1);
 }
 
-/** Of every node that answers in time; the others are named. */
+/** Collects the usage of every node that responds in time, and lists the others as unreachable. */
 export async function gatherUsage(
   peers: Peers,
   members: readonly MemberRecord[],

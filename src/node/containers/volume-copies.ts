@@ -1,4 +1,7 @@
-/** Carries passes of volumes from this node to another, one stream for each volume, and takes those of other nodes. */
+/**
+ * Sends volumes to other nodes in copy passes, with one stream per volume, and receives volumes from other
+ * nodes.
+ */
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -19,11 +22,11 @@ export interface VolumeCopiesPorts {
   readonly copier: VolumeCopier;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Whether this node has agreed to take that copy from that node. */
+  /** Returns whether this node has agreed to receive that copy from that node. */
   readonly expects: (from: NodeId, copy: MovingVolume) => boolean;
 }
 
-/** Of all volumes together. */
+/** The totals of one copy pass over all volumes. */
 export interface Pass extends PassCounts {
   readonly tookMs: number;
 }
@@ -42,7 +45,7 @@ export class VolumeCopies {
     );
   }
 
-  /** Rejects with TransportError. The caller closes the transfer. */
+  /** Opens a stream for each volume. Rejects with TransportError. The caller must close the transfer. */
   async open(to: NodeId, move: string, volumes: readonly OwnedVolume[]): Promise<Transfer> {
     const { peers, copier, clock } = this.#ports;
     const senders: VolumeSender[] = [];
@@ -58,7 +61,7 @@ export class VolumeCopies {
     return new Transfer(clock, senders);
   }
 
-  /** Removes the old copies that have been kept for 7 days, and what is left of earlier removals. */
+  /** Removes old copies after 7 days, and the leftovers of earlier removals. */
   async removeExpired(): Promise<void> {
     const { copier, clock, logger } = this.#ports;
     for (const { owner, volume, move, atMs } of await copier.oldCopies()) {
@@ -74,7 +77,7 @@ export class VolumeCopies {
     try {
       const copy = decodeAs(movingVolumeSchema, header);
       if (!expects(from, copy)) throw new Error("this node has not agreed to take it");
-      // The copier ends the stream itself, after it has told the sender why.
+      // The copier closes the stream itself, after sending the error to the sender.
       await copier.receive(copy, stream).catch((error: unknown) => {
         logger.info("copy of a volume given up", { volume: copy.volume, error: String(error) });
       });
@@ -85,7 +88,7 @@ export class VolumeCopies {
   }
 }
 
-/** The volumes of one move on their way. */
+/** The transfer of the volumes of one move. */
 export class Transfer {
   readonly #clock: Clock;
   readonly #senders: readonly VolumeSender[];
@@ -95,12 +98,15 @@ export class Transfer {
     this.#senders = senders;
   }
 
-  /** So far, for those who wait. */
+  /** Bytes sent so far, for progress reports. */
   get sentBytes(): number {
     return this.#senders.reduce((sum, sender) => sum + sender.sentBytes, 0);
   }
 
-  /** All volumes at once, as `VolumeSender.pass` has it. Rejects with VolumeError, and is closed then. */
+  /**
+   * Runs `VolumeSender.pass` for all volumes concurrently. On failure, closes the transfer and rejects with
+   * VolumeError.
+   */
   async pass(options: { readonly isLast: boolean }): Promise<Pass> {
     const begunAt = this.#clock.now();
     try {
@@ -119,7 +125,7 @@ export class Transfer {
     }
   }
 
-  /** A pass at work rejects. Copies that are whole stay at the target. */
+  /** Closes the transfer, which rejects a running pass. Complete copies remain on the target. */
   close(): void {
     for (const sender of this.#senders) sender.close();
   }

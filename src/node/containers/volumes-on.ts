@@ -6,15 +6,15 @@ import { jsonAs } from "../../wire/codec.ts";
 import { volumeViewsSchema } from "../../wire/views.ts";
 import type { Peers } from "../peers/peers.ts";
 
-/** Volumes are measured meanwhile. */
+/** The timeout is long because the node measures its volumes before it responds. */
 const listTimeoutMs = 12_000;
 
-/** The volumes that a node has, by its own word. Rejects when it does not answer. */
+/** Queries a node for its volumes. Rejects if the node does not respond. */
 export async function volumesOn(peers: Peers, node: NodeId): Promise<readonly VolumeView[]> {
   return jsonAs(volumeViewsSchema, (await peers.call(node, methods.volumes, {}, listTimeoutMs)).json);
 }
 
-/** Only for a node that knows moves. */
+/** Queries a node for its old copies. The node's release must support moves. */
 export async function oldCopiesOn(peers: Peers, node: NodeId): Promise<readonly OldCopyView[]> {
   return (await peers.call(node, methods.oldCopies, {}, listTimeoutMs)).copies;
 }

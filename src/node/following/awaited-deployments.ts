@@ -1,4 +1,4 @@
-/** Tells the stewards on this node how far the deployments are that theirs wait for. */
+/** Reports the progress of dependencies to the deployment leaders on this node that are waiting for them. */
 import type { Followed } from "../../core/following/machine.ts";
 import type { DeploymentId, DeploymentName, GroupId } from "../../model/ids.ts";
 import type { Prerequisites, Standing } from "../../model/order.ts";
@@ -15,7 +15,7 @@ export interface AwaitedPorts {
 
 interface Waiting {
   readonly group: Pick<Group, "feed">;
-  /** A steward of another term has heard nothing yet. */
+  /** The leader's Raft term. The leader of a new term must be sent everything again. */
   readonly term: number;
   readonly awaits: Prerequisites;
   readonly versions: AwaitedVersions;
@@ -30,7 +30,10 @@ export class AwaitedDeployments {
     this.#ports = ports;
   }
 
-  /** The group's member here may have begun or ceased to lead, and the deployment to wait. */
+  /**
+   * Called after each step of a group, because this node may have gained or lost leadership, or the
+   * deployment may have started or stopped waiting.
+   */
   stepped(group: Pick<Group, "id" | "state" | "isCurrentSteward" | "feed">): void {
     const { id, state, isCurrentSteward } = group;
     const before = this.#waiting.get(id);
@@ -69,7 +72,7 @@ export class AwaitedDeployments {
 
 function tell({ group, names }: Waiting, followed: Followed): void {
   const deployment = names.get(followed.deployment);
-  // The last word of a steward that is gone may be about one that is gone as well.
+  // A stale report from a lost leader may describe a deployment that no longer exists.
   if (deployment === undefined || !followed.isFresh) return;
   const other = { kind: "other", deployment, standing: standingOf(followed) } as const;
   if (followed.endpoints === undefined) return group.feed(other);
@@ -77,7 +80,7 @@ function tell({ group, names }: Waiting, followed: Followed): void {
   group.feed({ ...other, heard: { epoch, index, ...(version === undefined ? {} : { version }) } });
 }
 
-/** By a first start, or by a held update. */
+/** Returns the dependencies that a first start or a held update is waiting for. */
 function awaitedIn({ awaits, awaitedVersions }: CohortState): readonly DeploymentName[] {
   return Object.keys({ ...awaits, ...awaitedVersions });
 }

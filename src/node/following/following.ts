@@ -1,7 +1,9 @@
 /**
- * Where the ready replicas of deployments are, for whatever on this node leads connections there: names, balancing, routes.
+ * Tracks the endpoints (ready replicas) of deployments for the components of this node that route
+ * connections: DNS, load balancing and ingress routes.
  *
- * A deployment that publishes ports is followed by every node without being asked to; any other by those that say so.
+ * Every node automatically follows a deployment that publishes ports. Other deployments are followed only on
+ * request.
  */
 import { endpointsOf } from "../../core/cohort/endpoints.ts";
 import { foundingTerm } from "../../core/cohort/founding.ts";
@@ -45,7 +47,7 @@ export interface FollowingPorts {
     of(deployment: DeploymentId): Group | undefined;
   };
   readonly charterOf: (deployment: DeploymentId) => Promise<Charter | undefined>;
-  /** Until it is settled, others may know more. */
+  /** Until membership has settled, other nodes may know more than this one. */
   readonly membership: { readonly isSettled: boolean };
 }
 
@@ -56,11 +58,14 @@ export class Following {
   readonly #lane: MachineLane<FollowingInput, FollowingEffect>;
   readonly #takers: Takers;
   readonly #awaited: AwaitedDeployments;
-  /** How many on this node follow each. */
+  /** The number of local followers of each deployment. */
   readonly #wanted = new Map<DeploymentId, number>();
-  /** Cohorts that this node leads, with the state that was told last. */
+  /** The cohorts that this node leads, each with the state that was last published. */
   readonly #leading = new Map<GroupId, CohortState>();
-  /** Those of them that have something new: told together, however many entries were applied meanwhile. */
+  /**
+   * The led cohorts with unpublished changes. They are published in one batch, however many log entries were
+   * applied.
+   */
   readonly #news = new Set<GroupId>();
   readonly #waits = new Map<number, () => void>();
   #isDoubted: (deployment: DeploymentId) => boolean = () => false;
@@ -72,7 +77,7 @@ export class Following {
     this.#ports = ports;
     this.#self = self;
     this.#machine = new FollowingMachine({ self, rng: createRng(seed) }, followingDefaults);
-    // Nothing of it becomes durable, so that it need not wait for what does.
+    // This machine persists nothing, so it has its own turn and need not wait for disk commits.
     const turn = new Turn(ports);
     this.#lane = new MachineLane<FollowingInput, FollowingEffect>(
       { turn, clock },
@@ -88,7 +93,7 @@ export class Following {
     this.listen((followed) => this.#awaited.changed(followed));
   }
 
-  /** Each call is undone by one of `unfollow`. */
+  /** Starts following a deployment. Calls are reference-counted, so pair each with one `unfollow`. */
   follow(deployment: DeploymentId): void {
     const others = this.#wanted.get(deployment) ?? 0;
     this.#wanted.set(deployment, others + 1);
@@ -101,7 +106,7 @@ export class Following {
     else if (this.#wanted.delete(deployment)) this.#lane.feed({ kind: "unfollow", deployment });
   }
 
-  /** Undefined when this node does not follow it. */
+  /** Returns undefined if this node does not follow the deployment. */
   current(deployment: DeploymentId): Followed | undefined {
     return this.#machine.current(deployment);
   }
@@ -110,24 +115,29 @@ export class Following {
     return this.#machine.all();
   }
 
-  /** The answer ends it. */
+  /** Adds a listener, and returns a function that removes it. */
   listen(listener: FollowingListener): () => void {
     return this.#takers.listen(listener);
   }
 
-  /** For programs: they hear of a replica only when this node's network leads there. */
+  /**
+   * Adds a listener that runs after the others, so that programs learn of a replica only once this node can
+   * route to it.
+   */
   listenLast(listener: FollowingListener): void {
     this.#takers.listenLast(listener);
   }
 
-  /** Of these deployments a missing charter proves nothing, and the search goes on. */
+  /**
+   * Marks deployments for which a missing directory record does not prove absence, so the lookup continues.
+   */
   doubtAbsenceOf(isDoubted: (deployment: DeploymentId) => boolean): void {
     this.#isDoubted = isDoubted;
   }
 
   /**
-   * Resolves once new connections go by the cohort's state as it is now, on all nodes that follow it and live, or after the
-   * time given. Only the steward's node can tell; on another one there is nothing to wait for.
+   * Resolves once every live follower routes new connections according to the cohort's current state, or
+   * after the timeout. Only the leader's node can know this; on other nodes there is nothing to wait for.
    */
   async settled(group: Group, timeoutMs: number): Promise<void> {
     if (this.#isClosed) return;
@@ -140,7 +150,10 @@ export class Following {
     });
   }
 
-  /** A cohort's member on this node may have something new to tell, or lead no more. */
+  /**
+   * Called after each step of a local cohort member, which may have a new state to publish or may have lost
+   * leadership.
+   */
   stepped(group: Group): void {
     const { id, state, isCurrentSteward, steward } = group;
     this.#awaited.stepped(group);
@@ -177,7 +190,7 @@ export class Following {
     this.#lane.feed({ kind: "members", nodes });
   }
 
-  /** Throws WireError for what is no message. */
+  /** Handles a message from a peer. Throws WireError if the payload is malformed. */
   receive(from: NodeId, payload: Uint8Array): void {
     this.#take(from, decodeAs(followingMessageSchema, payload));
   }
@@ -226,7 +239,8 @@ export class Following {
   async #find(deployment: DeploymentId): Promise<void> {
     const { charterOf, groups, membership } = this.#ports;
     const published = await charterOf(deployment).catch(() => "unknown" as const);
-    // The guardians and the voters may all be dead, as in a fleet of two. Programs then go by the member here.
+    // The directory nodes and the voters may all be dead, as in a fleet of two. For programs, fall back to
+    // the local cohort member.
     const own = groups.of(deployment);
     const named = own?.state?.status === "active" && own.state.spec.programs !== undefined ? own : undefined;
     const charter = typeof published === "object" ? published : (named?.charter ?? published);

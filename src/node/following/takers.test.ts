@@ -37,7 +37,7 @@ function rig() {
   return { takers, taken, warnings, timers, passed };
 }
 
-test("a change is taken when all have taken it, and what comes meanwhile is told once", async () => {
+test("a change is acked after all listeners finish, and changes in the meantime are coalesced", async () => {
   const { takers, taken, passed } = rig();
   const waiting: (() => void)[] = [];
   takers.listen(async () => new Promise((resolve) => waiting.push(resolve)));
@@ -58,14 +58,14 @@ test("a change is taken when all have taken it, and what comes meanwhile is told
   expect([taken, waiting.length, calls]).toEqual([[1, 2, 3], 2, 2]);
 });
 
-test("without anybody who takes time it is taken at once", () => {
+test("a change is acked immediately if all listeners are synchronous", () => {
   const { takers, taken } = rig();
   takers.listen(() => {});
   takers.changed(web, [debtOf(1)]);
   expect(taken).toEqual([1]);
 });
 
-test("who fails or never answers is said, and holds nothing up for good", async () => {
+test("a listener that throws or hangs is logged and does not block the ack forever", async () => {
   const { takers, taken, warnings, timers, passed } = rig();
   const stop = takers.listen(() => {
     throw new Error("no such table");

@@ -1,4 +1,7 @@
-/** Tells those on this node that lead connections somewhere of each change, one at a time for each deployment, and when they have taken it. */
+/**
+ * Notifies this node's routing components of endpoint changes, one change at a time per deployment, and
+ * acknowledges each change once they have applied it.
+ */
 import type { Debt } from "../../core/following/protocol.ts";
 import type { Followed } from "../../core/following/machine.ts";
 import type { DeploymentId } from "../../model/ids.ts";
@@ -7,8 +10,8 @@ import type { Logger } from "../../ports/logger.ts";
 import { within } from "../turn/within.ts";
 
 /**
- * Told of each change. What it returns is waited for before the deployment's steward hears that new connections from here
- * go where the list says: only then is a replica stopped that was taken out.
+ * Called for each change. The returned promise is awaited before the change is acknowledged to the
+ * deployment's leader. The leader stops a removed replica only after that ack.
  */
 export type FollowingListener = (followed: Followed) => void | Promise<void>;
 
@@ -19,14 +22,17 @@ export interface TakersPorts {
   readonly taken: (debt: Debt) => void;
 }
 
-/** As long as a steward waits: after that nothing is gained by silence. */
+/** Equal to the leader's own timeout, after which withholding the ack achieves nothing. */
 const takenTimeoutMs = 2_000;
 
 export class Takers {
   readonly #ports: TakersPorts;
   readonly #listeners = new Set<FollowingListener>();
   readonly #last = new Set<FollowingListener>();
-  /** Of deployments that somebody is being told of: whether there was news meanwhile, and who waits to hear that it is taken. */
+  /**
+   * Deployments with a notification in progress: whether another change has arrived meanwhile, and the acks
+   * that are owed for it.
+   */
   readonly #busy = new Map<DeploymentId, { isNews: boolean; readonly debts: Debt[] }>();
 
   constructor(ports: TakersPorts) {
@@ -38,7 +44,10 @@ export class Takers {
     return () => void this.#listeners.delete(listener);
   }
 
-  /** Told once the others have taken a change. It bounds its own wait, which holds up the acknowledgement and no later change. */
+  /**
+   * Adds a listener that runs after the others have applied a change. The listener must enforce its own
+   * timeout. It delays the ack, but not later changes.
+   */
   listenLast(listener: FollowingListener): void {
     this.#last.add(listener);
   }

@@ -1,4 +1,4 @@
-/** The steps of a move at the machine that gets the data, and its answers to the source. */
+/** The target node's side of a volume move: its steps, and its responses to the source node. */
 import { volumeKey, type ArrivalStep } from "../../core/moving/ledger.ts";
 import type { StepResult } from "../../core/moving/messages.ts";
 import { formatMemory } from "../../format/bytes.ts";
@@ -31,10 +31,10 @@ export interface ArrivalsPorts extends TellingPorts {
 }
 
 const done: StepResult = { kind: "done" };
-/** The data may grow meanwhile. */
+/** Headroom on the target's disk, because the data may grow during the move. */
 const roomFactor = 1.1;
 const lookMs = 10;
-/** Less than the source waits for the answer. It asks again. */
+/** Shorter than the source's RPC timeout. The source retries. */
 const installWaitMs = 2_000;
 
 export class Arrivals {
@@ -44,17 +44,17 @@ export class Arrivals {
     this.#ports = ports;
   }
 
-  /** Removes copies that an earlier agent did not take. */
+  /** Removes incoming copies that an earlier agent run left behind. */
   async dropLeftovers(): Promise<void> {
     const { copier, ledger } = this.#ports;
     for (const move of new Set((await copier.incoming()).map((copy) => copy.move)))
       if (!ledger.machine.arrivals.has(move)) await copier.drop(move);
   }
 
-  /** Resolves with why this node does not want the data. */
+  /** Prepares to receive a move. Resolves with the reason if this node rejects it. */
   async expect(move: Move, bytes: number | undefined): Promise<string | undefined> {
     const { ledger } = this.#ports;
-    // First the volumes are held: then no replica makes one of them after the look.
+    // Reserve the volumes first, so that no replica can create one of them after the check.
     await ledger.take({ kind: "expect", move });
     if (ledger.machine.arrivals.get(move.id)?.step !== "expect")
       return "takes part in another move of these volumes";
@@ -80,7 +80,10 @@ export class Arrivals {
       : `has ${formatMemory(room)} free on its disk, and the data needs ${formatMemory(needed)}`;
   }
 
-  /** The decision. Resolves with why this node has not taken the data, and never will; rejects while it cannot say. */
+  /**
+   * The commit point of a move. Resolves with undefined if this node has accepted the data, or with the
+   * reason if it never will. Rejects while the outcome is undecided.
+   */
   async take(move: Move): Promise<string | undefined> {
     const { ledger, copier, clock } = this.#ports;
     const whole = (await copier.incoming())
@@ -88,7 +91,7 @@ export class Arrivals {
       .map(volumeKey);
     const isWhole = move.cargo.volumes.every((volume) => whole.includes(volumeKey(volume)));
     await ledger.take(isWhole ? { kind: "take", move } : { kind: "drop", id: move.id });
-    // The source keeps its copy in place until this one is.
+    // The source keeps its copy in place until this node has installed its own.
     for (const until = clock.now() + installWaitMs; clock.now() < until; await pause(clock, lookMs)) {
       const step = await ledger.seen(({ arrivals }) => arrivals.get(move.id)?.step);
       if (step === "tell" || step === "outlast") return undefined;
@@ -123,7 +126,10 @@ export class Arrivals {
     }
   }
 
-  /** The directory comes first: this node asks it when the cohorts award their replicas. */
+  /**
+   * Updates the directory before notifying the cohorts, because this node queries the directory when they
+   * award their replicas.
+   */
   async #tell(move: Move): Promise<void> {
     const { volumeHomes, dataPlaces, clock } = this.#ports;
     const { epochs, parties, volumes } = move.cargo;

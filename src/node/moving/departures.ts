@@ -1,4 +1,4 @@
-/** The steps of a move at the machine that has the data. */
+/** The source node's side of a volume move. */
 import type { DepartureStep } from "../../core/moving/ledger.ts";
 import type { StepResult } from "../../core/moving/messages.ts";
 import { defined } from "../../model/assert.ts";
@@ -26,7 +26,9 @@ export interface DeparturesPorts extends PlanningPorts, TargetPorts, TellingPort
   readonly logger: Logger;
 }
 
-/** What only the agent knows that began the move. A later agent needs none of it. */
+/**
+ * In-memory state of a move, known only to the agent run that started it. A restarted agent does not need it.
+ */
 export interface Undertaking {
   readonly request: MoveRequest & Confinement;
   readonly plan: Plan;
@@ -38,14 +40,17 @@ export interface Undertaking {
 
 const done: StepResult = { kind: "done" };
 const lookMs = 20;
-/** Beyond the stop timeouts of the containers. */
+/** Extra time on top of the containers' stop timeouts. */
 const stopGraceMs = 30_000;
-/** The cohorts release their replicas themselves, with a better line in their history, if they hear of the move in this time. */
+/**
+ * Time for the cohorts to learn of the move and release their replicas themselves, which gives a more
+ * informative history line.
+ */
 const releaseWaitMs = 3_000;
 const tellsMax = 5;
 
 export class Departures {
-  /** By move. */
+  /** Keyed by move ID. */
   readonly undertakings = new Map<string, Undertaking>();
   readonly #ports: DeparturesPorts;
 
@@ -113,7 +118,10 @@ export class Departures {
     return { kind: "passed", tookMs: pass.tookMs };
   }
 
-  /** The deployments may have been changed during the passes, and the target may have been filled. */
+  /**
+   * Plans the move again, because the deployments may have changed and the target may have filled up during
+   * the copy passes.
+   */
   async #check(move: Move, signal: AbortSignal): Promise<StepResult> {
     try {
       const plan = await planMove(this.#ports, this.#undertaking(move).request, move.from);
@@ -127,7 +135,7 @@ export class Departures {
     }
   }
 
-  /** The fence has halted the replicas as this step began. */
+  /** Waits for the replicas to stop. The fence halted them when this step began. */
   async #stop({ cargo }: Move, signal: AbortSignal): Promise<StepResult> {
     const { book, clock } = this.#ports;
     const isMeant = (terms: PromiseTerms): boolean => mounts(terms, cargo);
@@ -174,13 +182,16 @@ export class Departures {
     const left = () => unfinished(book).flatMap((terms) => (mounts(terms, cargo) ? terms.id : []));
     const until = clock.now() + releaseWaitMs;
     while (left().length > 0 && clock.now() < until && !signal.aborted) await pause(clock, lookMs, signal);
-    // The keeper is told before the hold ends, and writes both in the same order.
+    // The supervisor gets this input before the hold is lifted, and persists the two in that order.
     book.giveBack(left(), movedReason);
     logger.info("volumes let go", { move: id });
     return done;
   }
 
-  /** The target finds out by itself as well, and a history may lack the line: nothing here is waited for long. */
+  /**
+   * Rolls back a move. Notifications are best effort, because the target also finds out by polling and a
+   * missing history line is harmless.
+   */
   async #undo(move: Move, reason: string | undefined, signal: AbortSignal): Promise<StepResult> {
     const { peers, clock, logger } = this.#ports;
     const undertaking = this.undertakings.get(move.id);

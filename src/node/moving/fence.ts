@@ -1,4 +1,4 @@
-/** Keeps this node's replicas from volumes that are on their way, and from data that has gone (M3, M6). */
+/** Prevents this node's replicas from using volumes that are being moved or have moved away (M3, M6). */
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { slotKey, volumeKey, type Forwarding } from "../../core/moving/ledger.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -30,7 +30,7 @@ export const movedReason = "its data has moved";
 export class Fence {
   readonly #ports: FencePorts;
   readonly #self: NodeId;
-  /** What the keeper was told last. */
+  /** A fingerprint of the hold that was last sent to the supervisor. */
   #told = "";
 
   constructor(ports: FencePorts, self: NodeId) {
@@ -38,7 +38,7 @@ export class Fence {
     this.#self = self;
   }
 
-  /** After each step of the moving machine. */
+  /** Updates the supervisor's hold. Called after each step of the move state machine. */
   renew(): void {
     const { book, ledger } = this.#ports;
     const held = ledger.machine.held();
@@ -53,7 +53,10 @@ export class Fence {
     );
   }
 
-  /** Gives back promises that wait for data which has gone: admitted as it went, or restarted after their end. */
+  /**
+   * Gives back promises whose data has moved away. Such a promise was admitted during the move, or was
+   * restarted after it had finished.
+   */
   bookChanged(): void {
     const { book, ledger } = this.#ports;
     const { forwardings } = ledger.machine;
@@ -72,8 +75,9 @@ export class Fence {
   }
 
   /**
-   * Refuses the try of a job while its volumes are held, or have just gone. An admitted try that the move then releases would count as
-   * lost; a refused one keeps all tries of its run. Synchronous, so that no hold can begin between this check and the admission.
+   * Refuses a job attempt while its volumes are held or have just moved. An admitted attempt that the move
+   * then releases would count as lost, whereas a refusal costs the run no attempt. This is synchronous, so no
+   * hold can begin between the check and the admission.
    */
   postponed(terms: PromiseTerms): Refusal | undefined {
     if (terms.run === undefined) return undefined;
@@ -85,7 +89,10 @@ export class Fence {
     return isFenced ? { node: this.#self, reason: "busy", detail: "its data is moving" } : undefined;
   }
 
-  /** Refuses an award that counts on data which has gone, and says where to. Any other award begins anew here. */
+  /**
+   * Refuses an award that depends on data that has moved away, and names the new node. Any other award starts
+   * with fresh data on this node.
+   */
   async forwarded(terms: PromiseTerms): Promise<Refusal | undefined> {
     const { ledger, view } = this.#ports;
     const gone = claimsOf(terms).flatMap((key) => ledger.machine.forwardings.get(key) ?? []);
@@ -96,7 +103,8 @@ export class Fence {
         const home = await this.#homeBy(forwarding, terms);
         if (home === undefined) continue;
         const left = await this.#leftBehind(terms);
-        // Without `hasMoved` the slot keeps its home here, and waits until its own volumes have moved too.
+        // Without `hasMoved`, the slot stays bound to this node, and waits until its own volumes have moved
+        // too.
         if (left !== undefined)
           return { node, reason: "policy", detail: splitData(terms, left, nodeNameOf(view, home)), home };
         return {
@@ -118,7 +126,9 @@ export class Fence {
     return undefined;
   }
 
-  /** Returns a volume of the replica alone that is still here, although its shared volume has moved. */
+  /**
+   * Returns one of the replica's own volumes that is still on this node although its shared volume has moved.
+   */
   async #leftBehind(terms: PromiseTerms): Promise<string | undefined> {
     const { ledger, volumes } = this.#ports;
     const { deployment, replica } = dataHolderOf(terms);
@@ -129,7 +139,10 @@ export class Fence {
     )?.volume;
   }
 
-  /** Undefined: the data that went is given up, so an empty volume here misleads nobody. */
+  /**
+   * Returns the node that has the moved data. Returns undefined if that data has been abandoned, so that an
+   * empty volume on this node is safe.
+   */
   async #homeBy({ key, to, epoch }: Forwarding, terms: PromiseTerms): Promise<NodeId | undefined> {
     const { volumeHomes, deployments } = this.#ports;
     const place = placesOf(terms).find((one) => one.key === key);
@@ -140,7 +153,7 @@ export class Fence {
     }
     const found = await deployments.inspect(terms);
     const { freshness, replicas = [], homes = [] } = found.ok ? found.value : {};
-    // Another lineage, or a member that lags, may know less than the steward that awards.
+    // Another lineage or a lagging member may know less than the leader that sent the award.
     if (freshness?.source !== "steward" || !replicas.some(({ promise }) => promise === terms.id))
       throw new ProblemError({ code: "no-steward", message: "its steward has not answered" });
     return homes.some(({ replica }) => place !== undefined || replica === terms.replica) ? to : undefined;
@@ -164,13 +177,16 @@ export function mounts(terms: PromiseTerms, { volumes }: Cargo): boolean {
   return placesOf(terms).some(({ key }) => volumes.some((volume) => volumeKey(volume) === key));
 }
 
-/** Promises that run, or are to. */
+/** Returns the promises that are running or about to run. */
 export function unfinished(book: Book): readonly PromiseTerms[] {
   const over: readonly string[] = ["completed", "stopping", "stopped"];
   return book.entries().flatMap(({ terms, report }) => (over.includes(report.phase) ? [] : terms));
 }
 
-/** The keys under which its data may be forwarded. A deployment's own volumes go by slot: another slot may begin anew under their names. */
+/**
+ * Returns the forwarding keys for a promise's data. A deployment's own volumes are keyed by slot, because
+ * another slot may start with fresh volumes of the same names.
+ */
 function claimsOf(terms: PromiseTerms): readonly string[] {
   const others = placesOf(terms).filter(({ owner }) => owner.deployment !== terms.deployment);
   const own = keepsOwnData(terms.template) ? [slotKey(terms.deployment, terms.replica)] : [];

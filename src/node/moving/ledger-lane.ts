@@ -1,4 +1,4 @@
-/** The moving machine in this node's turns, with its ledger on disk. */
+/** Runs the move state machine in this node's turns, and persists its ledger. */
 import * as v from "valibot";
 import { arrivalSteps, departureSteps, emptyLedger, type Ledger } from "../../core/moving/ledger.ts";
 import { MovingMachine } from "../../core/moving/machine.ts";
@@ -16,7 +16,7 @@ export type StepEffect = Extract<MovingEffect, { readonly kind: "step" }>;
 
 export interface LedgerLanePorts extends LanePorts, RememberedPorts {
   readonly standing: Standing;
-  /** A rejection is the step's failure. `signal` aborts when the move's next step begins. */
+  /** Performs one step. A rejection fails the step. `signal` aborts when the next step of the move begins. */
   readonly perform: (effect: StepEffect, signal: AbortSignal) => Promise<StepResult>;
   readonly stepped: () => void;
 }
@@ -34,7 +34,7 @@ export class LedgerLane {
   readonly machine: MovingMachine;
   readonly #ports: LedgerLanePorts;
   readonly #lane: MachineLane<MovingInput, MovingEffect>;
-  /** By move. */
+  /** The running step of each move, keyed by move ID. */
   readonly #atWork = new Map<string, AbortController>();
 
   constructor(ports: LedgerLanePorts) {
@@ -59,13 +59,16 @@ export class LedgerLane {
     for (const step of this.#atWork.values()) step.abort();
   }
 
-  /** Resolves when all that follows from the input is durable. */
+  /** Feeds an input to the state machine, and resolves once all of its consequences are durable. */
   async take(input: MovingInput): Promise<void> {
     this.#lane.feed(input);
     await this.seen(() => undefined);
   }
 
-  /** What others may be told: it rests on nothing that a loss of power takes back. */
+  /**
+   * Reads the state machine and resolves once that state is durable, so the result is safe to send to other
+   * nodes.
+   */
   seen<T>(look: (machine: MovingMachine) => T): Promise<T> {
     return this.#lane.seen(() => look(this.machine));
   }

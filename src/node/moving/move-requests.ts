@@ -1,4 +1,4 @@
-/** What users ask about moves, from whichever node got it to the node that has the data. */
+/** The API for volume moves. The node that receives a request forwards it to the node that has the data. */
 import type { Asker, MovesApi } from "../../api/volumes.ts";
 import { isRevocable, type Departure } from "../../core/moving/departure.ts";
 import { advise } from "../../model/advice-words.ts";
@@ -39,9 +39,9 @@ export interface MoveRequestsPorts extends PlanningPorts, TargetPorts {
   readonly membership: Pick<Membership, "everybody">;
 }
 
-/** The source measures the volumes, and asks machines. */
+/** The timeout is long because the source measures the volumes and queries candidate nodes. */
 const beginTimeoutMs = 25_000;
-/** Machines that are asked when the user names none. */
+/** Maximum number of candidate nodes to query when the user names no target. */
 const candidatesMax = 32;
 
 export class MoveRequests implements MovesApi {
@@ -155,7 +155,7 @@ export class MoveRequests implements MovesApi {
     await ledger.take({ kind: "depart", move, ...(withinMs === undefined ? {} : { withinMs }) });
     const departure = ledger.machine.departures.get(id);
     if (departure !== undefined) return this.#ports.viewOf(departure);
-    // Another request was faster. The target asks for this move, and drops it.
+    // A concurrent request won. The target polls for this move, finds none, and drops it.
     departures.undertakings.delete(id);
     throw new ProblemError({
       code: "conflict",
@@ -184,7 +184,10 @@ export class MoveRequests implements MovesApi {
     return member;
   }
 
-  /** The move that has these volumes already, where it does what is asked. */
+  /**
+   * Returns the running move of these volumes if it satisfies the request. Throws if it conflicts with the
+   * request.
+   */
   #joined(cargo: Cargo, wanted: MemberRecord | undefined): MoveView | undefined {
     const { ledger, view, viewOf } = this.#ports;
     const move = ledger.machine.moveOf(cargo);
@@ -198,7 +201,7 @@ export class MoveRequests implements MovesApi {
     });
   }
 
-  /** The move to the best machine that takes the replicas and the data. */
+  /** Returns a move to the best node that accepts both the replicas and the data. */
   async #agreed(
     begun: Omit<Move, "to">,
     {

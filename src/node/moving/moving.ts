@@ -1,4 +1,7 @@
-/** This node's part in moves of data: drives the moving machine, and answers the other machine of each move. */
+/**
+ * This node's part in volume moves: drives the move state machine, and serves the requests of the other node
+ * in each move.
+ */
 import { stageOf, type Departure } from "../../core/moving/departure.ts";
 import { arrivalSteps, type ArrivalStep } from "../../core/moving/ledger.ts";
 import type { Standing, Step } from "../../core/moving/messages.ts";
@@ -71,12 +74,15 @@ export class Moving {
     });
   }
 
-  /** Before the keeper starts anything: a volume may be on its way. */
+  /**
+   * Loads the ledger. Call this before the supervisor starts any container, because a volume may be in the
+   * middle of a move.
+   */
   start(): Promise<void> {
     return this.#ledger.start();
   }
 
-  /** The node has read its book, and reaches its peers. */
+  /** Allows move steps to run. Call this once the promise table is loaded and peers are reachable. */
   open(): void {
     this.#isOpen.resolve();
     this.#tidy();
@@ -88,7 +94,7 @@ export class Moving {
     this.#departures.close();
   }
 
-  /** Throws ProblemError while the volume is on its way. */
+  /** Throws ProblemError if the volume is being moved. */
   refuseMoving(volume: CargoVolume): void {
     const move = this.#ledger.machine.moveOf({ volumes: [volume] });
     if (move === undefined) return;

@@ -1,4 +1,7 @@
-/** What a move takes along, as the fleet is now; and why it cannot begin, or cannot stop anything yet. */
+/**
+ * Plans a move from the current state of the fleet: which volumes and replicas move, and whether the move
+ * must be rejected or must wait before stopping replicas.
+ */
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { cargoOf } from "../../core/moving/cargo.ts";
 import { advise } from "../../model/advice-words.ts";
@@ -22,7 +25,7 @@ import { mounts, placesOf, unfinished } from "./fence.ts";
 
 export interface PlanningPorts {
   readonly deployments: Pick<DeploymentsApi, "inspect"> & {
-    /** Waits for each leader as long as a write does. */
+    /** Lists the deployments, waiting for each leader as long as a write would. */
     listPatiently(namespace: string): Promise<readonly ListedDeployment[]>;
   };
   readonly volumes: Pick<VolumeStore, "owners">;
@@ -34,11 +37,11 @@ export interface PlanningPorts {
 
 export interface Plan {
   readonly cargo: Cargo;
-  /** Of the parties. */
+  /** The deployments that take part in the move. */
   readonly views: readonly DeploymentView[];
 }
 
-/** Rejects with ProblemError. */
+/** Returns the plan for a move. Rejects with ProblemError if the move is not possible. */
 export async function planMove(
   ports: PlanningPorts,
   request: MoveRequest & Confinement,
@@ -72,8 +75,9 @@ export async function planMove(
 }
 
 /**
- * Returns the deployments that may have to move. Only a shared volume ties other deployments in.
- * Rejects unless each of them is known: the move would leave the other volumes of an unknown deployment behind.
+ * Returns the deployments that may have to move. Other deployments are involved only through a shared volume.
+ * Rejects if the state of any of them is unknown, because the move would leave that deployment's other
+ * volumes behind.
  */
 async function concerned(
   { deployments }: PlanningPorts,
@@ -91,14 +95,14 @@ async function concerned(
     stored.flatMap(({ owner }) => (owner.namespace === namespace ? (owner.name ?? []) : [])),
   );
   const doubt = "it is not known whether its data has to move too";
-  // The list lacks a deployment whose directory record is out of reach.
+  // The list omits a deployment whose directory record is unreachable.
   for (const owner of owners.difference(new Set(listed.map((one) => one.name)))) {
     const found = await deployments.inspect({ namespace, name: owner });
     if (found.ok ? found.value.status === "active" : found.error.code !== "not-found")
       throw new ProblemError(unknownProblem({ namespace, name: owner }, doubt));
   }
   const views = allKnown(listed, doubt).filter(({ status }) => status === "active");
-  // A member's view may lack the latest mounts and homes.
+  // A view from a non-leader may lack the latest mounts and data locations.
   const stale = views.find(
     (view) =>
       view.freshness.source !== "steward" && (owners.has(view.name) || sharedVolumesOf(view.spec).length > 0),
@@ -137,7 +141,10 @@ function refuseParty(view: DeploymentView, { isConfined }: Confinement): void {
   if (barred !== undefined) throw new ProblemError(barred);
 }
 
-/** Why no replica is to be stopped now. Nothing may be awaited between this look at the book and the stop. */
+/**
+ * Returns the reason why replicas must not be stopped yet, if any. The caller must not await anything between
+ * this check of the promise table and the stop.
+ */
 export function reasonToWait({ book }: PlanningPorts, { cargo, views }: Plan): string | undefined {
   const updated = views.find(({ replicas, templateHash }) =>
     replicas.some((one) => one.phase !== "broken" && one.templateHash !== templateHash),
@@ -150,12 +157,12 @@ export function reasonToWait({ book }: PlanningPorts, { cargo, views }: Plan): s
   return newcomer && `replica ${newcomer.replica} of ${deploymentName(newcomer)} is just starting`;
 }
 
-/** A stop would end its work halfway. */
+/** Returns whether stopping the replica would interrupt work that is not restarted. */
 function runsOnce({ template, run }: PromiseTerms): boolean {
   return template.restart === "never" || run !== undefined;
 }
 
-/** Its slot moves, and so does each volume that it mounts. */
+/** Returns whether the move includes the replica's slot and every volume that it mounts. */
 function isAboard(terms: PromiseTerms, { parties, volumes }: Cargo): boolean {
   const party = parties.find(({ deployment }) => deployment === terms.deployment);
   return (

@@ -1,4 +1,4 @@
-/** Which machine takes the replicas of a move, asked as a steward would ask. */
+/** Selects the target node of a move, by requesting offers as a deployment leader would. */
 import { commandName } from "../../model/advice-words.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -21,7 +21,10 @@ export interface TargetPorts {
 export const askTimeoutMs = 3_000;
 const pullPauseMs = 500;
 
-/** The node's offers, one for each party; or why it does not take them all, in words for people. */
+/**
+ * Returns the node's offers, one per deployment in the move, or a user-facing reason why it cannot run them
+ * all.
+ */
 export async function offersOf(
   { peers }: TargetPorts,
   node: NodeId,
@@ -51,7 +54,10 @@ export async function offersOf(
   return ok(offers);
 }
 
-/** As the target will be asked when the volumes and the other parties are there. */
+/**
+ * Returns a deployment's scheduling needs, without the constraints that the move itself satisfies: its
+ * volumes, and co-location with the other moving deployments.
+ */
 function needsAmong({ spec }: DeploymentView, { views }: Plan) {
   const { volumes: _volumes, place, ...needs } = callNeedsOf(spec);
   if (place?.on === undefined) return { ...needs, ...(place === undefined ? {} : { place }) };
@@ -60,7 +66,10 @@ function needsAmong({ spec }: DeploymentView, { views }: Plan) {
   return { ...needs, place: left.length === 0 ? rest : { ...rest, on: left } };
 }
 
-/** Less is better: the machine that the deployments prefer, with the fewest of their replicas, with their images, with the fewest promises. */
+/**
+ * Orders candidate nodes, best first: by placement preference, then fewest replicas of these deployments,
+ * then images already present, then fewest promises.
+ */
 export function compareOffers(a: readonly Offer[], b: readonly Offer[]): number {
   const by = (measure: (offer: Offer) => number): number =>
     a.reduce((sum, one) => sum + measure(one), 0) - b.reduce((sum, one) => sum + measure(one), 0);
@@ -72,7 +81,7 @@ export function compareOffers(a: readonly Offer[], b: readonly Offer[]): number 
   );
 }
 
-/** Resolves when the node has all images; with why it cannot get one. */
+/** Makes the node pull all images. Resolves with undefined on success, or with the reason for a failure. */
 export async function bringImages(
   { peers, clock }: TargetPorts,
   node: NodeId,
@@ -83,7 +92,7 @@ export async function bringImages(
     const { name, place } = needsAmong(view, plan);
     const request = {
       ...{ deployment: view.id, template: view.spec.template, ...pinsField(view.pins) },
-      // No promise has the number 0, so no room counts as free.
+      // No promise has the number 0, so no existing promise's resources are counted as free.
       replaces: `${view.id}.0.00000000/0`,
       ...(name === undefined ? {} : { name }),
       ...(place === undefined ? {} : { place }),

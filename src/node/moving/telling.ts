@@ -1,4 +1,4 @@
-/** The entry by which a cohort hears of a move. */
+/** Notifies the cohorts in a move of its progress, through an entry in their logs. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { WriteOptions } from "../../api/writes.ts";
 import type { UserChange } from "../../core/cohort/commands.ts";
@@ -19,7 +19,10 @@ export interface TellingPorts {
   ) => Promise<Outcome<unknown, Problem>>;
 }
 
-/** Rejects with ProblemError when a cohort has not heard it. A cohort takes each stage of a move once, and a deleted one needs none. */
+/**
+ * Sends a stage of the move to every cohort involved, and rejects with ProblemError if one did not record it.
+ * Each stage is idempotent, and deleted deployments are skipped.
+ */
 export async function tellParties(
   { view, change }: TellingPorts,
   { id, from, to, by, cargo }: Move,

@@ -1,4 +1,4 @@
-/** Looks names and addresses of the fleet up, and makes records of what they lead to. */
+/** Resolves the fleet's names and addresses to DNS records. */
 import { isIPv4 } from "node:net";
 import { addressFamilies, type AddressFamily } from "../../model/network/endpoints.ts";
 import { replicaGateway } from "../../ports/fabric.ts";
@@ -15,31 +15,34 @@ import type { NameDirectory, NamedDeployment, NamedReplica } from "./name-direct
 import { fleetZone, kubernetesZone, nameOf, readingsOf, type Reading } from "./readings.ts";
 
 export interface Lookup {
-  /** In any case, without a dot at its end. */
+  /** The queried name, in any letter case and without a trailing dot. */
   readonly name: string;
   readonly type: string;
-  /** The namespace of who asks; undefined: it is no replica, and has to say all of a name. */
+  /**
+   * The client's namespace. Undefined if the client is not a replica, in which case the name must include the
+   * namespace.
+   */
   readonly home: string | undefined;
 }
 
 export type Resolution =
-  /** None when the name has nothing of the type. */
+  /** The name exists. `answers` is empty if it has no record of the queried type. */
   | {
       readonly kind: "found";
       readonly answers: readonly DnsRecord[];
       readonly additionals?: readonly DnsRecord[];
     }
-  /** Nothing has the name, but there are names below it (RFC 8020). */
+  /** An empty non-terminal: the name has no records, but names below it exist (RFC 8020). */
   | { readonly kind: "branch" }
-  /** `namespace`: there may be such a name outside, which this namespace of the fleet hides. */
+  /** NXDOMAIN. `namespace` is set if that fleet namespace may be shadowing an external name. */
   | { readonly kind: "no-such-name"; readonly namespace?: string }
-  /** It is the fleet's, but nobody could say what is behind it. */
+  /** The name belongs to the fleet, but the lookup failed. */
   | { readonly kind: "unavailable" }
   | { readonly kind: "outside" };
 
 /**
- * Seconds that an answer may be remembered. A service's address never gets old, but what a deployment listens on and
- * where its replicas are does.
+ * The TTL of DNS records, in seconds. A service address never changes, but a deployment's replicas and the
+ * address families that they listen on do.
  */
 export const recordSeconds = 5;
 
@@ -67,7 +70,7 @@ export class FleetNames {
     if (isKubernetesBranch(name)) return { kind: "branch" };
 
     const { readings, aliased, namespace, labels } = readingsOf(name, home);
-    // Another namespace must not take a name from the client's own, also while the own one cannot be looked up.
+    // The client's own namespace takes precedence over other namespaces, even while a lookup in it fails.
     const isAtHome = (reading: Reading): boolean => reading.namespace === home;
     const isElsewhere = (reading: Reading): boolean => !isAtHome(reading);
     const found =
@@ -75,13 +78,14 @@ export class FleetNames {
       (await this.#byNameOrAlias(readings.filter(isElsewhere), aliased.filter(isElsewhere), asked));
     if (found !== undefined && found.kind !== "unavailable") return found;
     if (labels !== undefined) return found ?? this.#inZone(labels, asked);
-    // Any other short name may as well be one outside, which has to work whatever state the fleet is in.
+    // Any other short name may be external, and external names must resolve regardless of the state of the
+    // fleet.
     if (namespace === undefined || !(await this.#directory.hasNamespace(namespace)))
       return { kind: "outside" };
     return found ?? { kind: "no-such-name", namespace };
   }
 
-  /** A deployment's own name wins over an alias. Undefined when it is known that there is neither. */
+  /** Resolves by deployment name first, then by alias. Returns undefined if neither exists. */
   async #byNameOrAlias(
     readings: readonly Reading[],
     aliased: readonly Reading[],
@@ -95,7 +99,7 @@ export class FleetNames {
     return byAlias ?? named;
   }
 
-  /** What the first of the readings leads to that is there; undefined when it is known that none is. */
+  /** Resolves the first candidate interpretation that exists. Returns undefined if none exists. */
   async #first(
     readings: readonly Reading[],
     asked: Asked,
@@ -118,10 +122,10 @@ export class FleetNames {
     return isUnavailable ? { kind: "unavailable" } : undefined;
   }
 
-  /** What else than a deployment has a name in a zone of the fleet, by the labels before the zone. */
+  /** Resolves a name in a fleet zone that is not a deployment. `labels` are the labels before the zone. */
   async #inZone(labels: readonly string[], { written, type }: Asked): Promise<Resolution> {
     const last = labels.at(-1);
-    // The zone itself is there, with nothing in it.
+    // The zone apex exists, but has no records.
     if (last === undefined) return { kind: "found", answers: [] };
     const address = labels.length === 1 ? addressOfLabel(last) : undefined;
     if (address !== undefined && this.#isOwn(reverseNameOf(address))) {
@@ -140,7 +144,7 @@ export class FleetNames {
     return deployment === undefined ? [] : [deployment];
   }
 
-  /** Undefined for what is no reverse name of the fleet's addresses. */
+  /** Resolves a reverse name. Returns undefined unless it is the reverse name of a fleet address. */
   #reverse(name: string, { written, type }: Asked): Resolution | undefined {
     const address = addressOfReverse(name);
     const owner = address === undefined ? undefined : this.#directory.ownerOf(address);
@@ -148,7 +152,8 @@ export class FleetNames {
     if (address === undefined) return { kind: "branch" };
     if (type !== "PTR") return { kind: "found", answers: [] };
     const replica = owner?.replicas.find(({ ipv4, ipv6 }) => ipv4 === address || ipv6 === address);
-    // Servers ask for each client that connects, also one that is not ready: nobody is asked who that is.
+    // Servers look up every client that connects, including replicas that are not ready. An unknown address
+    // gets a generic name without a query to other nodes.
     const names =
       owner === undefined
         ? [`${labelOfAddress(address)}.${fleetZone}`]
@@ -161,7 +166,7 @@ export class FleetNames {
     };
   }
 
-  /** The node is a client of its replicas, too. */
+  /** The gateway address counts too, because the node is also a client of its replicas. */
   #isOwn(reverseName: string): boolean {
     return isReverseIn(reverseName, () => [...this.#directory.networks(), `${replicaGateway.ipv4}/32`]);
   }
@@ -174,7 +179,7 @@ interface Asked {
 
 type Found = Extract<Resolution, { readonly kind: "found" }>;
 
-/** A name that several deployments have leads to all of them. */
+/** Merges the records of all deployments that share a name. */
 function together(found: readonly Found[]): Found {
   return {
     kind: "found",
@@ -183,7 +188,7 @@ function together(found: readonly Found[]): Found {
   };
 }
 
-/** Undefined when the deployment has no such part. */
+/** Returns the records for one deployment, or undefined if it lacks the requested replica or port. */
 function recordsOf(
   deployment: NamedDeployment,
   reading: Reading,
@@ -222,7 +227,8 @@ function partsOf(
   { service, replicas }: NamedDeployment,
   { part }: Reading,
 ): readonly { readonly part: Reading["part"]; readonly target: Target }[] {
-  // Connections go to any of the replicas: a family that one of them does not listen on would fail now and then.
+  // A connection may go to any replica, so a family that some replica does not listen on would fail
+  // intermittently.
   const families = addressFamilies.filter((family) =>
     replicas.every((one) => familiesOf(one).includes(family)),
   );
@@ -233,7 +239,10 @@ function partsOf(
     .map((one) => ({ part: one.replica, target: { ...one, families: familiesOf(one) } }));
 }
 
-/** Where nobody has looked, both: programs that are told an address in vain mostly try the other one. */
+/**
+ * Defaults to both families if the replica has not been scanned, because most clients fall back to the other
+ * family.
+ */
 function familiesOf({ families }: NamedReplica): readonly AddressFamily[] {
   return families === undefined || families.length === 0 ? addressFamilies : families;
 }
@@ -246,7 +255,10 @@ function addressRecords(name: string, type: string, target: Target): readonly Dn
     .map((family) => ({ type: recordTypes[family], name, ttl: recordSeconds, data: target[family] }));
 }
 
-/** Ports have numbers here and no names: with a name it is the only one that the deployment has of the protocol. */
+/**
+ * Returns the port for an SRV label. Ports have no names, so a non-numeric label matches only if the
+ * deployment has exactly one port of that protocol.
+ */
 function portOf(
   { ports }: NamedDeployment,
   wanted: Required<NonNullable<Reading["port"]>>,

@@ -1,6 +1,6 @@
 /**
- * Names of "Kubernetes DNS-Based Service Discovery" that are about no deployment: its version (section 2.2), and an address
- * written as a name (section 2.6).
+ * Records from "Kubernetes DNS-Based Service Discovery" that do not refer to a deployment: the schema version
+ * (section 2.2) and pod address names (section 2.6).
  */
 import { isIPv4 } from "node:net";
 import type { DnsRecord } from "../../wire/dns-message.ts";
@@ -16,7 +16,7 @@ export function kubernetesRecord(name: string, written: string): DnsRecord | und
   return { type: "A", name: written, ttl: versionSeconds, data: address };
 }
 
-/** Addresses as names are below it. */
+/** Returns whether the name is a parent of pod address names. */
 export function isKubernetesBranch(name: string): boolean {
   return /^(?:[a-z0-9-]+\.)?pod\.cluster\.local$/.test(name);
 }

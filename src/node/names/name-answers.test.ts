@@ -34,7 +34,7 @@ const db: NamedDeployment = {
   replicas: [],
 };
 
-/** Names of deployments, by another one that they have. */
+/** Maps each alias to the names of the deployments that have it. */
 const aliases = new Map([
   ["my_db", ["db"]],
   ["web", ["db"]],
@@ -43,7 +43,10 @@ const aliases = new Map([
   ["all", ["web", "db"]],
 ]);
 
-/** The address 10.208.4.10 is a replica's of `shop`; nobody answers for `silent`, and of `lost` nobody knows whether it is a namespace. */
+/**
+ * 10.208.4.10 is a replica in `shop`. Deployment lookups fail in the namespace `silent`, and it is unknown
+ * whether the namespace `lost` exists.
+ */
 function answersOf(...deployments: readonly NamedDeployment[]): NameAnswers {
   const directory: NameDirectory = {
     namespaceAt: (address) => (address === "10.208.4.10" ? "shop" : undefined),
@@ -99,7 +102,7 @@ async function ask(name: string, type: RecordType | "ANY", asked: Asked = {}) {
   return { ...answer, bytes: reply.packet.length };
 }
 
-/** Its records, sorted: `A 10.223.0.7`. A code of failure stands for itself. */
+/** Returns the sorted records of the response, such as `A 10.223.0.7`, or the failure code. */
 async function told(
   name: string,
   type: RecordType | "ANY",
@@ -117,17 +120,18 @@ async function told(
 
 const serviceOfWeb = ['A "10.223.0.7"'];
 
-test("a deployment goes by its name, alone in its own namespace", async () => {
+test("a deployment resolves by its name, and by the bare name within its namespace", async () => {
   for (const name of ["web", "web.shop", "web.shop.muster.internal", "WEB.shop.Muster.Internal"])
     expect(await told(name, "A")).toEqual(serviceOfWeb);
   expect(await told("web", "AAAA")).toEqual(['AAAA "fd12:3456::1:0:ffff:ffff"']);
   expect(await told("web", "ANY")).toHaveLength(2);
-  // The machine itself has no namespace, and is who would be asked for what is outside.
+  // The host has no namespace. Its external queries are refused, because they would be forwarded back to the
+  // host.
   expect(await told("web", "A", { from: "169.254.1.2" })).toBe("refused");
   expect(await told("web.shop", "A", { from: "169.254.1.2" })).toEqual(serviceOfWeb);
 });
 
-test("a deployment goes by its other names as by its own", async () => {
+test("a deployment resolves by its aliases as by its name", async () => {
   const ofDb = ['A "10.223.0.8"'];
   for (const name of ["my_db", "My_DB.shop", "my_db.shop.muster.internal", "my_db.shop.svc.cluster.local"])
     expect(await told(name, "A")).toEqual(ofDb);
@@ -136,7 +140,7 @@ test("a deployment goes by its other names as by its own", async () => {
   const [service] =
     (await ask("_5432._tcp.my_db", "SRV").then((one) => typeof one === "object" && one.answers)) || [];
   expect(service).toMatchObject({ data: { port: 5432, target: "db.shop.muster.internal" } });
-  // Several that have a name in common answer all, and who has it for its own goes first.
+  // A shared alias resolves to all of its deployments, and a deployment name takes precedence over an alias.
   expect(await told("all", "A")).toEqual([...serviceOfWeb, ...ofDb]);
   expect(await told("replicas.all", "A")).toHaveLength(3);
   expect(await told("web", "A")).toEqual(serviceOfWeb);
@@ -144,7 +148,7 @@ test("a deployment goes by its other names as by its own", async () => {
   expect(await told("my_db.blog", "A")).toBe("outside");
 });
 
-test("what is outside is asked of whom the replica names, and of nobody where it has no way out", async () => {
+test("external names go to the replica's own resolvers, and fail for a replica without outbound access", async () => {
   const packet = encode({ type: "query", id: 1, questions: [{ name: "example.com", type: "A" }] });
   const reply = async (from: string) => answersOf(web).reply({ packet, from, isStream: false });
   expect(await reply("10.208.4.10")).toEqual({ kind: "outside" });
@@ -153,7 +157,7 @@ test("what is outside is asked of whom the replica names, and of nobody where it
   expect(await told("web.shop", "A", { from: "10.208.4.12" })).toEqual(serviceOfWeb);
 });
 
-test("one replica goes by its number and by its host name", async () => {
+test("a single replica resolves by its number and by its host name", async () => {
   for (const name of ["2.web", "web-2.web", "2.web.shop", "2.web.shop.muster.internal"])
     expect(await told(name, "A")).toEqual(['A "10.208.4.12"']);
   expect(await told("2.web", "AAAA")).toEqual(['AAAA "fd12:3456::1:0:0:3"']);
@@ -162,7 +166,7 @@ test("one replica goes by its number and by its host name", async () => {
     expect(await told(name, "A")).toBe(name === "02.web" ? "outside" : "no such name");
 });
 
-test("a name that exists has an answer for every type, if an empty one", async () => {
+test("an existing name gets a successful, possibly empty, response for every type", async () => {
   const onlyIpv4 = { ...web, replicas: replicas(2, { families: ["ipv4"] }) };
   expect(await told("web", "AAAA", { of: [onlyIpv4] })).toEqual([]);
   expect(await told("web", "A", { of: [onlyIpv4] })).toEqual(serviceOfWeb);
@@ -173,19 +177,19 @@ test("a name that exists has an answer for every type, if an empty one", async (
   expect(answer).toMatchObject({ authorities: [{ type: "SOA", name: "muster.internal" }] });
 });
 
-test("while its replicas differ, a service has the families that all of them listen on", async () => {
+test("a service resolves to the address families that all of its replicas listen on", async () => {
   const mixed = { ...web, replicas: [...replicas(2, { families: ["ipv4"] }), ...replicas(1)] };
   expect(await told("web", "ANY", { of: [mixed] })).toEqual(serviceOfWeb);
   const [first, second] = [replicas(1, { families: ["ipv4"] }), replicas(1, { families: ["ipv6"] })];
   expect(await told("web", "ANY", { of: [{ ...web, replicas: [...first, ...second] }] })).toHaveLength(2);
 });
 
-test("a deployment without ready replicas still has its name", async () => {
+test("a deployment without ready replicas still resolves", async () => {
   expect(await told("db", "A")).toEqual(['A "10.223.0.8"']);
   expect(await told("0.db", "A")).toBe("no such name");
 });
 
-test("where a port is", async () => {
+test("SRV queries return the port and the target", async () => {
   const target = { priority: 0, weight: 0, port: 5432, target: "db.shop.muster.internal" };
   for (const name of ["_5432._tcp.db", "_postgresql._tcp.db", "_5432._tcp.db.shop.muster.internal"])
     expect(await told(name, "SRV")).toEqual([`SRV ${JSON.stringify(target)}`]);
@@ -196,13 +200,13 @@ test("where a port is", async () => {
     ],
   });
   expect(await told("_443._tcp.replicas.web", "SRV")).toHaveLength(3);
-  // Which of two ports has the name cannot be known.
+  // With two ports, a port name is ambiguous.
   for (const name of ["_https._tcp.web", "_5432._udp.db", "_81._tcp.web"])
     expect(await told(name, "SRV")).toBe("no such name");
   expect(await told("_5432._tcp.db", "A")).toEqual([]);
 });
 
-test("who has an address", async () => {
+test("PTR queries return the service or replica that has the address", async () => {
   const names = (name: string) => [`PTR "${name}.muster.internal"`, `PTR "${name}.svc.cluster.local"`];
   expect(await told("7.0.223.10.in-addr.arpa", "PTR")).toEqual(names("web.shop"));
   expect(await told("11.4.208.10.in-addr.arpa", "PTR")).toEqual(names("1.web.shop"));
@@ -211,7 +215,7 @@ test("who has an address", async () => {
   expect(await told("1.1.168.192.in-addr.arpa", "PTR")).toBe("outside");
 });
 
-test("the fleet's addresses have names where nobody has asked for their deployment, and those lead back", async () => {
+test("fleet addresses of unfollowed deployments get generic names that resolve back", async () => {
   for (const [address, type, label] of [
     ["10.208.5.200", "A", "ip-10-208-5-200"],
     ["10.223.9.9", "A", "ip-10-223-9-9"],
@@ -228,7 +232,7 @@ test("the fleet's addresses have names where nobody has asked for their deployme
     expect(await told(`${label}.muster.internal`, "A")).toBe("no such name");
 });
 
-test("what would be a name in a namespace of the fleet is not asked outside", async () => {
+test("names within a fleet namespace are not forwarded upstream", async () => {
   for (const name of [
     "gone.shop",
     "My_Gone.Shop",
@@ -243,7 +247,7 @@ test("what would be a name in a namespace of the fleet is not asked outside", as
     expect([name, await told(name, "A")]).toEqual([name, "outside"]);
 });
 
-test("a name with names below it is there, but for who would end a search at it", async () => {
+test("an empty non-terminal exists, except for clients that would end their search at it", async () => {
   const asked = { additionals: [extension] };
   for (const name of [
     "shop.muster.internal",
@@ -278,7 +282,7 @@ test("a query is refused when the replica may reach none of its resolvers", asyn
   expect(await told("example.com", "A", { from: "10.208.4.13" })).toBe("refused");
 });
 
-test("tasks is Swarm's word for replicas, unless a deployment has that name", async () => {
+test("tasks is Swarm's alias for replicas, unless a deployment has that name", async () => {
   for (const name of [
     "tasks.web",
     "tasks.web.shop",
@@ -293,7 +297,7 @@ test("tasks is Swarm's word for replicas, unless a deployment has that name", as
   expect(await told("tasks.shop", "A", { of })).toEqual(['A "10.223.0.8"']);
 });
 
-test("an answer does not repeat the name: 28 replicas fit into 512 bytes", async () => {
+test("name compression fits 28 replicas into 512 bytes", async () => {
   const answer = await ask("replicas.web.shop.muster.internal", "A", {
     of: [{ ...web, replicas: replicas(28) }],
   });
@@ -303,18 +307,19 @@ test("an answer does not repeat the name: 28 replicas fit into 512 bytes", async
   });
 });
 
-test("other names are others' to answer, also where the fleet cannot say", async () => {
+test("external names are forwarded, even if the fleet lookup fails", async () => {
   for (const name of ["example.com", "www.example.com", "printer", "web.lost", "_http._tcp.example.com", "."])
     expect(await told(name, "A")).toBe("outside");
   expect(await told("web.lost.muster.internal", "A")).toBe("failed");
-  // Search domains make many names that do not exist; to hand them on would tell them to strangers.
+  // Search domains generate many nonexistent names. Forwarding them would leak them to external resolvers.
   expect(await told("example.com.shop.muster.internal", "A")).toBe("no such name");
   expect(await told("printer.muster.internal", "A")).toBe("no such name");
 });
 
 /**
- * The cases of "Kubernetes DNS-Based Service Discovery" 1.0.1 by its sections. A deployment is a service with an address, and
- * its `replicas` are one without; ports have no names, so a number or any name stands for the only one.
+ * The cases of "Kubernetes DNS-Based Service Discovery" 1.0.1, by section. A deployment corresponds to a
+ * ClusterIP service, and its `replicas` name to a headless service. Ports have no names, so a number or any
+ * name selects the only port.
  */
 test.each([
   ["2.2 version of the schema", "dns-version.cluster.local", "TXT", 1],
@@ -338,14 +343,14 @@ test.each([
   else expect(found).toEqual(expected);
 });
 
-test("names of Kubernetes are answered by such names", async () => {
+test("a query in the Kubernetes zone gets targets in that zone", async () => {
   const target = "db.shop.svc.cluster.local";
   expect(await told(`_5432._tcp.${target}`, "SRV")).toEqual([
     `SRV ${JSON.stringify({ priority: 0, weight: 0, port: 5432, target })}`,
   ]);
 });
 
-test("a large answer is cut to what fits, and whole by TCP", async () => {
+test("a large response is truncated over UDP and complete over TCP", async () => {
   const of = [{ ...web, replicas: replicas(100) }];
   const plain = await ask("replicas.web", "A", { of });
   const larger = await ask("replicas.web", "A", { of, additionals: [extension] });
@@ -360,7 +365,7 @@ test("a large answer is cut to what fits, and whole by TCP", async () => {
   expect(larger.answers?.length).toBeGreaterThan(plain.answers?.length ?? 0);
   expect(whole.flag_tc).toBe(false);
   expect(new Set(whole.answers?.map((one) => "data" in one && one.data)).size).toBe(100);
-  // Those that are cut off are not always the same.
+  // Truncation does not always drop the same replicas.
   const first = plain.answers?.map((one) => "data" in one && one.data);
   expect(first).not.toEqual(
     replicas(100)
@@ -369,7 +374,7 @@ test("a large answer is cut to what fits, and whole by TCP", async () => {
   );
 });
 
-test("whatever comes is answered by a packet or by silence", async () => {
+test("a malformed packet gets a valid response or none", async () => {
   const answers = answersOf(web, db);
   const questions = [{ name: "web.shop.muster.internal", type: "A" as const }];
   const valid = encode({ type: "query", id: 1, flags: 256, questions });
@@ -395,7 +400,7 @@ test("whatever comes is answered by a packet or by silence", async () => {
   );
 });
 
-test("an answer is not answered", async () => {
+test("a response packet is ignored", async () => {
   const packet = encode({ type: "response", id: 1, questions: [{ name: "web", type: "A" }] });
   expect(await answersOf(web).reply({ packet, from: "10.208.4.10", isStream: false })).toEqual({
     kind: "silence",

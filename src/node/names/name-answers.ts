@@ -1,4 +1,4 @@
-/** Packets with questions of replicas to packets with answers. */
+/** Turns DNS query packets from replicas into response packets. */
 import { shuffled, type Rng } from "../../core/rng.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { NameQuestion, NameReply } from "../../ports/name-server.ts";
@@ -19,7 +19,9 @@ export interface NameAnswersPorts {
   readonly logger: Pick<Logger, "info">;
 }
 
-/** So many names that a namespace hides are logged in an agent's life: replicas choose them. */
+/**
+ * Maximum number of shadowed names to log per agent run. A limit is needed because replicas choose the names.
+ */
 const loggedMax = 100;
 
 export class NameAnswers {
@@ -46,7 +48,8 @@ export class NameAnswers {
     const { name, type } = question;
     const found = await this.#names.find({ name, type, home: this.#ports.directory.namespaceAt(from) });
     if (found.kind !== "outside") return answered(this.#answerOf(question, found));
-    // The machine's resolvers are who would be asked: they must not ask back.
+    // External queries are forwarded to the host's resolvers, so forwarding the host's own queries would
+    // loop.
     if (isOfMachine(from)) return answered({ code: "refused" });
     const resolvers = this.#ports.directory.resolversAt(from);
     if (resolvers === undefined) return { kind: "outside" };
@@ -66,7 +69,8 @@ export class NameAnswers {
         if (resolution.namespace !== undefined) this.#logHidden(name.toLowerCase(), resolution.namespace);
         return { code: "noSuchName", authorities: authorityOf(name) };
       case "found": {
-        // Of replicas some programs take the first always, and some no more than fit; of names of an address the first is ours.
+        // Addresses are shuffled, because some clients always use the first and some use only as many as fit.
+        // PTR records keep their order, so that the Muster name comes first.
         const isOfNames = resolution.answers.some(({ type }) => type === "PTR");
         const answers = isOfNames ? resolution.answers : shuffled(resolution.answers, this.#ports.rng);
         const authorities = answers.length === 0 ? authorityOf(name) : [];
@@ -86,19 +90,23 @@ export class NameAnswers {
 }
 
 /**
- * musl ends its search at a name that is there without an address: `shop.muster.internal` would keep it from the host `shop` in the
- * machine's own domain. It asks without the extension, and resolvers that conclude from one name to those below it ask with it.
+ * Returns whether the client may be walking its search domains. musl ends its search at a name that exists
+ * without an address, so `shop.muster.internal` would hide the host `shop` in the machine's own domain. musl
+ * queries without EDNS, whereas resolvers that apply NXDOMAIN to all names below (RFC 8020) use EDNS.
  */
 function maySearch({ type, datagramBytes }: DnsQuestion): boolean {
   return (type === "A" || type === "AAAA") && datagramBytes === undefined;
 }
 
-/** What the machine itself asks comes over the link between it and its fabric, and replicas have no such addresses. */
+/**
+ * The host's own queries arrive over the link-local connection between the host and its fabric. Replicas have
+ * no such addresses.
+ */
 function isOfMachine(address: string): boolean {
   return address.startsWith("169.254.");
 }
 
-/** Says how long it may be remembered that there is nothing (RFC 2308). */
+/** Returns the SOA record that sets the negative caching TTL (RFC 2308). */
 function authorityOf(name: string): readonly DnsRecord[] {
   const zone = [fleetZone, kubernetesZone].find((one) => `.${name.toLowerCase()}`.endsWith(`.${one}`));
   if (zone === undefined) return [];

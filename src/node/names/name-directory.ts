@@ -1,4 +1,4 @@
-/** What names are answered from: the deployments that this node follows, and its own replicas. */
+/** The data source for DNS responses: the deployments that this node follows, and its own replicas. */
 import type { AddressFamily } from "../../model/network/endpoints.ts";
 import type { PortSpec } from "../../model/spec.ts";
 
@@ -6,46 +6,54 @@ export interface NamedReplica {
   readonly replica: number;
   readonly ipv4: string;
   readonly ipv6: string;
-  /** Those that its programs listen on; undefined while nobody has looked. */
+  /** The address families that the replica listens on. Undefined until it has been scanned. */
   readonly families?: readonly AddressFamily[];
 }
 
 export interface NamedDeployment {
   readonly namespace: string;
   readonly name: string;
-  /** Lead to any of its replicas, as the overlay has them on this node. */
+  /** The service addresses that this node's overlay load-balances across the replicas. */
   readonly service: { readonly ipv4: string; readonly ipv6: string };
   readonly ports: readonly PortSpec[];
-  /** Those that are ready. */
+  /** The ready replicas. */
   readonly replicas: readonly NamedReplica[];
 }
 
 export interface NameDirectory {
-  /** The namespace of this node's replica that has the address, IPv4 or IPv6; undefined when none has it. */
+  /**
+   * Returns the namespace of the local replica with this IPv4 or IPv6 address, or undefined if there is none.
+   */
   namespaceAt(address: string): string | undefined;
   /**
-   * Who is asked for this node's replica what the fleet does not know, by their addresses; nobody for one that has no way out.
-   * Undefined: the machine's resolvers.
+   * Returns the addresses of the upstream resolvers for a local replica. The list is empty if the replica has
+   * no outbound access. Undefined means the host's resolvers.
    */
   resolversAt(address: string): readonly string[] | undefined;
-  /** Returns those of `resolversAt` that the replica could reach itself. Never rejects. */
+  /** Returns the subset of `resolversAt` that the replica could reach directly. Never rejects. */
   reachableResolversAt(address: string): Promise<readonly string[]>;
   /**
-   * Undefined when there is no such deployment. The first question makes the node follow it, which takes a moment.
-   * Rejects when nobody can say.
+   * Returns the deployment, or undefined if it does not exist. The first lookup makes the node follow the
+   * deployment, which takes a moment. Rejects if the answer cannot be determined.
    *
-   * Names outside are looked for as well: `example.com` might be `example` in the namespace `com`. So it is to be known at
-   * once that there is no such namespace.
+   * External names pass through here too, since `example.com` could be the deployment `example` in the
+   * namespace `com`. An unknown namespace must therefore be detected immediately.
    */
   find(namespace: string, name: string): Promise<NamedDeployment | undefined>;
-  /** Those of the namespace that have this other name; each is as `find` answers. In lower case. */
+  /**
+   * Returns the deployments in the namespace that have this alias, each as `find` would. `alias` must be in
+   * lower case.
+   */
   findAliased(namespace: string, alias: string): Promise<readonly NamedDeployment[]>;
-  /** Whether an other name in the namespace ends with a dot and `ending`. */
+  /** Returns whether an alias in the namespace ends with a dot followed by `ending`. */
   hasAliasBelow(namespace: string, ending: string): boolean;
-  /** Whether it has a deployment, or has lost its last one within a day. False when nobody has ever said which there are. */
+  /**
+   * Returns whether the namespace has a deployment, or had one within the last day. False if this node has
+   * never received the list of namespaces.
+   */
   hasNamespace(namespace: string): Promise<boolean>;
-  /** Where replicas and services have their addresses, such as `10.208.4.0/23`. */
+  /** Returns the address ranges of replicas and services, such as `10.208.4.0/23`. */
   networks(): readonly string[];
-  /** The deployment that has the address, as its service's or a replica's, among those that this node follows. */
+  /** Returns the followed deployment that has this service or replica address. */
   ownerOf(address: string): NamedDeployment | undefined;
 }

@@ -1,4 +1,4 @@
-/** This node's name server: when it begins, and whether replicas are told to ask there. */
+/** Starts this node's DNS server, and decides whether new containers are configured to use it. */
 import { createRng } from "../../core/rng.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { replicaGateway } from "../../ports/fabric.ts";
@@ -12,11 +12,14 @@ export interface NameServicePorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly directory: NameDirectory;
-  /** Undefined: replicas ask the machine's resolvers. */
+  /** If undefined, replicas use the host's resolvers. */
   readonly nameServer?: NameServer;
 }
 
-/** So long a new container waits for the decision: a node has met its fleet by then, if it can. */
+/**
+ * Maximum time that a new container waits for the decision. By then the node has contacted its fleet, if it
+ * can.
+ */
 const decisionMs = 5_000;
 
 export class NameService {
@@ -29,7 +32,10 @@ export class NameService {
     if (ports.nameServer === undefined) this.refrain();
   }
 
-  /** The node has a part in the network between machines, or had one before it started. Again when it failed. */
+  /**
+   * Starts the DNS server. Called once the node is part of the overlay network, or was before the restart.
+   * May be called again after a failure.
+   */
   async begin(): Promise<void> {
     const { clock, logger, directory, nameServer } = this.#ports;
     if (nameServer === undefined || this.#hasBegun) return;
@@ -40,14 +46,17 @@ export class NameService {
   }
 
   /**
-   * Not for now. While a fleet has nodes of a release without names, this one may go back to it, and nobody would answer
-   * who was told to ask here.
+   * Decides against using the DNS server for now. While the fleet has nodes of a release without DNS, this
+   * node may be rolled back to that release, and containers configured to query it would get no response.
    */
   refrain(): void {
     this.#decision.resolve();
   }
 
-  /** Where a new container's programs ask; undefined: the machine's resolvers. They keep what they were told. */
+  /**
+   * Returns the DNS server address for a new container, or undefined for the host's resolvers. A container
+   * keeps this setting for its lifetime.
+   */
   async address(): Promise<string | undefined> {
     const late = (): Error => new Error("not decided yet");
     await within(this.#ports.clock, decisionMs, this.#decision.promise, late).catch(() => {});

@@ -1,45 +1,56 @@
 /**
- * What a name may stand for. Below `muster.internal`, and Kubernetes' `svc.cluster.local`, it has one meaning. A shorter one
- * may have several, of which the first that exists is right: `web.shop` is the deployment `web` of the namespace `shop`,
- * or a name outside. C libraries add search domains to some of the short ones only, and differ in which (musl never does
- * when there is a dot), so these are answered as they are.
+ * Parses a DNS name into its possible interpretations. A name under `muster.internal` or Kubernetes'
+ * `svc.cluster.local` has exactly one. A shorter name may have several, and the first that exists wins:
+ * `web.shop` is either the deployment `web` in the namespace `shop`, or an external name.
+ *
+ * Short names are resolved directly, because C libraries differ in when they append search domains. For
+ * example, musl never does for a name with a dot.
  */
 import { protocols, type Protocol } from "../../model/spec.ts";
 
 export const fleetZone = "muster.internal";
 export const kubernetesZone = "svc.cluster.local";
-/** Docker Swarm's word for `replicas`. */
+/** Docker Swarm's name for `replicas`. */
 const swarmReplicas = "tasks";
 
-/** Where the programs of a namespace look for short names: `web`, `web.shop`. */
+/** Returns the DNS search domains of a namespace, which complete short names such as `web` and `web.shop`. */
 export function searchDomainsOf(namespace: string): readonly string[] {
   return [`${namespace}.${fleetZone}`, fleetZone];
 }
 
-/** A deployment as a whole, each of its replicas, or one of them. */
+/** The target of a name: the deployment's service address, all of its replicas, or one replica. */
 export type Addressee = "service" | "replicas" | number;
 
 export interface Reading {
   readonly namespace: string;
   readonly name: string;
   readonly part: Addressee;
-  /** Of a question where a service is: `_5432._tcp`. Without a label it is `_tcp`, below which the ports are. */
+  /**
+   * The port labels of an SRV name, such as `_5432._tcp`. Without `label`, the name is the parent node
+   * `_tcp`.
+   */
   readonly port?: { readonly label?: string; readonly protocol: Protocol };
-  /** Names in the answer are told below it. */
+  /** The zone to use for names in the response. */
   readonly zone: typeof fleetZone | typeof kubernetesZone;
 }
 
 export interface Readings {
   readonly readings: readonly Reading[];
-  /** With another name of the deployment in place of its own, for when nothing has that one. */
+  /** Interpretations that treat the name as an alias, tried if no deployment has the name. */
   readonly aliased: readonly Reading[];
-  /** Of a short name that has the form of one in a namespace: where the fleet has that namespace, nobody else is asked. */
+  /**
+   * The namespace that a short name appears to be in. If the fleet has that namespace, the query is not
+   * forwarded upstream.
+   */
   readonly namespace?: string | undefined;
-  /** Of a name in a zone of the fleet, which nobody else knows: its labels before the zone. */
+  /** For a name in a fleet zone, the labels before the zone. Such names are never forwarded upstream. */
   readonly labels?: readonly string[];
 }
 
-/** `name` in lower case, without a dot at its end. `home` is the namespace of who asks. */
+/**
+ * Returns the interpretations of `name`, which must be in lower case and have no trailing dot. `home` is the
+ * client's namespace.
+ */
 export function readingsOf(name: string, home: string | undefined): Readings {
   for (const zone of [fleetZone, kubernetesZone] as const) {
     if (name === zone || name.endsWith(`.${zone}`)) {
@@ -48,7 +59,7 @@ export function readingsOf(name: string, home: string | undefined): Readings {
     }
   }
   const labels = name.split(".");
-  // The start of a name of Kubernetes that its search domain `cluster.local` would complete.
+  // A partial Kubernetes name, which the search domain `cluster.local` would complete.
   if (labels.length > 2 && labels.at(-1) === "svc")
     return shortReadings({ labels: labels.slice(0, -1), zone: kubernetesZone });
   return shortReadings({ labels, zone: fleetZone }, home);
@@ -57,7 +68,8 @@ export function readingsOf(name: string, home: string | undefined): Readings {
 function shortReadings(written: Place, home?: string): Readings {
   const { others } = portAhead(written.labels);
   const atHome = home === undefined ? [] : [{ ...written, labels: [...written.labels, home] }];
-  // `tasks` is a likely name of a deployment: `tasks.shop` is that one, before it is the replicas of `shop`.
+  // `tasks` is a plausible deployment name, so `tasks.shop` means that deployment first, and the replicas of
+  // `shop` second.
   const places = others[0] === swarmReplicas ? [written, ...atHome] : [...atHome, written];
   const [namespace, name, part, ...rest] = others.toReversed();
   const hasForm =
@@ -65,7 +77,7 @@ function shortReadings(written: Place, home?: string): Readings {
   return { namespace: hasForm ? namespace : undefined, ...readingsAt(places) };
 }
 
-/** Labels that end with a namespace. */
+/** A list of labels whose last label is a namespace. */
 interface Place extends Pick<Reading, "zone"> {
   readonly labels: readonly string[];
 }
@@ -77,13 +89,15 @@ function readingsAt(places: readonly Place[]): Pick<Readings, "readings" | "alia
 function read({ labels, zone }: Place): readonly Reading[] {
   const { others, ...port } = portAhead(labels);
   const [namespace, name, part, ...rest] = others.toReversed();
-  // No deployment has such a name, and nobody has to be asked.
+  // No deployment can have such a name, so no lookup is needed.
   if (!namespace || !name || name.includes("_") || rest.length > 0) return [];
   const wanted = part === undefined ? "service" : partOf(part, name);
   return wanted === undefined ? [] : [{ namespace, name, part: wanted, ...port, zone }];
 }
 
-/** Other names may have dots: a part is told from them only by trying both. */
+/**
+ * Aliases may contain dots, so the first label is tried both as part of the alias and as a replica selector.
+ */
 function readAliased({ labels, zone }: Place): readonly Reading[] {
   const { others, ...port } = portAhead(labels);
   const namespace = others.at(-1);
@@ -106,14 +120,17 @@ function portAhead(
   return { port: { label: first.slice(1), protocol }, others: labels.slice(2) };
 }
 
-/** A replica goes by its number, and by its host name, which is what its programs know of themselves: `web-2`. */
+/**
+ * Parses a replica selector. A replica is addressed by its number or by its host name, such as `web-2`, which
+ * is the name that its own processes see.
+ */
 function partOf(label: string, name: string): Addressee | undefined {
   if (label === "replicas" || label === swarmReplicas) return "replicas";
   const number = label.startsWith(`${name}-`) ? label.slice(name.length + 1) : label;
   return /^(0|[1-9]\d{0,9})$/.test(number) ? Number(number) : undefined;
 }
 
-/** The full name of a part of a deployment. */
+/** Returns the fully qualified name of a service or replica. */
 export function nameOf(reading: Reading): string {
   const { namespace, name, part, zone } = reading;
   return `${part === "service" ? "" : `${part}.`}${name}.${namespace}.${zone}`;

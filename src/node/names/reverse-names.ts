@@ -1,7 +1,13 @@
-/** Names that ask who has an address: `10.4.208.10.in-addr.arpa` (RFC 1035, 3.5), and below `ip6.arpa` (RFC 3596, 2.5). */
+/**
+ * Reverse DNS names, such as `10.4.208.10.in-addr.arpa` (RFC 1035, 3.5) and names under `ip6.arpa` (RFC 3596,
+ * 2.5).
+ */
 import { isIP, isIPv4 } from "node:net";
 
-/** In the form that `model/network/address.ts` gives addresses; undefined for any other name. */
+/**
+ * Returns the address of a reverse name in the notation of `model/network/address.ts`, or undefined for any
+ * other name.
+ */
 export function addressOfReverse(name: string): string | undefined {
   const ipv4 = /^((?:\d{1,3}\.){4})in-addr\.arpa$/.exec(name)?.[1];
   if (ipv4 !== undefined) return ipv4.slice(0, -1).split(".").toReversed().join(".");
@@ -11,7 +17,10 @@ export function addressOfReverse(name: string): string | undefined {
   return (digits.match(/.{4}/g) ?? []).map((group) => group.replace(/^0{1,3}/, "")).join(":");
 }
 
-/** Whether a reverse name, of an address or of the start of one, lies in one of the networks, such as `10.208.4.0/23`. */
+/**
+ * Returns whether the reverse name of an address or prefix lies within one of the networks, such as
+ * `10.208.4.0/23`.
+ */
 export function isReverseIn(name: string, networks: () => readonly string[]): boolean {
   const bits = bitsOf(name);
   return (
@@ -24,7 +33,7 @@ export function isReverseIn(name: string, networks: () => readonly string[]): bo
   );
 }
 
-/** `4` or `6`, then the bits that the name gives. */
+/** Returns `4` or `6` for the family, followed by the address bits in the name. */
 function bitsOf(name: string): string | undefined {
   const [, ipv4, ipv6] =
     /^(?:((?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\.){1,4})in-addr|((?:[0-9a-f]\.){1,32})ip6)\.arpa$/.exec(
@@ -38,27 +47,30 @@ function bitsOf(name: string): string | undefined {
   );
 }
 
-/** The label of an address whose deployment is not known here: `ip-10-208-4-10`. */
+/**
+ * Returns the generic label for an address whose deployment this node does not know, such as
+ * `ip-10-208-4-10`.
+ */
 export function labelOfAddress(address: string): string {
   return `ip-${address.replaceAll(/[.:]/g, "-")}`;
 }
 
-/** Undefined for any other label. */
+/** The inverse of `labelOfAddress`. Returns undefined for any other label. */
 export function addressOfLabel(label: string): string | undefined {
   const parts = /^ip-([0-9a-f-]+)$/.exec(label)?.[1]?.split("-") ?? [];
   const address = parts.join(parts.length === 4 ? "." : ":");
   return !parts.includes("") && isIP(address) !== 0 ? address : undefined;
 }
 
-/** What programs ask that want to know who has an address, of either family. */
+/** Returns the reverse name of an IPv4 or IPv6 address. */
 export function reverseNameOf(address: string): string {
   if (isIPv4(address)) return `${address.split(".").toReversed().join(".")}.in-addr.arpa`;
   return `${ipv6Digits(address).split("").toReversed().join(".")}.ip6.arpa`;
 }
 
-/** All 32 of them, of any way to write the address. */
+/** Returns all 32 hexadecimal digits of an IPv6 address in any notation. */
 function ipv6Digits(address: string): string {
-  // A URL has groups in hexadecimal only, and at most one gap.
+  // URL parsing normalises the address to hexadecimal groups with at most one `::`.
   const { hostname } = new URL(`http://[${address.replace(/%.*$/, "")}]`);
   const [before = [], after = []] = hostname
     .slice(1, -1)

@@ -1,6 +1,7 @@
 /**
- * The deployments that replicas of this node have asked for by name. They stay followed for as long as the node has replicas, and are
- * known to the next agent: a program that looks a name up once, when it starts, goes on reaching what is behind it.
+ * The deployments whose names this node's replicas have resolved. They stay followed as long as the node has
+ * replicas, and are persisted across agent restarts. As a result, a process that resolves a name only once,
+ * at startup, can keep using the address.
  */
 import * as v from "valibot";
 import type { Instant } from "../../core/machine.ts";
@@ -9,23 +10,23 @@ import { idSchema } from "../../wire/scalars.ts";
 import type { Following } from "../following/following.ts";
 import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 
-/** Past this the one that was asked for the longest ago goes. */
+/** Above this limit, the least recently resolved deployment is evicted. */
 const askedMax = 4_096;
-/** How long the answer that there is none is kept at hand for who goes on asking. */
+/** How long a negative result is cached after the last query for it. */
 const absentMs = 30_000;
 const sweepMs = 10_000;
 
 export interface AskedDeploymentsPorts extends RememberedPorts {
   readonly following: Pick<Following, "follow" | "unfollow" | "current">;
   readonly hasReplicas: () => boolean;
-  /** Called now and then, when what is not needed any more has been let go. */
+  /** Called periodically, after unneeded deployments have been unfollowed. */
   readonly swept: () => void;
 }
 
 export class AskedDeployments {
   readonly #ports: AskedDeploymentsPorts;
   readonly #record: Remembered<readonly DeploymentId[]>;
-  /** When each was asked for last, the one of the longest ago first. */
+  /** The time of each deployment's last lookup, oldest first. */
   readonly #askedAt = new Map<DeploymentId, Instant>();
   #cancel = (): void => {};
 
@@ -48,7 +49,7 @@ export class AskedDeployments {
     this.#record.close();
   }
 
-  /** The node follows it from here on. */
+  /** Records a lookup, and starts following the deployment if necessary. */
   ask(deployment: DeploymentId): void {
     const { clock, following } = this.#ports;
     if (!this.#askedAt.delete(deployment)) following.follow(deployment);
@@ -65,7 +66,7 @@ export class AskedDeployments {
   #sweepLater(): void {
     const { clock } = this.#ports;
     this.#cancel = clock.at(clock.now() + sweepMs, () => {
-      // What was let go the last time is not followed any more by now.
+      // By now, the deployments that the previous sweep dropped are no longer followed.
       this.#ports.swept();
       this.#sweep();
       this.#sweepLater();

@@ -7,25 +7,25 @@ import { usualRange } from "./blocks.ts";
 const room = { range: usualRange, avoided: [] };
 const tickMs = 200;
 const fanout = 3;
-/** Enough that a piece of news reaches everybody. */
+/** Enough ticks for an update to reach every node. */
 const newsTicks = 12;
 
-/** What one node says of itself, at one of its versions. */
+/** One version of a node's gossiped claim. */
 type Told = OtherClaim | undefined;
 
 interface Node {
   readonly id: string;
   claim: BlockClaim;
-  /** By version, from 1. */
+  /** Indexed by version, starting at 1. */
   readonly told: Told[];
-  /** The version of each node that this one has heard of; 0 is none. */
+  /** The latest version received from each node, or 0 for none. */
   heard: Uint16Array;
-  /** For so many ticks more it has something to tell. */
+  /** The number of ticks for which this node keeps gossiping. */
   news: number;
   side: number;
 }
 
-/** Nodes that gossip what they claim, and nothing else. */
+/** A simulated fleet whose nodes gossip only their block claims. */
 class Fleet {
   readonly nodes: Node[] = [];
   readonly #rng: Rng;
@@ -37,7 +37,7 @@ class Fleet {
     this.#max = max;
   }
 
-  /** All at once, and knowing only `members` members. */
+  /** Adds nodes simultaneously. Each initially knows only `knows` members. */
   add(count: number, { side = 0, knows = this.nodes.length } = {}): readonly Node[] {
     const added = Array.from({ length: count }, (): Node => {
       const digits = Array.from({ length: 4 }, () =>
@@ -61,7 +61,7 @@ class Fleet {
     node.claim = new BlockClaim(node.id, node.claim.block, this.now);
   }
 
-  /** Those of one side hear each other again. */
+  /** Heals the network partition. */
   heal(): void {
     for (const node of this.nodes) {
       node.side = 0;
@@ -116,7 +116,7 @@ function expectApart(fleet: Fleet): void {
   expect(new Set(blocks).size).toBe(blocks.length);
 }
 
-test("a thousand nodes that join at once come to a block each, and stay there", () => {
+test("a thousand nodes that join simultaneously converge on distinct, stable blocks", () => {
   const fleet = new Fleet(1, 1_000);
   fleet.add(1_000);
   fleet.run(15_000);
@@ -126,7 +126,7 @@ test("a thousand nodes that join at once come to a block each, and stay there", 
   expect(fleet.blocks()).toEqual(before);
 });
 
-test("after cuts, joins and restarts nobody shares a block, and who had one alone has it still", () => {
+test("after partitions, joins and restarts, blocks are distinct and undisputed blocks are kept", () => {
   const count = rounds(3, 10);
   let quarrels = 0;
   for (let seed = 1; seed <= count; seed += 1) {
@@ -157,7 +157,7 @@ const other = (id: string, block: number): OtherClaim => ({ id, block, isPresent
 const low = "0".repeat(32);
 const high = "f".repeat(32);
 
-test("of two old claims the lower id's stays, and the other one waits for a moment before it goes", () => {
+test("between two old claims the lower node ID wins, and the other yields after a delay", () => {
   const [first, second] = [new BlockClaim(low, 7, 0), new BlockClaim(high, 7, 0)];
   const now = youngMs;
   first.look({ others: [other(high, 7)], room }, now);
@@ -172,13 +172,13 @@ test("of two old claims the lower id's stays, and the other one waits for a mome
   expect(second.block).not.toBe(7);
 });
 
-test("whoever was forgotten and comes back takes no block from the node that has it by now", () => {
+test("a forgotten node that returns does not take its block back from the current owner", () => {
   const returned = new BlockClaim(low, 7, 0);
   returned.look({ others: [other(high, 7)], room }, 100);
   expect(returned.block).not.toBe(7);
 });
 
-test("a dead member's block is not taken, and not given up to it either", () => {
+test("a dead member's block is not chosen, but its current owner does not yield it", () => {
   const dead = { ...other(low, 7), isPresent: false };
   const claim = new BlockClaim(high, 7, 0);
   claim.look({ others: [dead], room }, youngMs + yieldMs);

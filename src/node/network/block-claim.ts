@@ -1,26 +1,28 @@
 /**
- * This node's claim to a block of addresses. Everybody says in gossip which one it has, and nobody hands them out: so two may have come
- * to the same, on two sides of a cut or in the same moment. Then the one with the lower id keeps it, and the other takes another one.
+ * This node's claim to an address block. There is no central allocator: each node gossips its own block. Two
+ * nodes can therefore pick the same block, concurrently or during a network partition. The node with the
+ * lower ID keeps it, and the other picks a new one.
  *
- * A claim is young for a while after it was made, or taken up by an agent that starts, and gives way to every other: whoever comes back
- * after the fleet has forgotten it takes no block from the node that has it by now.
+ * A claim is young for a while after it is made or after the agent restarts. A young claim yields to every
+ * other claim, so a forgotten node that returns cannot take its block back from the current owner.
  *
- * A block that does not fit any more is given up for one that does. Where none does, a block in somebody's network is better than none.
+ * A block that no longer fits is replaced by one that does. If none fits, a block that overlaps a host
+ * network is better than no block.
  */
 import type { Instant } from "../../core/machine.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { chooseBlock, fits, type BlockRoom } from "./blocks.ts";
 
-/** Longer than gossip needs to reach everybody. */
+/** Longer than gossip takes to reach every node. */
 export const youngMs = 5_000;
-/** How long an old claim waits for a young one to give way. */
+/** How long an old claim waits for a young claim to yield. */
 export const yieldMs = 3_000;
 
-/** What another member claims. */
+/** The claim of another member. */
 export interface OtherClaim {
   readonly id: NodeId;
   readonly block: number;
-  /** Dead ones keep theirs, and quarrel with nobody until they are back. */
+  /** False for a dead member. Its block stays reserved, but causes no conflict until the member returns. */
   readonly isPresent: boolean;
 }
 
@@ -35,19 +37,19 @@ export class BlockClaim {
   #since: Instant;
   #disputedSince: Instant | undefined;
 
-  /** `block` is the one that this node had when its agent ended. */
+  /** `block` is this node's block from the previous agent run. */
   constructor(self: NodeId, block: number | undefined, now: Instant) {
     this.#self = self;
     this.#block = block;
     this.#since = now;
   }
 
-  /** Undefined before the first look, and when no block is left. */
+  /** Undefined before the first evaluation, and if no block is free. */
   get block(): number | undefined {
     return this.#block;
   }
 
-  /** When to look again, even if nothing changes. */
+  /** The time at which to re-evaluate the claim even if nothing changes. */
   get deadline(): Instant | undefined {
     return this.#disputedSince === undefined ? undefined : this.#disputedSince + yieldMs;
   }

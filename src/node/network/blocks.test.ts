@@ -10,7 +10,7 @@ const range = (a: number, b: number, c: number, size: number) => ({
   size,
 });
 
-/** All that a node would take, one after the other. */
+/** Returns all blocks that a node would choose, in order. */
 function allOf(avoided: readonly Ipv4Range[], within = usualRange): readonly number[] {
   const claimed = new Set<number>();
   let block = chooseBlock(node, none, { range: within, avoided });
@@ -38,26 +38,26 @@ test("a block is 512 addresses of 10.208.0.0/12", () => {
   ]);
 });
 
-test("a node comes by every block but those that have another use", () => {
+test("a node can choose every block except the reserved ones", () => {
   const all = allOf([]);
   expect(all).toHaveLength(usualBlocks - 2 * 128);
   expect(all.map(blockText).filter((text) => /^10\.(210|223)\./.test(text))).toEqual([]);
 });
 
-test("networks that the machine has a route to are left out", () => {
+test("blocks that overlap a host route are skipped", () => {
   const office = range(10, 212, 7, 256);
   expect(allOf([office]).map(blockText)).not.toContain("10.212.6.0/23");
   expect(allOf([office])).toHaveLength(usualBlocks - 2 * 128 - 1);
 });
 
-test("another range has blocks of its own, also one that begins below the usual range", () => {
+test("a custom range has its own blocks, even if it starts below the default range", () => {
   expect(allOf([], range(172, 20, 0, 1_024)).map(blockText)).toEqual(["172.20.0.0/23", "172.20.2.0/23"]);
   const wide = allOf([], range(10, 192, 0, 2 ** 21));
   expect(wide).toHaveLength(2 * usualBlocks - 2 * 128);
   expect(wide.map((block) => blockOf(blockText(block).replace("/23", "")))).toEqual([...wide]);
 });
 
-test("nodes begin at different blocks", () => {
+test("different nodes start at different blocks", () => {
   const nodes = Array.from({ length: 100 }, (_, index) =>
     Bun.hash(`${index}`).toString(16).padStart(32, "a"),
   );

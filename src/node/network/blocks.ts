@@ -1,6 +1,7 @@
 /**
- * The IPv4 addresses that nodes hand out to their replicas: blocks of 512, each of one node. A block is its number in gossip and on disk,
- * and a range for whoever routes. Numbers count from the usual range on and go round all addresses.
+ * IPv4 address blocks for replicas. Each node owns one block of 512 addresses. A block is a number in gossip
+ * and on disk, and an address range for routing. Numbering starts at the default range and wraps around the
+ * whole address space.
  */
 import type { NodeId } from "../../model/ids.ts";
 import {
@@ -14,10 +15,13 @@ import { usualBlocks } from "../../model/member.ts";
 
 export const blockSize = 512;
 
-/** 10.208.0.0/12: where a node takes its block unless it is told another range. */
+/** 10.208.0.0/12, the default range from which a node chooses its block. */
 export const usualRange: Ipv4Range = { base: 10 * 2 ** 24 + 208 * 2 ** 16, size: usualBlocks * blockSize };
 
-/** Replicas that the first release started have addresses in 10.210.0.0/16, and 10.223.0.0/16 has the service addresses of each node. */
+/**
+ * 10.210.0.0/16 holds replicas that the first release started, and 10.223.0.0/16 holds each node's service
+ * addresses.
+ */
 export const reservedRanges = [210, 223].map((second): Ipv4Range => ({
   base: 10 * 2 ** 24 + second * 2 ** 16,
   size: 65_536,
@@ -27,12 +31,12 @@ export function rangeOf(block: number): Ipv4Range {
   return { base: (usualRange.base + block * blockSize) >>> 0, size: blockSize };
 }
 
-/** Such as `10.208.4.0/23`. */
+/** Formats a block in CIDR notation, such as `10.208.4.0/23`. */
 export function blockText(block: number): string {
   return formatIpv4Range(rangeOf(block));
 }
 
-/** Undefined for what is no IPv4 address. */
+/** Returns the block that contains the address, or undefined if it is not an IPv4 address. */
 export function blockOf(ipv4: string): number | undefined {
   const address = parseIpv4(ipv4);
   return address === undefined ? undefined : blockAt(address);
@@ -42,11 +46,11 @@ function blockAt(address: number): number {
   return Math.floor(((address - usualRange.base) >>> 0) / blockSize);
 }
 
-/** Where a node's block may be. */
+/** The constraints on a node's block. */
 export interface BlockRoom {
-  /** Of one block at least. */
+  /** The allowed range, which must hold at least one block. */
   readonly range: Ipv4Range;
-  /** Networks that machines have. */
+  /** Host networks that the block should not overlap. */
   readonly avoided: readonly Ipv4Range[];
 }
 
@@ -57,8 +61,8 @@ export function fits(block: number, { range, avoided }: BlockRoom): boolean {
 }
 
 /**
- * The first block that is free and fits, in an order of the node's own: so nodes that choose at once seldom choose the same.
- * Undefined when there is none.
+ * Returns the first free block that fits, or undefined if there is none. The search order is derived from the
+ * node ID, so nodes that choose concurrently rarely collide.
  */
 export function chooseBlock(
   node: NodeId,
@@ -67,7 +71,7 @@ export function chooseBlock(
 ): number | undefined {
   const [first, count] = [blockAt(room.range.base), room.range.size / blockSize];
   const start = Number.parseInt(node.slice(-8), 16);
-  // Odd, so that the steps come by every block.
+  // An odd stride visits every block.
   const stride = (Number.parseInt(node.slice(-16, -8), 16) % count) | 1;
   for (let step = 0; step < count; step += 1) {
     const block = (first + ((start + step * stride) % count)) % (2 ** 32 / blockSize);

@@ -1,4 +1,4 @@
-/** What this node's replicas hear when they ask for a name: the services that its network leads to. */
+/** Implements `NameDirectory` for this node's replicas, using the services that its network routes to. */
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -13,7 +13,7 @@ import type { OwnResolvers } from "./own-replicas.ts";
 import { ResolverAccess, type ResolverAccessPorts } from "./resolver-access.ts";
 import type { ServiceTable, ToldService } from "./service-table.ts";
 
-/** Programs give a question five seconds, and mostly ask twice in it. */
+/** Resolvers typically allow five seconds for a query, and send it twice in that time. */
 const findTimeoutMs = 2_000;
 
 export interface FollowedNamesPorts {
@@ -24,14 +24,17 @@ export interface FollowedNamesPorts {
   readonly namespaces: Pick<Namespaces, "has" | "isInUse">;
   readonly networks: NameDirectory["networks"];
   readonly services: Pick<ServiceTable, "get" | "endpoints" | "all">;
-  /** Of a replica that this node has. */
+  /** Returns the namespace of the local replica with this address. */
   readonly namespaceAt: (address: string) => string | undefined;
   readonly resolversAt: (address: string) => OwnResolvers | undefined;
   readonly openNamespaces: ResolverAccessPorts["openNamespaces"];
   readonly deploymentsOf: ResolverAccessPorts["deploymentsOf"];
-  /** Undefined once the network is told of services: what they have is not known before. */
+  /**
+   * Returns a promise until the network has been configured with services, and undefined afterwards. Service
+   * addresses are unknown before then.
+   */
   readonly beginning: () => Promise<void> | undefined;
-  /** Resolves when the network goes by all that is known. */
+  /** Resolves when the network has applied all known changes. */
   readonly told: () => Promise<void>;
 }
 
@@ -74,7 +77,7 @@ export class FollowedNames implements NameDirectory {
   async find(namespace: string, name: string): Promise<NamedDeployment | undefined> {
     const { following, asked, namespaces } = this.#ports;
     const deployment = deploymentIdOf(namespace, name);
-    // What is followed no more is old.
+    // The cached entry is stale if the deployment is no longer followed.
     const known = following.current(deployment) === undefined ? undefined : this.#named(deployment);
     if (known === undefined && !(await namespaces.has(namespace))) return undefined;
     if (known === undefined) return this.#follow(deployment, `${namespace}/${name}`);
@@ -82,7 +85,10 @@ export class FollowedNames implements NameDirectory {
     return known;
   }
 
-  /** Resolves when the network routes to the deployment, or knows that there is none. `title` is for the error. */
+  /**
+   * Follows a deployment, and resolves once the network routes to it or it is known not to exist. `title` is
+   * used in the error message.
+   */
   async #follow(deployment: DeploymentId, title: string): Promise<NamedDeployment | undefined> {
     const { following, asked, told, clock } = this.#ports;
     asked.ask(deployment);
@@ -104,7 +110,7 @@ export class FollowedNames implements NameDirectory {
     const deployments = found.flatMap((one) => (one.status === "fulfilled" ? (one.value ?? []) : []));
     const failed = found.find((one) => one.status === "rejected");
     if (deployments.length === 0 && failed !== undefined) throw failed.reason;
-    // What was known from disk may be so no more.
+    // Check again, because aliases loaded from disk may have been outdated.
     const isStill = new Set(this.#ports.reach.aliased(namespace, alias));
     return deployments.filter(({ name }) => isStill.has(name));
   }
@@ -133,7 +139,7 @@ export class FollowedNames implements NameDirectory {
     return undefined;
   }
 
-  /** Resolves when something is known of it. */
+  /** Resolves once the deployment's endpoints, or its absence, are known. */
   #heard(deployment: DeploymentId, isKnown: () => boolean): Promise<void> {
     const { following } = this.#ports;
     return new Promise((resolve) => {

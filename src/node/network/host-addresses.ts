@@ -1,15 +1,15 @@
-/** IP addresses of machines that others call by a host name, as of a short while ago. */
+/** A cache of the IP addresses of nodes that advertise a host name. */
 import type { Clock } from "../../ports/clock.ts";
 import type { Instant } from "../../core/machine.ts";
 
-/** Names get other addresses now and then; this is how often they are looked up. */
+/** Interval between DNS lookups, since a name's address can change. */
 export const lookUpPauseMs = 60_000;
 
 export interface HostAddressesPorts {
   readonly clock: Clock;
-  /** Undefined when it has none. */
+  /** Resolves a host name. Returns undefined if it has no address. */
   readonly lookUp: (host: string) => Promise<string | undefined>;
-  /** A host has another address than before. */
+  /** Called when a host's address has changed. */
   readonly changed: () => void;
 }
 
@@ -21,13 +21,15 @@ export class HostAddresses {
     this.#ports = ports;
   }
 
-  /** When to ask for them again; undefined while there are none. */
+  /** The time of the next lookup, or undefined if the cache is empty. */
   get deadline(): Instant | undefined {
     const times = [...this.#known.values()].map(({ askedAt }) => askedAt + lookUpPauseMs);
     return times.length === 0 ? undefined : Math.min(...times);
   }
 
-  /** The last one known. Looked up in the background, so undefined at first. */
+  /**
+   * Returns the last known address. The lookup runs in the background, so the first call returns undefined.
+   */
   of(host: string): string | undefined {
     const { clock, lookUp, changed } = this.#ports;
     const now = clock.now();
@@ -36,7 +38,7 @@ export class HostAddresses {
     known.askedAt = now;
     this.#known.set(host, known);
     void lookUp(host).then((address) => {
-      // A resolver that is away for a while does not cut a machine off.
+      // Keep the old address after a failed lookup, so that a DNS outage does not disconnect the node.
       if (address === undefined || address === known.address) return;
       known.address = address;
       changed();
@@ -44,7 +46,7 @@ export class HostAddresses {
     return known.address;
   }
 
-  /** The names that are still in use. */
+  /** Drops all hosts except the given ones from the cache. */
   keep(hosts: ReadonlySet<string>): void {
     for (const host of this.#known.keys()) if (!hosts.has(host)) this.#known.delete(host);
   }

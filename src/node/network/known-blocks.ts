@@ -1,6 +1,6 @@
 /**
- * Who has which block and key, on disk for the next agent: it knows all its peers from the first moment, and also while a machine of an earlier
- * release is in the fleet, when nobody tells its block.
+ * Persists each node's address block and WireGuard key. A restarted agent then knows all its peers
+ * immediately, even while the fleet has a node of an earlier release, during which blocks are not gossiped.
  */
 import * as v from "valibot";
 import type { NodeId } from "../../model/ids.ts";
@@ -11,13 +11,13 @@ import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 const recordSchema = v.array(
   v.union([v.tuple([idSchema, blockSchema, wireguardSchema]), v.tuple([idSchema, blockSchema])]),
 );
-/** While a fleet comes together there is news all the time. */
+/** Minimum interval between writes, because blocks change constantly while a fleet is forming. */
 const writePauseMs = 5_000;
 
-/** What a node tells of its place in the network. */
+/** A node's gossiped network identity. */
 export interface ToldPlace {
   readonly block: number;
-  /** None where it does not encrypt. */
+  /** The WireGuard public key. Absent if the node does not encrypt. */
   readonly key?: string;
 }
 
@@ -42,7 +42,7 @@ export class KnownBlocks {
     );
   }
 
-  /** `blocks` is read when it is written, a while later. */
+  /** Schedules a write. `blocks` is read at the time of the write, not now. */
   write(blocks: Blocks): void {
     this.#record.note(() => recordOf(blocks));
   }
