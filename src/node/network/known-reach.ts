@@ -1,6 +1,7 @@
 /**
- * By which other names deployments are found, and which of them are private, on disk for the next agent: both have to be known before any
- * steward was heard. Nobody can be asked who has a name, and replicas that start with the machine let nobody in meanwhile who may not.
+ * Persists the aliases of deployments and which deployments are private. A restarted agent needs both before
+ * any leader has reported: an alias cannot be looked up on demand, and private replicas that start at boot
+ * must reject unauthorised clients from the start.
  */
 import * as v from "valibot";
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
@@ -14,9 +15,11 @@ import { Remembered, type RememberedPorts } from "../turn/remembered.ts";
 const recordSchema = v.array(
   v.object({ deployment: idSchema, namespace: nameSchema, name: nameSchema, ...reachEntries }),
 );
-/** In this time those that are still so are told without being asked for. */
+/**
+ * Time for leaders to push these deployments after startup. The remaining ones are then followed explicitly.
+ */
 const tellingMs = 2_000;
-/** An application brings several at once. */
+/** Debounces writes, because an application creates several deployments together. */
 const writePauseMs = 500;
 
 type Known = Pick<DeploymentEndpoints, "deployment" | "namespace" | "name" | "aliases" | "private">;
@@ -30,14 +33,14 @@ export class KnownReach {
   readonly #ports: KnownReachPorts;
   readonly #record: Remembered<readonly Known[]>;
   readonly #known = new Map<DeploymentId, Known>();
-  /** Names of deployments, by namespace and other name; made when it is asked for. */
+  /** Deployment names by namespace and alias, built lazily. */
   #named: ReadonlyMap<string, readonly string[]> | undefined;
-  /** Known from disk only: they may be gone. */
+  /** Deployments that are known only from disk and may have been deleted. */
   readonly #unheard = new Set<DeploymentId>();
-  /** Those of them that are followed until somebody says what they are. */
+  /** The unconfirmed deployments that are being followed until a fresh report arrives. */
   readonly #asked = new Set<DeploymentId>();
   #cancelAsking = (): void => {};
-  /** Private ones, as the overlay was told last. */
+  /** The list of private deployments that was last sent to the overlay. */
   #told: string | undefined;
 
   constructor(ports: KnownReachPorts) {
@@ -64,7 +67,7 @@ export class KnownReach {
     this.#cancelAsking();
   }
 
-  /** Deployments of the namespace that are found by this name, too. */
+  /** Returns the deployments in the namespace that have this alias. */
   aliased(namespace: string, alias: string): readonly string[] {
     this.#named ??= namesOf(this.#known.values());
     return this.#named.get(`${namespace}/${alias}`) ?? [];
@@ -77,7 +80,10 @@ export class KnownReach {
       .some((place) => place.startsWith(`${namespace}/`) && place.endsWith(`.${ending}`));
   }
 
-  /** Somebody has answered: without endpoints there is no such deployment, or none that concerns this node. */
+  /**
+   * Records a report. A report without endpoints means that the deployment does not exist or is irrelevant to
+   * this node.
+   */
   heard({ deployment, endpoints, isFresh }: Followed): void {
     if (isFresh) {
       this.#unheard.delete(deployment);
@@ -92,7 +98,7 @@ export class KnownReach {
     this.#record.note(() => [...this.#known.values()]);
   }
 
-  /** Tells the overlay which deployments are private, when it is another list. */
+  /** Sends the list of private deployments to the overlay if it has changed. */
   async tell(): Promise<void> {
     const names = [...this.#known.values()].flatMap((one) =>
       one.private === true ? [deploymentName(one)] : [],
@@ -112,7 +118,7 @@ export class KnownReach {
   }
 }
 
-/** Undefined when nobody has to remember anything of it. */
+/** Returns the record to persist, or undefined if the deployment has no aliases and is not private. */
 function knownOf(endpoints: DeploymentEndpoints): Known | undefined {
   const { deployment, namespace, name, aliases, private: isPrivate } = endpoints;
   if (aliases === undefined && isPrivate === undefined) return undefined;

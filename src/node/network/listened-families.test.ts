@@ -9,7 +9,7 @@ const tcp = (port: number, ...families: Listener["families"]): Listener => ({
 });
 const declared = [{ container: 80, protocol: "tcp" }] as const;
 
-test("a family is left out only where it is certain that nobody listens", () => {
+test("a family is omitted only if the replica certainly does not listen on it", () => {
   expect(familiesOf([], declared)).toBeUndefined();
   expect(familiesOf([tcp(80, "ipv4")], [])).toEqual(["ipv4"]);
   expect(familiesOf([tcp(80, "ipv6")], [])).toEqual(["ipv6"]);
@@ -18,12 +18,12 @@ test("a family is left out only where it is certain that nobody listens", () => 
   expect(familiesOf([tcp(80, "ipv4"), tcp(90, "ipv6")], [])).toEqual(["ipv4", "ipv6"]);
 });
 
-test("one port without IPv6 is enough to leave it out, as long as IPv4 leads to all", () => {
+test("one IPv4-only port disables IPv6, provided that IPv4 reaches every port", () => {
   expect(familiesOf([tcp(80, "ipv4"), tcp(90, "ipv4", "ipv6")], [])).toEqual(["ipv4"]);
   expect(familiesOf([tcp(80, "ipv6"), tcp(90, "ipv4", "ipv6")], [])).toEqual(["ipv4", "ipv6"]);
 });
 
-test("declared ports count before others, and datagrams only where they are declared", () => {
+test("declared ports take precedence, and UDP sockets count only if declared", () => {
   expect(familiesOf([tcp(80, "ipv4", "ipv6"), tcp(6060, "ipv4")], declared)).toEqual(["ipv4", "ipv6"]);
   expect(familiesOf([tcp(6060, "ipv4")], declared)).toEqual(["ipv4"]);
   const datagrams: Listener = { port: 53, protocol: "udp", families: ["ipv4"] };

@@ -1,9 +1,10 @@
 /**
- * By whose addresses this node's replicas are reached: a program that listens on IPv4 only refuses whoever comes over IPv6, so names
- * are not to lead there.
+ * Detects the address families that this node's replicas listen on. A process that listens only on IPv4
+ * refuses IPv6 connections, so DNS must not return its IPv6 address.
  *
- * The kernel tells nobody when a program begins to listen. It is asked, often while a replica is young and each time something is new,
- * and seldom after that. Two looks have to agree, because a program opens one port after the other.
+ * The kernel sends no notification when a process starts listening, so this polls with exponential backoff,
+ * which resets on every change. Two consecutive polls must agree, because a process opens its ports one by
+ * one.
  */
 import { endpointIdOf } from "../../core/keeper/container-ids.ts";
 import type { Instant } from "../../core/machine.ts";
@@ -25,13 +26,16 @@ export interface ListenedFamiliesPorts {
 
 const firstPauseMs = 100;
 const lastPauseMs = 30_000;
-/** What is due within this part of its pause is looked at with the rest: a node at rest wakes up less often. */
+/**
+ * A poll that is due within this fraction of its interval runs early, with the others, so that an idle node
+ * wakes up less often.
+ */
 const sharedPart = 1 / 2;
 
 interface Watched {
   readonly endpoint: string;
   readonly ports: readonly PortSpec[];
-  /** Of the last look. */
+  /** The families found by the last poll. */
   seen: string;
   pauseMs: number;
   lookAt: Instant;
@@ -47,7 +51,7 @@ export class ListenedFamilies {
     this.#ports = ports;
   }
 
-  /** The book may have another ready replica, or one less. */
+  /** Updates the set of watched replicas after a change to the promise table. */
   bookChanged(): void {
     const now = this.#ports.clock.now();
     const watched = new Map<PromiseId, Watched>();
@@ -87,7 +91,8 @@ export class ListenedFamilies {
       try {
         const { fabric } = this.#ports;
         const held = await fabric.families(watched.endpoint);
-        // With one address there is no choice, whatever sockets say: one on all IPv6 addresses opens without any.
+        // With a single address, the sockets are irrelevant. They can even mislead, because binding to the
+        // IPv6 wildcard succeeds without an IPv6 address.
         const families =
           held.length === 1 ? held : familiesOf(await fabric.listeners(watched.endpoint), watched.ports);
         this.#take(promise, watched, families);
@@ -99,7 +104,7 @@ export class ListenedFamilies {
   }
 
   #take(promise: PromiseId, watched: Watched, families: readonly AddressFamily[] | undefined): void {
-    // It has not begun, or cannot be seen: what is known of it stays.
+    // The process is not listening yet, or its sockets are not visible, so keep the previous result.
     if (families === undefined) return;
     const seen = families.join();
     if (seen !== watched.seen) {
@@ -115,8 +120,9 @@ export class ListenedFamilies {
 }
 
 /**
- * The declared ports count where a program listens on any of them, else all. IPv6 is left out where one of them takes IPv4 only, for IPv4
- * leads to all of them then; and IPv4 where none takes it. Undefined when nobody listens.
+ * Returns the families by which a replica is reachable, or undefined if nothing is listening. Considers only
+ * the declared ports if the replica listens on any of them, and otherwise all TCP ports. Omits IPv6 if some
+ * port is IPv4-only and IPv4 reaches every port. Omits IPv4 if no port accepts it.
  */
 export function familiesOf(
   listeners: readonly Listener[],
@@ -125,7 +131,7 @@ export function familiesOf(
   const isDeclared = ({ port, protocol }: Listener): boolean =>
     ports.some((declared) => declared.container === port && declared.protocol === protocol);
   const declared = listeners.filter(isDeclared);
-  // Every program that has sent a datagram holds a UDP port.
+  // Undeclared UDP sockets are ignored, because any process that has sent a datagram has one.
   const counted = declared.length > 0 ? declared : listeners.filter(({ protocol }) => protocol === "tcp");
   if (counted.length === 0) return undefined;
   const byPort = Map.groupBy(counted, ({ port, protocol }) => `${port}/${protocol}`);

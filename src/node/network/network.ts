@@ -1,9 +1,10 @@
 /**
- * What this node does with the network between machines: it tells the overlay where this node stands, who the others are, and where the
- * ready replicas of each followed deployment take connections.
+ * Drives the overlay network on this node. Configures it with this node's address block, its peers, and the
+ * ready replicas of each followed deployment.
  *
- * All that changed meanwhile is told in one pass, and one pass at a time. A node that is dead leaves every service with the pass that its
- * death begins: no steward is waited for. The same goes for this node's own replicas, of which its book knows first.
+ * Changes are batched into reconcile passes, which run one at a time. A dead node is removed from every
+ * service in the pass that its death triggers, without waiting for any deployment leader. The same applies to
+ * this node's own replicas, because the local promise table learns of their state first.
  */
 import type { Instant } from "../../core/machine.ts";
 import type { MembershipEvent } from "../../core/membership/protocol.ts";
@@ -45,17 +46,17 @@ import { PortTable, type PublishedPort } from "./port-table.ts";
 import { ServiceTable } from "./service-table.ts";
 import { Surroundings, type SurroundingsPorts } from "./surroundings.ts";
 
-/** What the machine itself has of a network. */
+/** Access to the host's own network configuration. */
 export interface MachineNetwork {
-  /** IPv4 networks that it has a route to, without those of its replicas. */
+  /** Returns the IPv4 networks that the host has a route to, excluding its replicas' networks. */
   readonly networks: () => readonly Ipv4Range[];
-  /** All that it has for itself, but for those that only it or its neighbours on a link know. */
+  /** Returns the host's IP addresses, excluding loopback and link-local addresses. */
   readonly addresses: () => readonly string[];
-  /** An IP address of a host; undefined when it has none. */
+  /** Resolves a host name to an IP address. Returns undefined if it has none. */
   readonly lookUp: (host: string) => Promise<string | undefined>;
-  /** Has the way out asked whether it answers, which is known some seconds later. */
+  /** Starts a probe of the default gateways. The result is available a few seconds later. */
   readonly askGateways: () => void;
-  /** False when the link of these addresses is down, or the way out does not answer. */
+  /** Returns false if the link with these addresses is down or the default gateway does not respond. */
   readonly isLinked: (addresses: readonly string[]) => boolean;
 }
 
@@ -69,23 +70,26 @@ export interface NetworkPorts extends Omit<OwnPartPorts, "tellRules"> {
   readonly fabric: ListenedFamiliesPorts["fabric"];
   readonly namespaces: Pick<Namespaces, "has" | "isInUse" | "hear" | "open" | "listen">;
   readonly deploymentsOf: (namespace: string) => Promise<readonly DeploymentId[]>;
-  /** Undefined: replicas ask the machine's resolvers. */
+  /** If undefined, replicas use the host's resolvers. */
   readonly nameServer?: NameServer;
 }
 
 export interface NetworkOptions {
   readonly id: NodeId;
   readonly fleetPrefix: string;
-  /** Where the node takes its block; undefined: the usual range. */
+  /** The range from which the node chooses its block. Undefined means the default range. */
   readonly replicaRange?: Ipv4Range;
 }
 
 const retryMs = 5_000;
-/** How often a node looks whether it has met its fleet. */
+/** Poll interval while the node waits for its first contact with the fleet. */
 const meetMs = 250;
-/** So long after the start all who have something to say have said it, where nothing is wrong. */
+/** In a healthy fleet, all leaders have reported within this time after startup. */
 const settleMs = 15_000;
-/** After this what an earlier agent set up goes, also when somebody who leads a followed deployment was never heard. */
+/**
+ * After this time, the leftovers of the previous agent run are removed even if the leader of a followed
+ * deployment has never reported.
+ */
 const settleMaxMs = 600_000;
 
 export class Network {
@@ -105,26 +109,32 @@ export class Network {
   readonly #hosts: HostAddresses;
   readonly #surroundings: Surroundings;
   readonly #openNamespaces: OpenNamespaces;
-  /** What of each member matters here, as of its last news. */
+  /** A fingerprint of each member's network-related fields, as of its last event. */
   readonly #seen = new Map<NodeId, string>();
-  /** What to look at in the next pass. */
+  /** Dirty flags for the next pass. */
   #isFleetNews = true;
   #isBookNews = true;
-  /** Machines whose agents may answer and whose replicas do not: packets to them are lost. */
+  /**
+   * Nodes that do not respond through the overlay. Their agents may still respond, but packets to their
+   * replicas are lost.
+   */
   #silent: ReadonlySet<NodeId> = new Set();
   #arePeersTold = false;
   #otherBlocks: OtherBlocks = { absent: [], overlapping: [] };
   #toldPeers: readonly OverlayPeer[] = [];
-  /** Peers were told once since this agent started: services may follow. */
+  /** True once peers have been configured in this agent run. Services are configured only after that. */
   #hasBegun = false;
   readonly #beginning = Promise.withResolvers<void>();
-  /** The part in the network that this node had when it started has been taken up. */
+  /** Resolves once the network configuration from before the restart has been restored. */
   readonly #resumed = Promise.withResolvers<void>();
   readonly #passes: Passes;
   #startedAt: Instant;
   #isSettled = false;
   #stopListening = (): void => {};
-  /** When the fleet is to be looked at again without any news: members begin to count as dead, or this node has yet to meet them. */
+  /**
+   * The time at which to re-evaluate the fleet without an event: when members start to count as dead, or at
+   * the next poll for first contact.
+   */
   #lookAt: Instant = Infinity;
   #failure = "";
   #problem = "it has not met its fleet yet";
@@ -174,7 +184,7 @@ export class Network {
       reach: this.#reach,
       asked: this.#asked,
       services: this.#services,
-      // A replica may run before the word of its namespace has come around.
+      // A replica may be running before this node has learned of its namespace.
       namespaces: {
         has: async (namespace) => this.#replicas.isHome(namespace) || ports.namespaces.has(namespace),
         isInUse: async (namespace) => this.#replicas.isHome(namespace) || ports.namespaces.isInUse(namespace),
@@ -190,8 +200,8 @@ export class Network {
   }
 
   /**
-   * Before the fleet hears of this node. The overlay itself is set up by the first pass: the API does not wait for it, and replicas that
-   * start with the machine do (`namesAt`).
+   * Loads the persisted state. Call this before the node starts gossiping. The first pass sets up the overlay
+   * itself: the API does not wait for that, but replicas that start at boot do (`namesAt`).
    */
   async start(): Promise<void> {
     const { clock, following, namespaces, overlay } = this.#ports;
@@ -207,13 +217,13 @@ export class Network {
     for (const followed of following.all()) void this.#followedChanged(followed);
   }
 
-  /** Once this node knows the members that an earlier agent knew. */
+  /** Starts the reconcile passes. Call this once the members from the previous agent run are loaded. */
   open(): void {
     this.#surroundings.start();
     this.#passes.open();
   }
 
-  /** Resolves when nothing is told to the overlay any more. */
+  /** Resolves once no more calls to the overlay are in flight. */
   async close(): Promise<void> {
     this.#stopListening();
     this.#own.close();
@@ -225,7 +235,7 @@ export class Network {
     await this.#passes.close();
   }
 
-  /** The node leaves the fleet: nothing of the network stays on the machine. */
+  /** Removes all network configuration from the host. Called when the node leaves the fleet. */
   async leave(): Promise<void> {
     await this.close();
     await this.#ports.overlay.leave();
@@ -244,7 +254,7 @@ export class Network {
         meta.wireguard,
         meta.condition,
       ]);
-      // What is free on other nodes changes all the time.
+      // Ignore updates that change only other fields, such as free capacity, which changes constantly.
       if (event.kind === "member-updated" && this.#seen.get(id) === facts) return;
       this.#seen.set(id, facts);
     }
@@ -263,19 +273,19 @@ export class Network {
     void this.#passes.changed();
   }
 
-  /** The addresses of its replicas, once other machines reach them. */
+  /** The address range of this node's replicas, once other nodes can reach them. */
   get block(): string | undefined {
     const { joined } = this.#own;
     return joined === undefined ? undefined : blockText(joined);
   }
 
-  /** Why there are none, in words for people. */
+  /** A user-facing reason why `block` is undefined. */
   get problem(): string | undefined {
     if (this.#own.joined !== undefined) return undefined;
     return this.#own.block === undefined ? this.#problem : this.#failure || "it is being set up";
   }
 
-  /** Where addresses of the fleet are in the way of the machine's networks, in words for people. */
+  /** Returns user-facing warnings about fleet addresses that overlap the host's networks. */
   overlaps(): readonly Advised[] {
     const { block } = this.#own;
     const own = block === undefined ? [] : [{ id: this.#options.id, block }];
@@ -283,8 +293,8 @@ export class Network {
   }
 
   /**
-   * Where replicas ask for names, once that is decided; undefined: not this node. What this node had before it started is set up by then,
-   * or could not be.
+   * Returns the DNS server address for replicas, or undefined if they should not use this node's server.
+   * First waits until the previous network configuration has been restored, or restoring it has failed.
    */
   async namesAt(): Promise<string | undefined> {
     await this.#resumed.promise;
@@ -311,12 +321,18 @@ export class Network {
     return this.#published.all();
   }
 
-  /** Published ports that other deployments have on this node: nobody else gets a replica here that would take them. */
+  /**
+   * Returns the ports among `ports` that other deployments own on this node. A replica that needs one of them
+   * cannot be scheduled here.
+   */
   portsOfOthers(deployment: DeploymentId, ports: readonly PortSpec[]): readonly TakenPort[] {
     return this.#own.joined === undefined ? [] : this.#published.takenFrom(deployment, ports);
   }
 
-  /** Blocks that no node has are not the fleet's: a network of the company may have them. */
+  /**
+   * Returns the fleet's address ranges. Unclaimed blocks are excluded, because a company network may use
+   * those addresses.
+   */
   #networks(): readonly string[] {
     const blocks = [this.#own, ...this.#peers.claims].flatMap(({ block }) => block ?? []);
     const services = this.#ports.overlay.serviceNetwork() ?? [];
@@ -335,7 +351,7 @@ export class Network {
 
   #followedChanged(followed: Followed): Promise<void> {
     const { deployment, endpoints, isFresh } = followed;
-    // Nobody has answered since this agent started: what the earlier one knew is still in force.
+    // No report has arrived in this agent run, so the previous run's configuration stays in effect.
     if (endpoints === undefined && !isFresh) return Promise.resolve();
     this.#reach.heard(followed);
     this.#services.set(deployment, endpoints);
@@ -343,7 +359,10 @@ export class Network {
     return this.#passes.changed();
   }
 
-  /** Who lets a deployment go is not told that it is gone, nor when its last replica has been gone from here for long. */
+  /**
+   * Cleans up after two changes that produce no event: a deployment was unfollowed, or its last local replica
+   * has been gone for a while.
+   */
   #sweep(): void {
     this.bookChanged();
     for (const deployment of this.#services.known())
@@ -351,7 +370,7 @@ export class Network {
         void this.#followedChanged({ deployment, endpoints: undefined, isFresh: true });
   }
 
-  /** Tells all that is known by now; what fails is tried again. */
+  /** Runs one reconcile pass, and returns the time of the next one. Failed steps are retried. */
   async #pass(): Promise<Instant> {
     const { logger, clock } = this.#ports;
     let failure = "";
@@ -359,7 +378,8 @@ export class Network {
       act().catch((error: unknown) => void (failure ||= String(error)));
     if (this.#isBookNews) this.#lookAtBook();
     if (this.#isFleetNews || clock.now() >= this.#lookAt) await attempt(() => this.#tellFleet());
-    // Also where the overlay could not be joined: replicas that start now keep whom they are told to ask.
+    // Start DNS even if joining the overlay failed, because replicas that start now keep their resolver
+    // setting for life.
     if (this.#own.block !== undefined) await attempt(() => this.#nameService.begin());
     this.#resumed.resolve();
     if (this.#own.joined !== undefined) {
@@ -391,7 +411,7 @@ export class Network {
     const { id } = this.#options;
     this.#isFleetNews = false;
     const members = membership.everybody().map((member): MemberRecord => judged(member, id));
-    // Until then it does not know what there is to know.
+    // Until membership has settled, this node's view of the fleet is incomplete.
     const hasMet = membership.isSettled;
     this.#lookAt = hasMet ? membership.judgesAt : clock.now() + meetMs;
     const update = (): void => {
@@ -419,7 +439,8 @@ export class Network {
     try {
       if (hasMet) await namespaces.hear();
       await this.#own.join();
-      // What an earlier agent has set up is better than what this one remembers, until it has met its fleet.
+      // Until membership has settled, the kernel state from the previous agent run is more accurate than the
+      // persisted peer list.
       if (this.#arePeersTold || !hasMet) return;
       this.#arePeersTold = true;
       this.#hasBegun = true;
@@ -432,21 +453,26 @@ export class Network {
     }
   }
 
-  /** There is a way to a machine before anybody is led there, and until nobody is any more. */
+  /**
+   * Configures the peers. A route to a node exists before any service uses it, and until no service uses it
+   * any more.
+   */
   async #tellPeers(): Promise<void> {
     const { overlay } = this.#ports;
     const { peers } = this.#peers;
     const gone = this.#toldPeers.filter(({ node }) => !this.#peers.has(node));
     if (gone.length > 0) {
       await overlay.setPeers([...gone, ...peers], this.#otherBlocks);
-      // What fails is tried again, and keeps nobody in the network who has left it.
+      // A failure is retried later, and must not keep a departed node in the network.
       await this.#services.tell().catch(() => undefined);
     }
     await overlay.setPeers(peers, this.#otherBlocks);
     this.#toldPeers = peers;
   }
 
-  /** What an earlier agent set up, and nobody wants any more, may go. */
+  /**
+   * Allows the overlay to remove the leftovers of the previous agent run, once the desired state is known.
+   */
   async #settle(): Promise<void> {
     if (this.#isSettled) return;
     const forMs = this.#ports.clock.now() - this.#startedAt;

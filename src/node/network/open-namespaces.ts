@@ -1,4 +1,4 @@
-/** Tells the overlay which namespaces are open to each other, once that is known, and whenever it is another list. */
+/** Sends the list of mutually open namespaces to the overlay, once it is known and whenever it changes. */
 import type { Overlay } from "../../ports/overlay.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
 
@@ -24,7 +24,9 @@ export class OpenNamespaces {
   }
 }
 
-/** Whether their replicas reach each other on all ports, whatever a deployment allows. */
+/**
+ * Returns whether replicas of the two namespaces can reach each other on all ports, regardless of `allow`.
+ */
 export function areTogether(one: string, other: string, open: readonly string[] = []): boolean {
   return one === other || [one, other].every((namespace) => open.includes(namespace));
 }

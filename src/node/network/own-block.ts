@@ -1,6 +1,6 @@
 /**
- * The block of this node: claimed once it knows the fleet, kept on disk, and told to the others. With it the key that they encrypt by, so
- * that an agent that starts tells both before it has set up anything.
+ * This node's address block, which it claims once it knows the fleet, persists, and gossips. The WireGuard
+ * public key is stored with it, so that a restarted agent can gossip both before it has set anything up.
  */
 import * as v from "valibot";
 import type { Instant } from "../../core/machine.ts";
@@ -30,7 +30,7 @@ export class OwnBlock {
     this.#claim = new BlockClaim(self, undefined, ports.clock.now());
   }
 
-  /** Takes up what an earlier agent had. */
+  /** Restores the block and key of the previous agent run. */
   async start(): Promise<void> {
     const stored = await this.#record.read();
     if (stored === undefined) return;
@@ -42,12 +42,12 @@ export class OwnBlock {
     this.#record.close();
   }
 
-  /** Undefined until there is one. */
+  /** Undefined until a block has been claimed. */
   get block(): number | undefined {
     return this.#claim.block;
   }
 
-  /** As it was told last; undefined where this node does not encrypt. */
+  /** The last gossiped WireGuard key, or undefined if this node does not encrypt. */
   get key(): string | undefined {
     return this.#key;
   }
@@ -57,7 +57,7 @@ export class OwnBlock {
     this.#write();
   }
 
-  /** When to look again, even if nothing changes. */
+  /** The time at which to re-evaluate the claim even if nothing changes. */
   get deadline(): Instant | undefined {
     return this.#claim.deadline;
   }

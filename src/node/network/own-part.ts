@@ -1,4 +1,7 @@
-/** This node's own part in the network between machines: it joins the overlay by the block that it claims, and tells the others what they have to know. */
+/**
+ * This node's membership in the overlay network: joins the overlay with the claimed block, and gossips the
+ * block and the WireGuard key.
+ */
 import type { NodeId } from "../../model/ids.ts";
 import type { Overlay } from "../../ports/overlay.ts";
 import type { MetaGossip } from "../fleet/meta-gossip.ts";
@@ -10,14 +13,14 @@ import { OwnBlock } from "./own-block.ts";
 
 export interface OwnPartPorts extends RememberedPorts {
   readonly overlay: Pick<Overlay, "join" | "view">;
-  /** Tells the overlay who reaches whom. */
+  /** Sends the access rules to the overlay. */
   readonly tellRules: () => Promise<void>;
   readonly book: Pick<Book, "endpointsChanged">;
-  /** Tells the others this node's block, and the key by which they encrypt. */
+  /** Gossips this node's block and WireGuard key. */
   readonly gossip: Pick<MetaGossip, "blockIs" | "wireguardIs">;
 }
 
-/** In this time nodes hear of each other's blocks, and tell their kernels. */
+/** Time for other nodes to receive the block by gossip and configure their kernels. */
 const acquaintedMs = 1_500;
 
 export class OwnPart {
@@ -33,24 +36,27 @@ export class OwnPart {
     this.#own = new OwnBlock(ports, options.id);
   }
 
-  /** Others take a node that tells no block for one that has none: what an earlier agent told is told again before it is set up. */
+  /**
+   * Gossips the persisted block and key before the overlay is set up, because other nodes assume that a node
+   * that gossips no block has none.
+   */
   async start(): Promise<void> {
     await this.#own.start();
     this.#ports.gossip.wireguardIs(this.#own.key);
     this.#ports.gossip.blockIs(this.#own.block);
   }
 
-  /** The one that it claims. */
+  /** The claimed block. */
   get block(): number | undefined {
     return this.#own.block;
   }
 
-  /** The one by which the overlay knows this node. */
+  /** The block with which this node has joined the overlay. */
   get joined(): number | undefined {
     return this.#joined;
   }
 
-  /** When to look again, even if nothing changes. */
+  /** The time at which to re-evaluate the claim even if nothing changes. */
   get deadline(): OwnBlock["deadline"] {
     return this.#own.deadline;
   }
@@ -64,11 +70,12 @@ export class OwnPart {
     if (block === undefined || block === this.#joined) return;
     const { clock, tellRules, overlay, book } = this.#ports;
     const { id, fleetPrefix } = this.#options;
-    // Rules begin with it, and replicas go on reaching whom they did.
+    // Joining activates the packet filter, so send the rules first to keep replicas' existing access.
     await tellRules();
     await overlay.join({ node: id, fleetPrefix, block: blockText(block) });
     this.#joined = block;
-    // Whoever is told where replicas are leads connections there: all nodes have to know the way before.
+    // Nodes route to a replica as soon as they learn its address, so delay the report until they all have a
+    // route to the block.
     this.#cancelTelling();
     this.#cancelTelling = clock.at(clock.now() + acquaintedMs, () => book.endpointsChanged());
   }
@@ -78,7 +85,10 @@ export class OwnPart {
     this.#cancelTelling();
   }
 
-  /** It may come or go at any time, with a module of the kernel or a program. */
+  /**
+   * Gossips the current WireGuard key. The key can appear or disappear at any time, along with the kernel
+   * module or program that provides WireGuard.
+   */
   async tellKey(): Promise<void> {
     const { key } = await this.#ports.overlay.view();
     this.#own.keyIs(key);

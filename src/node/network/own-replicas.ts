@@ -1,4 +1,6 @@
-/** What runs on this node, as its book has it: nobody else knows sooner. */
+/**
+ * The network's view of this node's replicas, taken from the promise table, which is the most current source.
+ */
 import type { Instant } from "../../core/machine.ts";
 import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
 import { replicaAddress } from "../../model/network/address.ts";
@@ -8,7 +10,10 @@ import { isEverywhere } from "../../model/place.ts";
 import { portsOf, resolversOf } from "../../model/template.ts";
 import type { Book } from "../promises/book.ts";
 
-/** Longer than it takes to stop a replica and to start the next one. */
+/**
+ * How long a replica is remembered after it stops. This is longer than it takes to stop a replica and start
+ * its replacement.
+ */
 const keptMs = 60_000;
 
 interface SeenPort {
@@ -18,7 +23,7 @@ interface SeenPort {
 }
 
 export interface OwnResolvers {
-  /** The deployment that the replica counts as on the network. */
+  /** The deployment whose network permissions the replica has. */
   readonly client: DeploymentName;
   readonly addresses: readonly string[];
 }
@@ -28,11 +33,11 @@ export class OwnReplicas {
   readonly #fleetPrefix: string;
   #ready: ReadonlySet<string> = new Set();
   #everywhere: ReadonlySet<DeploymentId> = new Set();
-  /** When each was seen here last. */
+  /** The time at which each deployment last had a replica on this node. */
   readonly #seenAt = new Map<DeploymentId, Instant>();
   readonly #seenPorts = new Map<string, SeenPort>();
   #namespaces: ReadonlyMap<string, string> = new Map();
-  /** Of replicas that do not ask those of the machine. */
+  /** The resolvers of replicas that do not use the host's, by replica address. */
   #resolvers: ReadonlyMap<string, OwnResolvers> = new Map();
 
   constructor(book: Pick<Book, "entries">, fleetPrefix: string) {
@@ -40,7 +45,10 @@ export class OwnReplicas {
     this.#fleetPrefix = fleetPrefix;
   }
 
-  /** Of which this node has a replica, running or not, or had one a moment ago: between two there is none when one replaces the other. */
+  /**
+   * The deployments that have a replica on this node, running or not, or recently had one. The grace period
+   * covers the gap while a replica is replaced.
+   */
   get deployments(): ReadonlySet<DeploymentId> {
     return new Set(this.#seenAt.keys());
   }
@@ -55,27 +63,32 @@ export class OwnReplicas {
     return this.#ready.has(`${deployment}/${replica}`);
   }
 
-  /** Whether it has a ready replica here, and is to have one on each machine. */
+  /** Returns whether the deployment has a ready replica here and runs one replica on every node. */
   isEverywhere(deployment: DeploymentId): boolean {
     return this.#everywhere.has(deployment);
   }
 
-  /** Of the replica that has the address. */
+  /** Returns the namespace of the replica with this address. */
   namespaceAt(address: string): string | undefined {
     return this.#namespaces.get(address);
   }
 
-  /** Who is asked for names outside for the replica that has the address; undefined: the machine's resolvers. */
+  /**
+   * Returns the upstream resolvers of the replica with this address. Undefined means the host's resolvers.
+   */
   resolversAt(address: string): OwnResolvers | undefined {
     return this.#resolvers.get(address);
   }
 
-  /** Whether a replica here is of that namespace. */
+  /** Returns whether this node has a replica in the namespace. */
   isHome(namespace: string): boolean {
     return this.#namespaces.values().some((one) => one === namespace);
   }
 
-  /** Answers the deployments that have a ready replica more here, or less, and those that began or ceased to run everywhere. */
+  /**
+   * Re-reads the promise table. Returns the deployments whose ready local replicas changed, or that started
+   * or stopped running on every node.
+   */
   look(now: Instant): ReadonlySet<DeploymentId> {
     const ready = new Set<string>();
     const everywhere = new Set<DeploymentId>();

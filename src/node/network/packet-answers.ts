@@ -1,4 +1,4 @@
-/** What this node answers others that follow a packet on its way: its replicas are found by their addresses. */
+/** Serves this node's part of a packet trace. Requests identify replicas by address. */
 import type * as v from "valibot";
 import { advise } from "../../model/advice-words.ts";
 import { stepAdvice } from "../../model/network/network-views.ts";
@@ -9,7 +9,7 @@ import type { Peers } from "../peers/peers.ts";
 import type { Network } from "./network.ts";
 
 export interface PacketAnswersPorts {
-  /** Undefined: the machine has no part in it. */
+  /** Undefined if this node is not part of the overlay network. */
   readonly network: Pick<Network, "names" | "trace" | "problem"> | undefined;
   readonly fabric: Pick<Fabric, "list">;
   readonly peers: Peers;
@@ -54,7 +54,7 @@ async function questionOf(
   if (asked.part === "whole") return { ...asked, from };
   const { part, to, deployment, isNamed } = asked;
   if (deployment === undefined) return { part, from, to };
-  // As a replica's question for the name would do, it makes this node lead to the deployment.
+  // Like a DNS query from a replica, this lookup makes the node set up routes to the deployment.
   const named = await names.find(deployment.namespace, deployment.name).catch(() => undefined);
   if (named === undefined) return undefined;
   return isNamed ? { part, from, to, service: named.service } : { part, from, to };

@@ -1,12 +1,12 @@
-/** One pass after the other over all that has changed meanwhile. */
+/** A reconcile loop. Passes run one at a time, and each covers all changes since the previous one. */
 import type { Instant } from "../../core/machine.ts";
 import type { Clock } from "../../ports/clock.ts";
 
 export interface PassesPorts {
   readonly clock: Clock;
-  /** Says when there is something to look at again, even if nothing changes. */
+  /** Runs one pass. Returns the time at which another is due even if nothing changes. */
   readonly pass: () => Promise<Instant>;
-  /** That time has come. */
+  /** Called when that time arrives. */
   readonly due: () => void;
 }
 
@@ -21,13 +21,13 @@ export class Passes {
     this.#ports = ports;
   }
 
-  /** Before it, what changes waits. */
+  /** Starts the loop. No pass runs before this call. */
   open(): void {
     this.#isOpen = true;
     void this.changed();
   }
 
-  /** Resolves after a pass that knows of all there is by now. */
+  /** Schedules a pass, and resolves after one that has seen all changes so far. */
   changed(): Promise<void> {
     this.#next ??= this.#running = this.#running.then(async () => {
       this.#next = undefined;
@@ -36,7 +36,7 @@ export class Passes {
     return this.#next;
   }
 
-  /** Resolves when none runs any more. */
+  /** Stops the loop, and resolves when no pass is running. */
   async close(): Promise<void> {
     this.#isOpen = false;
     this.#cancelTimer();

@@ -25,7 +25,7 @@ const tableOf = (addressOf = (_host: string): string | undefined => undefined) =
   new PeerTable({ hosts: { of: addressOf, keep: () => {} }, learned: () => {} }, self);
 const names = (table: PeerTable) => table.peers.map(({ name }) => name);
 
-test("peers are those that answer, or may, and have a block", () => {
+test("peers are the alive and suspect members that have a block", () => {
   const table = tableOf();
   const changed = table.update(
     [
@@ -56,7 +56,7 @@ test("peers are those that answer, or may, and have a block", () => {
   expect(table.update([member("1", 2), member("2", 3, "dead")], 1, false)).toEqual(["2".repeat(32)]);
 });
 
-test("a key is known for as long as its block is", () => {
+test("a key is remembered as long as its block is", () => {
   const table = tableOf();
   const keyed = { ...member("1", 2), meta: { ...member("1", 2).meta, wireguard: "key" } };
   const keys = () => table.peers.map(({ key }) => key);
@@ -69,7 +69,7 @@ test("a key is known for as long as its block is", () => {
   expect(keys()).toEqual([undefined, undefined]);
 });
 
-test("while two claim one block the one that had it first is reached", () => {
+test("when two nodes claim one block, the earlier owner keeps the route", () => {
   const table = tableOf();
   table.update([member("2", 7)], 1, false);
   table.update([member("1", 7), member("2", 7), member("3", 1)], 1, false);
@@ -78,7 +78,7 @@ test("while two claim one block the one that had it first is reached", () => {
   expect(names(table)).toEqual(["n1", "n2", "n3"]);
 });
 
-test("while blocks are kept, everybody has the block that it told last", () => {
+test("with keepsBlocks, a member keeps the block that it last gossiped", () => {
   const table = tableOf();
   table.update([member("1", 7)], 1, false);
   expect(table.update([member("1")], 1, true)).toEqual([]);
@@ -87,7 +87,7 @@ test("while blocks are kept, everybody has the block that it told last", () => {
   expect(names(table)).toEqual([]);
 });
 
-test("a machine that tells a host name is reached by the address that the name has", () => {
+test("a node that advertises a host name is reached at the resolved address", () => {
   const found = new Map([["one.lan", "192.168.1.7"]]);
   const table = tableOf((host) => found.get(host));
   table.update(

@@ -1,4 +1,7 @@
-/** The other nodes as the network between machines knows them: who has which block, and where its machine takes packets. */
+/**
+ * The overlay's view of the other nodes: the address block of each, and the IP addresses at which it receives
+ * overlay packets.
+ */
 import { isIP } from "node:net";
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
@@ -11,7 +14,7 @@ import { blockText } from "./blocks.ts";
 
 export interface PeerTablePorts {
   readonly hosts: Pick<HostAddresses, "of" | "keep">;
-  /** Somebody has another block or key than before. */
+  /** Called when a node's block or key has changed. */
   readonly learned: (blocks: Blocks) => void;
 }
 
@@ -27,17 +30,17 @@ export class PeerTable {
     this.#self = self;
   }
 
-  /** What an earlier agent knew. */
+  /** Restores the blocks that the previous agent run knew. */
   remember(blocks: Blocks): void {
     for (const [id, place] of blocks) this.#places.set(id, place);
   }
 
-  /** What others claim. */
+  /** The block claims of other nodes. */
   get claims(): readonly OtherClaim[] {
     return this.#claims;
   }
 
-  /** Those whose replicas are reached: alive or suspect, with a block that no other node has. */
+  /** The nodes whose replicas are routed to: alive or suspect members that own their block. */
   get peers(): readonly OverlayPeer[] {
     return [...this.#peers.values()];
   }
@@ -51,8 +54,8 @@ export class PeerTable {
   }
 
   /**
-   * `keepsBlocks`: a member that tells no block, or is not known, still has the one that it told last.
-   * Answers the nodes that came, went or changed; their order and names do not count.
+   * Updates the table, and returns the nodes that were added, removed or changed. With `keepsBlocks`, a
+   * member that is unknown or gossips no block keeps its last known block.
    */
   update(members: readonly MemberRecord[], own: number | undefined, keepsBlocks: boolean): readonly NodeId[] {
     const others = members.filter(({ id, status }) => id !== this.#self && status !== "left");
@@ -84,7 +87,10 @@ export class PeerTable {
     if (isNews) this.#ports.learned(this.#places);
   }
 
-  /** While two claim one block, the one that had it here first goes on having it. */
+  /**
+   * Returns the peers to route to. While two nodes claim one block, the one that had it first in this table
+   * keeps it.
+   */
   #reached(
     present: readonly MemberRecord[],
     ids: ReadonlySet<NodeId>,
@@ -114,7 +120,7 @@ export class PeerTable {
     return block === undefined ? undefined : blockText(block);
   }
 
-  /** As IP addresses, in the order in which its member tells them. */
+  /** Resolves a member's advertised addresses to IP addresses, preserving their order. */
   #machineAddresses(addresses: readonly Address[], hostNames: Set<string>): readonly string[] {
     const found = addresses.map(hostOf).flatMap((host) => {
       if (isIP(host) !== 0) return host;
@@ -125,7 +131,7 @@ export class PeerTable {
   }
 }
 
-/** `host:port` or `[v6]:port` without the port. */
+/** Returns the host of `host:port` or `[v6]:port`. */
 export function hostOf(address: Address): string {
   return address.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1");
 }

@@ -15,7 +15,7 @@ function running(...deployments: readonly string[]) {
   return new Map(deployments.map((id) => [id, [placeOf(http)]]));
 }
 
-/** Returns the name of the deployment that has `http` on a node with these replicas. */
+/** Returns the name of the deployment that owns the port `http` on a node with these replicas. */
 function ownerAmong(claimants: readonly PortClaimant[], here = running()): string | undefined {
   const table = new PortTable();
   for (const one of claimants) table.set(one.deployment, one);
@@ -23,7 +23,7 @@ function ownerAmong(claimants: readonly PortClaimant[], here = running()): strin
   return table.takenFrom(other, [http])[0]?.holder;
 }
 
-test("the older of two has a port where neither runs or both do, and each where it runs alone", () => {
+test("the older claim owns a port, unless only the younger deployment runs on the node", () => {
   const both = [claimant(young, 2), claimant(old, 1)];
   expect(ownerAmong(both)).toBe("shop/a");
   expect(ownerAmong(both, running(old, young))).toBe("shop/a");
@@ -31,17 +31,17 @@ test("the older of two has a port where neither runs or both do, and each where 
   expect(ownerAmong([])).toBeUndefined();
 });
 
-test("of two that were declared in the same moment the lower id has it", () => {
+test("between claims of equal age, the lower deployment ID owns the port", () => {
   expect(ownerAmong([claimant(young, 1), claimant(old, 1)])).toBe("shop/a");
 });
 
-test("an older deployment that adds a port later does not get it, also where its replicas run without the port", () => {
+test("an older deployment that adds a port later does not get it, even where its replicas run without the port", () => {
   const both = [claimant(young, 2), { ...claimant(old, 1), portsClaimedMs: [3] }];
   expect(ownerAmong(both)).toBe("shop/b");
   expect(ownerAmong(both, new Map([[old, [{ ...placeOf(http), address: "192.0.2.7" }]]]))).toBe("shop/b");
 });
 
-test("whom a change concerns is told", () => {
+test("a change returns the deployments that it affects", () => {
   const table = new PortTable();
   expect([...table.set(old, claimant(old, 1))]).toEqual([]);
   expect([...table.set(other, claimant(other, 0, [any]))]).toEqual([]);
@@ -56,7 +56,7 @@ test("whom a change concerns is told", () => {
   expect(table.portsOf(claimant(old, 1))).toEqual([http]);
 });
 
-test("a direct port leads to no other node's replica, and is its deployment's all the same", () => {
+test("a direct port is not routed to other nodes, but is still reserved for its deployment", () => {
   const table = new PortTable();
   const collector = claimant(old, 1, [{ ...http, direct: true }]);
   table.set(old, collector);
@@ -64,14 +64,14 @@ test("a direct port leads to no other node's replica, and is its deployment's al
   expect(table.takenFrom(young, [http])).toMatchObject([{ holder: "shop/a" }]);
 });
 
-test("a port that another deployment has is refused to a newcomer, and not to its own replicas", () => {
+test("an owned port is refused to other deployments, but not to the owner's replicas", () => {
   const table = new PortTable();
   table.set(old, claimant(old, 1));
   expect(table.takenFrom(young, [http, any])).toEqual([{ port: 8_080, protocol: "tcp", holder: "shop/a" }]);
   expect(table.takenFrom(old, [http])).toEqual([]);
 });
 
-test("on single addresses deployments have one port side by side, and one on all addresses is in the way of each", () => {
+test("deployments can share a port on different addresses, but not with one that uses all addresses", () => {
   const table = new PortTable();
   const at = (address: string): PortSpec => ({ ...http, address });
   table.set(old, claimant(old, 1, [at("192.0.2.7")]));

@@ -1,6 +1,7 @@
 /**
- * The owners of published ports. A port is open on every node, so two deployments that publish the same one cannot both have it
- * everywhere. The older claim has it, except on nodes where a replica of the other deployment already publishes it.
+ * Decides which deployment owns each published port. A published port is open on every node, so two
+ * deployments cannot both own it everywhere. The older claim wins, except on nodes where a replica of the
+ * other deployment already publishes the port.
  */
 import { isFixed, type TakenPort } from "../../core/placement/book.ts";
 import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
@@ -9,7 +10,7 @@ import { isCovered } from "../../model/network/port-claims.ts";
 import { areOne, placeOf, type PortPlace } from "../../model/network/port-place.ts";
 import type { PortSpec } from "../../model/spec.ts";
 
-/** A deployment as far as its ports are concerned. */
+/** The fields of a deployment that determine port ownership. */
 export type PortClaimant = Pick<
   DeploymentEndpoints,
   "deployment" | "namespace" | "name" | "declaredMs" | "ports" | "portsClaimedMs"
@@ -17,7 +18,7 @@ export type PortClaimant = Pick<
 
 export interface HeldPort {
   readonly port: PortSpec;
-  /** Who has it on this node. */
+  /** The port's owner on this node. */
   readonly holder: PortClaimant;
 }
 
@@ -29,11 +30,14 @@ export interface PublishedPort extends PortPlace {
 
 export class PortTable {
   readonly #claimants = new Map<DeploymentId, PortClaimant>();
-  /** By number and protocol, whatever the address. */
+  /** Claimants by port number and protocol, regardless of address. */
   readonly #byPort = new Map<string, Set<DeploymentId>>();
   #runsHere: ReadonlyMap<DeploymentId, readonly PortPlace[]> = new Map();
 
-  /** Answers those whose ports here may be others by this; undefined: the deployment is gone. */
+  /**
+   * Sets a deployment's claims, or removes them if `claimant` is undefined. Returns the other deployments
+   * whose ports on this node may have changed.
+   */
   set(deployment: DeploymentId, claimant: PortClaimant | undefined): ReadonlySet<DeploymentId> {
     const affected = new Set<DeploymentId>();
     for (const key of keysOf(this.#claimants.get(deployment))) {
@@ -53,7 +57,10 @@ export class PortTable {
     return affected;
   }
 
-  /** Takes the ports that this node's own replicas publish. Returns the deployments whose ports here may have changed. */
+  /**
+   * Sets the ports that this node's own replicas publish. Returns the deployments whose ports on this node
+   * may have changed.
+   */
   runHere(places: ReadonlyMap<DeploymentId, readonly PortPlace[]>): ReadonlySet<DeploymentId> {
     const all = new Set([...places.keys(), ...this.#runsHere.keys()]);
     const changed = [...all].filter((id) => !Bun.deepEquals(places.get(id), this.#runsHere.get(id)));
@@ -63,7 +70,10 @@ export class PortTable {
     return new Set(shared);
   }
 
-  /** Those published ports of a deployment that lead to any of its replicas on this node. A direct one is its own replica's. */
+  /**
+   * Returns the published ports that this node load-balances across the deployment's replicas. Direct ports
+   * are excluded, because they go only to the local replica.
+   */
   portsOf({ deployment, ports }: PortClaimant): readonly PortSpec[] {
     return ports.filter(
       (port) =>
@@ -73,7 +83,7 @@ export class PortTable {
     );
   }
 
-  /** Published ports of a deployment that another one has here. */
+  /** Returns the deployment's published ports that another deployment owns on this node. */
   heldByOthers({ deployment, ports }: PortClaimant): readonly HeldPort[] {
     return ports.flatMap((port) => {
       const holder = isFixed(port.published) ? this.#ownerOf(port) : undefined;
@@ -81,7 +91,7 @@ export class PortTable {
     });
   }
 
-  /** The same as a node tells it that is asked for a place. */
+  /** Like `heldByOthers`, in the format used for scheduling. */
   takenFrom(deployment: DeploymentId, ports: readonly PortSpec[]): readonly TakenPort[] {
     return this.heldByOthers({ deployment, ports, namespace: "", name: "", declaredMs: 0 }).map(
       ({ port, holder }) => ({
@@ -91,7 +101,7 @@ export class PortTable {
     );
   }
 
-  /** All that are published, with who has each here where that is another deployment. */
+  /** Returns all published ports. `holder` is set if another deployment owns the port on this node. */
   all(): readonly PublishedPort[] {
     return [...this.#claimants.values()].flatMap((claimant) =>
       claimant.ports
@@ -131,7 +141,7 @@ export class PortTable {
 interface Claim {
   readonly claimant: PortClaimant;
   readonly sinceMs: number;
-  /** A replica on this node publishes the port. */
+  /** Whether a replica on this node publishes the port. */
   readonly runsHere: boolean;
 }
 

@@ -25,7 +25,7 @@ async function mayQuery(
 const own = { namespace: "shop", name: "dns" };
 const foreign = { namespace: "blog", name: "dns" };
 
-test("a resolver outside the fleet is queried, and an unknown address of the fleet is not", async () => {
+test("a resolver outside the fleet is queried, but an unknown fleet address is not", async () => {
   expect(await mayQuery(undefined, "192.0.2.53")).toBe(true);
   expect(await mayQuery(undefined)).toBe(false);
 });

@@ -1,6 +1,7 @@
 /**
- * The resolvers of a replica's `dns` that the node may query for it. The node sends the query from the machine's network, which reaches
- * every replica, so for an address of the fleet it applies the rules that the packet filter has for the replica's own packets.
+ * Decides which of the resolvers in a replica's `dns` setting the node may query on its behalf. The node
+ * sends the query from the host network, which can reach every replica. For a fleet address, it therefore
+ * applies the rules that the packet filter applies to the replica's own packets.
  */
 import type { Instant } from "../../core/machine.ts";
 import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
@@ -12,31 +13,31 @@ import { addressOfReverse, isReverseIn, reverseNameOf } from "../names/reverse-n
 
 export interface ResolverAccessPorts {
   readonly clock: Pick<Clock, "now">;
-  /** The fleet's addresses, such as `10.208.4.0/23`. */
+  /** Returns the fleet's address ranges, such as `10.208.4.0/23`. */
   readonly networks: () => readonly string[];
   readonly openNamespaces: () => readonly string[];
-  /** Returns the deployment that has an address, among those that this node follows. */
+  /** Returns the followed deployment that has this address. */
   readonly ownerOf: (address: string) => Target | undefined;
   readonly deploymentsOf: (namespace: string) => Promise<readonly DeploymentId[]>;
-  /** Resolves when this node follows the deployment. */
+  /** Resolves once this node follows the deployment. */
   readonly follow: (deployment: DeploymentId) => Promise<unknown>;
 }
 
 type Target = Pick<DeploymentEndpoints, "namespace" | "name" | "allow" | "private">;
 
-/** An unknown address makes the node list a namespace at most this often. */
+/** Minimum interval between listings of a namespace, which an unknown address triggers. */
 const searchPauseMs = 10_000;
 
 export class ResolverAccess {
   readonly #ports: ResolverAccessPorts;
-  /** By namespace. */
+  /** Recent listings, by namespace. */
   readonly #searches = new Map<string, { readonly at: Instant; readonly done: Promise<unknown> }>();
 
   constructor(ports: ResolverAccessPorts) {
     this.#ports = ports;
   }
 
-  /** Returns the resolvers that a replica of `client` could reach itself. Never rejects. */
+  /** Returns the resolvers that a replica of `client` could reach directly. Never rejects. */
   async reachable(client: DeploymentName, resolvers: readonly string[]): Promise<readonly string[]> {
     const verdicts = await Promise.all(resolvers.map((resolver) => this.#mayReach(client, resolver)));
     return resolvers.filter((_, index) => verdicts[index]);

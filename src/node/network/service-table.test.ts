@@ -59,7 +59,7 @@ function table() {
   };
 }
 
-test("replicas are left out whose node is not reached or has no part in the network", async () => {
+test("replicas are omitted if their node is unreachable or not in the overlay", async () => {
   const { services, reached, replicas, told } = table();
   services.set(
     deployment,
@@ -77,7 +77,7 @@ test("replicas are left out whose node is not reached or has no part in the netw
   expect(told).toHaveLength(2);
 });
 
-test("a deployment that runs everywhere prefers the own replica, unless a port is of one address", async () => {
+test("a deployment that runs on every node prefers the local replica, unless a port is bound to one address", async () => {
   const { services, everywhere, told } = table();
   const prefers = async (...ports: DeploymentEndpoints["ports"]) => {
     services.set(deployment, { ...endpointsOf(replicaAt(0, self), replicaAt(1, near)), ports });
@@ -92,7 +92,7 @@ test("a deployment that runs everywhere prefers the own replica, unless a port i
   expect(await prefers()).toBeUndefined();
 });
 
-test("replicas that only others reach are left out while there are others", async () => {
+test("replicas on partitioned nodes are omitted while other replicas are reachable", async () => {
   const { services, cutOff, replicas } = table();
   services.set(deployment, endpointsOf(replicaAt(1, near), replicaAt(2, far)));
   const told = async (): Promise<readonly number[] | undefined> => {
@@ -109,7 +109,7 @@ test("replicas that only others reach are left out while there are others", asyn
   expect(await told()).toEqual([2]);
 });
 
-test("whom its cohort allows is told, and a change of it", async () => {
+test("the allow list and its changes are passed to the overlay", async () => {
   const { services, told } = table();
   services.set(deployment, { ...endpointsOf(replicaAt(0, self)), allow: ["blog/web"] });
   await services.tell();
@@ -118,12 +118,12 @@ test("whom its cohort allows is told, and a change of it", async () => {
   expect(told.map(({ allow }) => allow)).toEqual([["blog/web"], undefined]);
 });
 
-test("a service begins when a node has said where a replica of it is reached", async () => {
+test("a service is created once a replica has a reported, reachable address", async () => {
   const { services, told, replicas, reached } = table();
   services.set(deployment, endpointsOf({ replica: 0, node: self }, { replica: 1, node: near }));
   await services.tell();
   expect(told).toEqual([]);
-  // The node has said it, and nobody knows the way there yet.
+  // The node has reported the address, but there is no route to that node yet.
   reached.delete(near);
   services.set(deployment, endpointsOf({ replica: 0, node: self }, replicaAt(1, near)));
   await services.tell();
@@ -134,7 +134,7 @@ test("a service begins when a node has said where a replica of it is reached", a
   expect(replicas()).toEqual([1]);
 });
 
-test("a published port is left to each node's own replica while nodes do not say how others are reached", async () => {
+test("a published port stays with the local replica while no replica has a reported address", async () => {
   const { services, told, removed } = table();
   services.set(deployment, endpointsOf());
   await services.tell();
@@ -147,7 +147,7 @@ test("a published port is left to each node's own replica while nodes do not say
   expect(told).toHaveLength(2);
 });
 
-test("an own replica that has ended is out before its cohort has heard of it", async () => {
+test("a local replica that has exited is removed before its cohort knows", async () => {
   const { services, ready, replicas } = table();
   services.set(deployment, endpointsOf(replicaAt(0, self), replicaAt(1, near)));
   await services.tell();
@@ -157,7 +157,7 @@ test("an own replica that has ended is out before its cohort has heard of it", a
   expect(replicas()).toEqual([1]);
 });
 
-test("what failed is told again, and what is followed no more is removed once", async () => {
+test("a failed update is retried, and an unfollowed service is removed once", async () => {
   const { services, told, removed, fail } = table();
   services.set(deployment, endpointsOf());
   fail();
@@ -171,7 +171,7 @@ test("what failed is told again, and what is followed no more is removed once", 
   expect(removed).toEqual([deployment]);
 });
 
-test("of two replicas with one address, as two nodes with one block may have made them, the owner's is reached", async () => {
+test("when two replicas share an address after a block conflict, the block owner's replica is routed to", async () => {
   const { services, told } = table();
   const moved = { ...replicaAt(1, far), network: { ipv4: "10.208.2.1" } };
   services.set(deployment, endpointsOf(moved));

@@ -1,4 +1,7 @@
-/** Deployments as this node's network leads to them: made of what their cohorts say, and of what this node knows better. */
+/**
+ * Computes this node's overlay services from the endpoints that cohorts report, corrected by more current
+ * local knowledge.
+ */
 import { replicaAddress, serviceAddress } from "../../model/network/address.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
@@ -9,15 +12,15 @@ import type { PortTable } from "./port-table.ts";
 export interface ServiceTablePorts {
   readonly overlay: Pick<Overlay, "setService" | "removeService">;
   readonly published: Pick<PortTable, "portsOf">;
-  /** Whether a node, be it this one, has a part in the network and is not dead. */
+  /** Returns whether a node, including this one, is part of the overlay and is not dead. */
   readonly isReached: (node: NodeId) => boolean;
-  /** Whether nothing gets to a node from here, although it lives. */
+  /** Returns whether a node is alive but unreachable from this node. */
   readonly isCutOff: (node: NodeId) => boolean;
-  /** Undefined while it has none. */
+  /** Returns a node's block, or undefined if it has none. */
   readonly blockOf: (node: NodeId) => number | undefined;
-  /** Whether a replica that is said to be ready on this node still is. */
+  /** Returns whether a local replica that its cohort reports as ready is still ready. */
   readonly isReadyHere: (deployment: DeploymentId, replica: number) => boolean;
-  /** Whether a ready replica on this node is of a deployment that has one on each machine. */
+  /** Returns whether the deployment has a ready local replica and runs one replica on every node. */
   readonly isEverywhere: (deployment: DeploymentId) => boolean;
 }
 
@@ -29,9 +32,12 @@ export class ServiceTable {
   readonly #fleetPrefix: string;
   readonly #known = new Map<DeploymentId, DeploymentEndpoints>();
   readonly #told = new Map<DeploymentId, ToldService>();
-  /** Deployments with a replica whose IPv4 address is not of its node's block: another one may come to have it. */
+  /**
+   * Deployments with a replica whose IPv4 address is outside its node's block, and may therefore be assigned
+   * to another replica.
+   */
   readonly #astray = new Set<DeploymentId>();
-  /** What may have to be told. */
+  /** The deployments whose service may need an update. */
   #marked = new Set<DeploymentId>();
 
   constructor(
@@ -43,7 +49,7 @@ export class ServiceTable {
     this.#fleetPrefix = fleetPrefix;
   }
 
-  /** Undefined: nobody follows it here any more, or it is no more. */
+  /** Sets a deployment's endpoints. Undefined means that it was deleted or is no longer followed. */
   set(deployment: DeploymentId, endpoints: DeploymentEndpoints | undefined): void {
     if (endpoints === undefined) this.#known.delete(deployment);
     else this.#known.set(deployment, endpoints);
@@ -54,14 +60,14 @@ export class ServiceTable {
     for (const deployment of deployments) this.#marked.add(deployment);
   }
 
-  /** Those that have a replica on any of these nodes. */
+  /** Marks the deployments that have a replica on any of these nodes. */
   markNodes(nodes: ReadonlySet<NodeId>): void {
     if (nodes.size === 0) return;
     for (const { deployment, replicas } of this.#known.values())
       if (replicas.some(({ node }) => nodes.has(node))) this.#marked.add(deployment);
   }
 
-  /** As the overlay has it. */
+  /** Returns the service as it is configured in the overlay. */
   get(deployment: DeploymentId): ToldService | undefined {
     return this.#told.get(deployment);
   }
@@ -74,12 +80,12 @@ export class ServiceTable {
     return [...this.#known.keys()];
   }
 
-  /** As its cohort said last. */
+  /** Returns the endpoints that the cohort last reported. */
   endpoints(deployment: DeploymentId): DeploymentEndpoints | undefined {
     return this.#known.get(deployment);
   }
 
-  /** Tells what is not so yet. What fails stays marked, and the first failure is thrown. */
+  /** Sends pending changes to the overlay. Failed deployments stay marked, and the first error is thrown. */
   async tell(): Promise<void> {
     const marked = this.#marked.union(this.#marked.size === 0 ? this.#marked : this.#astray);
     this.#marked = new Set();
@@ -127,7 +133,7 @@ export class ServiceTable {
     };
   }
 
-  /** An address outside its node's block may be a stranger's by now. */
+  /** Skips an address outside its node's block, because it may belong to another replica by now. */
   #drainingOf(
     deployment: DeploymentId,
     { replica, node, network }: ReplicaEndpoint,
@@ -138,7 +144,10 @@ export class ServiceTable {
     ];
   }
 
-  /** Where every replica is cut off they stay: its clients wait for the link, and are not refused. */
+  /**
+   * Omits partitioned replicas, unless all are partitioned. Clients then wait for the link to recover instead
+   * of being refused.
+   */
   #withinReach(replicas: readonly OverlayReplica[]): readonly OverlayReplica[] {
     const reached = replicas.filter(({ node }) => !this.#ports.isCutOff(node));
     return reached.length === 0 ? replicas : reached;
@@ -164,8 +173,9 @@ export class ServiceTable {
   }
 
   /**
-   * Where two nodes had one block, the loser's replicas keep their addresses, and the other node may have given one of them to a replica
-   * of its own. Who asks for that one must not come to a stranger.
+   * Returns whether the owner of the address's block has assigned the address to one of its replicas. After a
+   * block conflict, the losing node's replicas keep their addresses, so this can happen. A client must never
+   * be routed to the wrong replica.
    */
   #isOthers(ipv4: string): boolean {
     const { blockOf: blockOfNode } = this.#ports;
@@ -177,16 +187,18 @@ export class ServiceTable {
 }
 
 /**
- * A cohort that the first release stored does not say by which addresses its replicas are reached, until their nodes have reported anew.
- * Until one is reached, the published port leads to each node's own replica.
+ * Returns whether the replicas' addresses have not been reported yet. A cohort stored by the first release
+ * lacks them until the nodes report again. Until a replica is reachable, the published port goes to each
+ * node's local replica.
  */
 function isUntold(endpoints: DeploymentEndpoints | undefined, { replicas }: OverlayService): boolean {
   return replicas.length === 0 && endpoints?.replicas.some(({ network }) => network === undefined) === true;
 }
 
 /**
- * Clients of such ports choose among the machines themselves, so a machine that passed them on would only add a second one that can fail.
- * A port of one address has all clients at one machine, which has to spread them.
+ * Returns whether all ports are published on every node. Clients of such ports choose a node themselves, so
+ * forwarding would only add a second point of failure. A port bound to one address sends all clients to one
+ * node, which must balance them.
  */
 function areOnAllMachines(ports: OverlayService["ports"]): boolean {
   return ports.length > 0 && ports.every(({ address }) => address === undefined);

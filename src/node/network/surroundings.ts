@@ -1,6 +1,6 @@
 /**
- * The network around this machine, as far as it concerns the fleet: networks that blocks have to keep out of, and a firewall. Nobody announces
- * a change of them, so they are looked at every few seconds.
+ * Monitors the parts of the host network that affect the fleet: networks that address blocks must avoid, and
+ * firewalls. There is no change notification, so they are polled every few seconds.
  */
 import { advise } from "../../model/advice-words.ts";
 import type { Advised } from "../../model/advice.ts";
@@ -23,21 +23,21 @@ import { hostOf } from "./peer-table.ts";
 export interface SurroundingsPorts {
   readonly clock: Clock;
   readonly overlay: Pick<Overlay, "view" | "serviceNetwork">;
-  /** IPv4 networks that the machine has a route to. */
+  /** Returns the IPv4 networks that the host has a route to. */
   readonly networks: () => readonly Ipv4Range[];
   readonly gossip: Pick<MetaGossip, "surroundingsAre">;
-  /** The machine has other networks. */
+  /** Called when the host's networks have changed. */
   readonly changed: () => void;
 }
 
 const periodMs = 5_000;
-/** What is larger is a way out, such as the two halves of all addresses that a VPN takes. */
+/** Larger routes are treated as default routes, such as the two /1 routes that a VPN installs. */
 const networkSizeMax = 2 ** 24;
 
 export class Surroundings {
   readonly #ports: SurroundingsPorts;
   readonly #range: Ipv4Range;
-  /** The machine's, and that of the node's services where blocks do not keep out of it anyway. */
+  /** The host's networks, and this node's service network unless it is in a reserved range. */
   #own: { readonly machine: readonly Ipv4Range[]; readonly services: readonly Ipv4Range[] } = {
     machine: [],
     services: [],
@@ -46,7 +46,7 @@ export class Surroundings {
   #hasFirewall = false;
   #cancel = (): void => {};
 
-  /** `range` is where this node is told to take its block. */
+  /** `range` is the configured range for this node's block. */
   constructor(ports: SurroundingsPorts, range: Ipv4Range = usualRange) {
     this.#ports = ports;
     this.#range = range;
@@ -55,7 +55,7 @@ export class Surroundings {
   start(): void {
     const { clock } = this.#ports;
     this.#cancel = clock.at(clock.now() + periodMs, () => this.start());
-    // What cannot be seen now stays as it was seen last.
+    // If the poll fails, the previous result stays in effect.
     this.#look().catch(() => {});
   }
 
@@ -63,7 +63,10 @@ export class Surroundings {
     this.#cancel();
   }
 
-  /** Where this node's block may be. Machines' own addresses count too: a machine may not know its network. */
+  /**
+   * Returns the constraints on this node's block. The members' own addresses are avoided too, because a host
+   * may not know its network.
+   */
   room(members: readonly MemberRecord[]): BlockRoom {
     const theirs = members
       .filter(({ status }) => status !== "left")
@@ -79,8 +82,8 @@ export class Surroundings {
   }
 
   /**
-   * Tells the fleet of the networks that are in the way of a block, or may come to be. One that was told stays so: a node that has moved
-   * out of it must not come back when it has to move again.
+   * Gossips the host networks that overlap a block or may do so later. A network stays in the gossip once it
+   * is there, so that a node that moved out of it does not move back into it later.
    */
   tellOf(claims: readonly OtherClaim[]): void {
     const all = [...this.#own.machine, ...this.#own.services].toSorted((a, b) => b.size - a.size);
@@ -103,7 +106,7 @@ export class Surroundings {
     };
   }
 
-  /** In words for people. `claims` has this node's too. */
+  /** Returns user-facing warnings about overlapping addresses. `claims` includes this node's claim. */
   problems(
     members: readonly MemberRecord[],
     claims: readonly Pick<OtherClaim, "id" | "block">[],
@@ -127,7 +130,10 @@ export class Surroundings {
     ];
   }
 
-  /** One that is larger than a whole range, as the way to all of 10.0.0.0/8 is, would leave no block: there the more exact route wins. */
+  /**
+   * Returns whether blocks must avoid the network. A network that contains a whole range, such as 10.0.0.0/8,
+   * would leave no block, so it is ignored and the more specific route wins.
+   */
   #counts(network: Ipv4Range): boolean {
     if (network.size > networkSizeMax) return false;
     return ![this.#range, usualRange].some((range) => network.size > range.size && contains(network, range));

@@ -11,7 +11,7 @@ function deployment(namespace: string, name: string, allow?: readonly string[], 
   return { namespace, name, spec };
 }
 
-test("a packet that is kept out because of its namespace is told apart from one that a firewall drops", () => {
+test("a packet blocked by namespace rules is distinguished from one dropped by a firewall", () => {
   const refused = { nodeName: "n1", at: "way", passes: false, detail: "refused" } as const;
   const web = deployment("shop", "web");
   const placeOf = (...sides: Sides): string => explained(...sides).at;

@@ -1,6 +1,6 @@
 /**
- * Follows a packet from one replica to another, or to each of a deployment. Every machine on the way is asked for its part of it, and
- * then a real packet is sent from one end to the other.
+ * Traces a packet from one replica to another replica, or to each replica of a deployment. Each node on the
+ * path checks its own part, and then a real packet is sent end to end.
  */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { TraceRequest } from "../../api/network.ts";
@@ -38,19 +38,19 @@ export interface TracesPorts {
   readonly inspect: (key: DeploymentKey) => Promise<Outcome<DeploymentView, Problem>>;
 }
 
-/** One end of the way. */
+/** One end of the path. */
 interface End {
   readonly name: string;
   readonly node: NodeId;
-  /** Undefined: the node itself. */
+  /** Undefined if the end is the node itself. */
   readonly replica: ReplicaView | undefined;
 }
 
 interface Ends {
   readonly ends: readonly End[];
-  /** The deployment that they are replicas of. */
+  /** The deployment that the replicas belong to. */
   readonly deployment?: DeploymentView;
-  /** One replica was named, and not any of the deployment. */
+  /** True if the request named one replica instead of the whole deployment. */
   readonly isSingle: boolean;
 }
 
@@ -58,9 +58,9 @@ type Asked = Parameters<typeof ask>[2];
 
 const pathsMax = 8;
 const whenDead = advise`${{ kind: "list-nodes" }} shows the machines that are there`;
-/** An exchange with who is silent takes two seconds. */
+/** A probe of an unresponsive peer takes two seconds. */
 const timeoutMs = 4_000;
-/** And so does a name that nobody asked for yet. */
+/** The first lookup of a name can take another two seconds. */
 const leavingTimeoutMs = 8_000;
 
 export class Traces {
@@ -98,7 +98,7 @@ export class Traces {
     return ok({ from: first.name, to, paths, others: Math.max(0, ends.length - pathsMax) });
   }
 
-  /** A name is a deployment of the namespace, or else a node. */
+  /** Resolves a name to a deployment in the namespace, or otherwise to a node. */
   async #find(text: string, namespace: string): Promise<Outcome<Ends, Problem>> {
     const { parts, isSingle, name, inNamespace, rest } = partyOf(text, namespace);
     if (name === "" || inNamespace === "" || rest.length > 0)
@@ -147,14 +147,18 @@ export class Traces {
     if (receiver.replica !== undefined) {
       const arriving = { part: "arriving", to: receiver.replica.address, ...ported } as const;
       const found = await this.#ask(receiver.node, arriving);
-      // Replicas go on without their agent: what it does not say the packet itself tells.
+      // Replicas keep running without their agent, so an unresponsive agent is not a failure. The real packet
+      // decides.
       steps.push(...found.map((step) => (step.at === "agent" ? { ...step, passes: true } : step)));
     }
     if (steps.some(({ passes }) => !passes)) return steps;
     return [...steps, ...(await this.#ask(sender.node, { part: "whole", ...from, to, ...ported }))];
   }
 
-  /** Nothing comes back through the tunnel: while the packet is sent again, the other end listens whether anything arrives. */
+  /**
+   * Determines which direction of an unresponsive tunnel is broken: resends the packet while the other node
+   * listens for it.
+   */
   async #closedWay(
     receiver: End,
     silence: TraceStepView,
@@ -178,7 +182,7 @@ export class Traces {
     ];
   }
 
-  /** A machine that does not answer is where the way is lost sight of. */
+  /** Queries a node for its steps. If the node does not respond, returns a failed `agent` step. */
   async #ask(node: NodeId, asked: Asked): Promise<readonly TraceStepView[]> {
     const nodeName = this.#nameOf(node);
     const lost = (detail: string, advised: Advised): readonly TraceStepView[] => [
@@ -221,7 +225,7 @@ function partyOf(text: string, namespace: string) {
   return { parts, isSingle, name, inNamespace, rest };
 }
 
-/** Those in which its ends are looked for. */
+/** Returns the namespaces in which the two ends of a trace are looked up. */
 export function namespacesOfTrace({ from, to, namespace }: TraceRequest): readonly string[] {
   return [from, to].map((text) => labelOf(partyOf(text, namespace).inNamespace));
 }
@@ -235,7 +239,7 @@ function ask(
   return peers.call(node, methods.packet, asked, patienceMs);
 }
 
-/** Those that run: where the rest would be, nobody knows. */
+/** Returns the running replicas as ends. Other replicas have no known location. */
 function endsOf(view: DeploymentView, wanted: number | undefined): Outcome<Ends, Problem> {
   const running = view.replicas.filter(
     (replica) =>
@@ -250,7 +254,7 @@ function endsOf(view: DeploymentView, wanted: number | undefined): Outcome<Ends,
 
 type Side = Pick<DeploymentView, "namespace" | "name"> & { readonly spec: Reach };
 
-/** Where a real packet does not get through, the receiver's spec may say why. */
+/** Adds an explanation to a failed end-to-end step, if the receiver's spec blocks the sender. */
 export function explained(
   step: TraceStepView,
   sender: Side | undefined,

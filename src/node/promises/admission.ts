@@ -1,4 +1,7 @@
-/** Which promises of an award the book takes; the others are refused with a reason, or room is made for them. */
+/**
+ * Admission control for an award. Each promise is admitted to the promise table or refused with a reason,
+ * possibly after starting a preemption.
+ */
 import type { BookLine, BookSummary } from "../../core/placement/book.ts";
 import { displacedBy } from "../../core/placement/displacement.ts";
 import { admit } from "../../core/placement/quote.ts";
@@ -10,12 +13,12 @@ import { needsOf } from "../../model/template.ts";
 import type { KeptRooms } from "./kept-rooms.ts";
 
 export interface AdmissionTerms {
-  /** As it is in this moment, without what is admitted here. */
+  /** Returns the current summary of the promise table, without the promises that this call admits. */
   readonly summary: () => BookSummary;
   readonly rooms: KeptRooms;
-  /** What is known to be refused; the others are added. */
+  /** The refusals known so far. New refusals are added to this map. */
   readonly refusals: Map<PromiseId, Refusal>;
-  /** What is less important is to go where there is no room. */
+  /** Whether lower-priority replicas may be preempted if capacity is short. */
   readonly makesRoom: boolean;
 }
 

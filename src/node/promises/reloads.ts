@@ -1,6 +1,7 @@
 /**
- * Brings new versions of configs into the files of containers that run, and signals them. The book takes a version only after the
- * last signal: an agent that dies in between signals again, and none is left out.
+ * Writes new config versions into the files of running containers, and signals the containers. The promise
+ * table records a version only after the last signal. If the agent dies in between, it signals again after
+ * the restart, so no signal is missed.
  */
 import { ownerOf } from "../../core/keeper/container-ids.ts";
 import type { BookView } from "../../core/keeper/messages.ts";
@@ -16,7 +17,7 @@ import type { Logger } from "../../ports/logger.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import { openedFile } from "./opened-files.ts";
 
-/** A container without probes is taken to have its signal handlers after this time. */
+/** A container without probes is assumed to have installed its signal handlers after this time. */
 const unprobedStartMs = 10_000;
 /** A container that stays unready gets its second signal after this time. */
 const unreadyMsMax = 5 * 60_000;
@@ -25,16 +26,16 @@ const unreadyMsMax = 5 * 60_000;
 interface Run {
   readonly id: string;
   readonly startedAt: Instant;
-  /** The copies that are in its files. */
+  /** The config copies that have been written to its files. */
   readonly taken: readonly ConfigCopy[];
-  /** The signals that are still to be sent, or to be repeated. */
+  /** The signals that still have to be sent or repeated. */
   readonly signals: ReadonlySet<string>;
-  /** When these signals were first sent. */
+  /** The time at which these signals were first sent. */
   readonly signalledAt: Instant | undefined;
 }
 
 interface Replica {
-  /** Copies that are newer than those in the book. A container that restarts gets them too. */
+  /** Copies that are newer than those in the promise table. A restarting container gets them too. */
   copies: readonly ConfigCopy[];
   /** By container name. */
   readonly runs: Map<string, Run>;
@@ -46,21 +47,27 @@ export interface ReloadsPorts {
   readonly seal: FileSeal;
   readonly logger: Logger;
   readonly entries: () => readonly BookView[];
-  /** Resolves when the book has them for good. */
+  /** Stores the copies in the promise table, and resolves once they are durable. */
   readonly keep: (promise: PromiseId, copies: readonly ConfigCopy[]) => Promise<void>;
 }
 
 export class Reloads {
   readonly #ports: ReloadsPorts;
   readonly #replicas = new Map<PromiseId, Replica>();
-  /** One at a time: an older version is never written after a newer one, and no container starts between write and book. */
+  /**
+   * Serialises the work, so that an older version never overwrites a newer one, and no container starts
+   * between a file write and its record in the promise table.
+   */
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(ports: ReloadsPorts) {
     this.#ports = ports;
   }
 
-  /** Resolves to false when some container has yet to get the copies or a signal. The leader then sends them again. */
+  /**
+   * Applies config copies to a group's replicas. Resolves to false if a container still needs the copies or a
+   * signal, in which case the leader sends them again.
+   */
   take(group: GroupId, copies: readonly ConfigCopy[]): Promise<boolean> {
     return this.#inTurn(async () => {
       let isDone = true;
@@ -78,7 +85,10 @@ export class Reloads {
     });
   }
 
-  /** Runs `start`. The container may have been made while a newer version came. */
+  /**
+   * Writes the latest config files and then calls `start`, because a newer version may have arrived while the
+   * container was being created.
+   */
   starting<T>(
     terms: PromiseTerms,
     run: { id: string; template: ContainerTemplate },
@@ -164,7 +174,7 @@ export class Reloads {
     return isUp;
   }
 
-  /** Returns the replica's record, and drops those of replicas that are gone. */
+  /** Returns the replica's record, and prunes the records of removed replicas. */
   #replicaOf(promise: PromiseId): Replica {
     const known = this.#replicas.get(promise);
     if (known !== undefined) return known;
@@ -175,7 +185,7 @@ export class Reloads {
     return replica;
   }
 
-  /** The signals of the files that were written, each once. */
+  /** Rewrites the container's config files, and returns the set of their reload signals. */
   async #write(
     id: string,
     { files }: ContainerTemplate,

@@ -20,7 +20,7 @@ const logger: Logger = {
   debug: () => {},
   child: () => logger,
 };
-/** Nothing here is late. */
+/** Timers never fire in these tests. */
 const clock: Clock = { now: () => 0, wallMs: () => 0, at: () => () => {} };
 const report = (seq: number, ordinal = 1): InstanceReport => ({
   promise: `${group}/${ordinal}`,
@@ -37,7 +37,7 @@ type Answer =
   | { readonly kind: "not-steward"; readonly steward?: NodeId }
   | { readonly kind: "unknown-group" };
 
-/** A fleet of voters that answer as told. */
+/** A fleet of voters with scripted responses. */
 class Rig {
   readonly asked: { readonly node: NodeId; readonly seqs: readonly number[] }[] = [];
   readonly released: string[] = [];
@@ -89,7 +89,7 @@ class Rig {
   }
 }
 
-test("a report finds the steward by the voters' hints, and the next goes straight there", async () => {
+test("a report finds the leader through the voters' hints, and the next report goes there directly", async () => {
   const rig = new Rig((node) => (node === c ? { kind: "taken" } : { kind: "not-steward", steward: c }));
   rig.reporter.submit(report(1), cohort);
   await rig.settled();
@@ -98,7 +98,7 @@ test("a report finds the steward by the voters' hints, and the next goes straigh
   expect(rig.asked.map(({ node }) => node)).toEqual([a, c, c]);
 });
 
-test("what comes during a call is joined, the newest word on each promise", async () => {
+test("reports submitted during a call are batched, keeping the latest for each promise", async () => {
   const rig = new Rig(() => ({ kind: "taken" }));
   rig.reporter.learnSteward(group, a);
   for (const seq of [1, 2]) rig.reporter.submit(report(seq), cohort);
@@ -109,7 +109,7 @@ test("what comes during a call is joined, the newest word on each promise", asyn
   expect(rig.asked.map(({ seqs }) => seqs)).toEqual([[2], [4, 1]]);
 });
 
-test("when nobody takes it, the keeper's next repetition starts over", async () => {
+test("if no voter accepts a report, the supervisor's next retry starts over", async () => {
   const rig = new Rig(() => ({ kind: "not-steward" }));
   rig.reporter.submit(report(1), cohort);
   await rig.settled();
@@ -138,7 +138,7 @@ test.each([
   ["deleted", { ...charter, deleted: true }, 1, 0],
   ["deleted in an earlier epoch", { ...charter, epoch: 0, deleted: true }, 0, 0],
   ["founded anew", { ...charter, epoch: 2, group: `${hex("d")}.2.0000000b` }, 1, 0],
-] as const)("a cohort that its voters do not know, %s", async (_what, known, releases, changes) => {
+] as const)("a cohort unknown to its voters and %s", async (_what, known, releases, changes) => {
   const rig = new Rig(() => ({ kind: "unknown-group" }));
   rig.charter = known;
   rig.reporter.submit(report(1), cohort);

@@ -1,7 +1,7 @@
 /**
- * Brings this node's reports to the stewards of the cohorts it has promised to. Best effort: the
- * keeper repeats what is not acknowledged. One call per cohort at a time; what comes meanwhile is
- * joined, the newest word on a promise replacing an older one.
+ * Sends this node's replica reports to the leaders of their cohorts. Delivery is best effort, because the
+ * supervisor resends unacknowledged reports. Each cohort has at most one call in flight. Reports that arrive
+ * meanwhile are batched, keeping only the latest for each promise.
  */
 import { isDeposedBy, isOtherThan, type Charter } from "../../model/charter.ts";
 import type { GroupId, NodeId, PromiseId } from "../../model/ids.ts";
@@ -13,13 +13,15 @@ import type { Peers } from "../peers/peers.ts";
 export interface ReporterPorts {
   readonly peers: Peers;
   readonly logger: Logger;
-  /** The charter that the guardians have for a deployment. */
+  /** Looks up a deployment's directory record. */
   readonly charterOf: (deployment: string) => Promise<Charter | undefined>;
-  /** The cohort has other voters, or another lineage. */
+  /** Called when the cohort has different voters or a different lineage. */
   readonly cohortChanged: (cohort: CohortRef) => void;
-  /** Another lineage holds: what was promised to this one goes there. */
+  /** Called when another lineage has replaced this one. This lineage's promises transfer to it. */
   readonly deposed: (group: GroupId, holding: Charter) => void;
-  /** The cohort is no more, or not this node's: nothing promised to it is owed. */
+  /**
+   * Called when the cohort no longer exists or no longer includes this node. All promises to it are released.
+   */
   readonly releaseGroup: (group: GroupId, reason: string) => void;
 }
 
@@ -54,7 +56,7 @@ export class Reporter {
     queueMicrotask(() => void this.#send(sending));
   }
 
-  /** Learned from an award, a release or an acknowledgement: who leads the cohort. */
+  /** Records a cohort's leader, as learned from an award, a release or an acknowledgement. */
   learnSteward(group: GroupId, steward: NodeId): void {
     this.#stewards.set(group, steward);
   }
@@ -69,7 +71,7 @@ export class Reporter {
     if (outgoing.reports.size === 0) this.#outgoing.delete(outgoing.cohort.group);
   }
 
-  /** False when nobody took them; the keeper's next repetition starts over. */
+  /** Returns false if no node accepted the reports. The supervisor's next retry then starts over. */
   async #deliver(cohort: CohortRef, reports: readonly InstanceReport[]): Promise<boolean> {
     const { group, voters } = cohort;
     const asked = new Set<NodeId>();
@@ -104,13 +106,17 @@ export class Reporter {
     return false;
   }
 
-  /** A voter does not know the cohort: perhaps it moved on, or is no more. */
+  /**
+   * Consults the directory after a voter did not know the cohort, which may have changed its voters or been
+   * deleted.
+   */
   async #lookUp(cohort: CohortRef): Promise<void> {
     const charter = await this.#ports.charterOf(cohort.deployment);
     if (charter === undefined) return;
     if (!isOtherThan(charter, cohort)) {
       if (charter.voters.join() === cohort.voters.join()) return;
-      // The guardians are asked because no steward's word has come: theirs is later than any.
+      // The directory was consulted because no leader responded, so drop `asOf` to let its voters override
+      // any earlier information.
       const { asOf: _asOf, ...known } = cohort;
       this.#ports.cohortChanged({ ...known, voters: charter.voters });
     } else if (!isDeposedBy(charter, cohort)) return;

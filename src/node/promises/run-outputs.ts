@@ -1,6 +1,6 @@
 /**
- * What the tries of jobs wrote on this node, kept beyond their containers for as long as their runs are. A program may write secrets,
- * so the lines are sealed as secret files are.
+ * Stores the output of job attempts on this node. The output outlives the container, for as long as the job
+ * retains the run. It may contain secrets, so it is encrypted like secret files.
  */
 import type { BookView } from "../../core/keeper/messages.ts";
 import type { LogLine } from "../../model/container/log-line.ts";
@@ -14,13 +14,13 @@ import { logLinesSchema } from "../../wire/stream-headers.ts";
 import { readableRecords } from "../turn/stored-records.ts";
 import type { LastWordsPorts } from "./last-words.ts";
 
-/** Of one run, and of all runs on this node; the oldest lines go first. */
+/** Size limits for one run and for all runs on this node. The oldest lines are dropped first. */
 export const runBytesMax = 1024 * 1024;
 const allBytesMax = 256 * runBytesMax;
 const outputsMax = 8_192;
-/** What a line counts beside its text. */
+/** The overhead counted for each line, in addition to its text. */
 const lineBytes = 16;
-/** The container's removal waits for the reading. */
+/** Timeout for reading the output, which delays the container's removal. */
 const readingMsMax = 10_000;
 
 export class RunOutputs {
@@ -47,7 +47,10 @@ export class RunOutputs {
     this.#onKept = listener;
   }
 
-  /** Before the container goes; durable when it resolves. Never rejects: a container must go, even where its lines cannot stay. */
+  /**
+   * Saves a container's output before its removal, and resolves once it is durable. Never rejects, because
+   * the container must be removed even if its output cannot be saved.
+   */
   async keep(terms: PromiseTerms, container: string, containerId: string): Promise<void> {
     const { clock, logger, seal, store } = this.#ports;
     const { run, deployment, namespace, name } = terms;
@@ -78,7 +81,7 @@ export class RunOutputs {
     }
   }
 
-  /** Those that are kept, and those among the promises that are `held`. */
+  /** Returns a run's attempts on this node: the saved ones, and the active ones among `held`. */
   tries(key: RunKey, held: readonly BookView[]): readonly HeldTry[] {
     const atWork = held.flatMap(({ terms }) =>
       terms.run !== undefined && isOfRun({ ...terms.run, deployment: terms.deployment }, key)
@@ -94,7 +97,9 @@ export class RunOutputs {
     });
   }
 
-  /** Without a name: of the first container that is no init container. */
+  /**
+   * Returns the saved lines of a container. Defaults to the first container that is not an init container.
+   */
   async lines(promise: PromiseId, container: string | undefined): Promise<readonly LogLine[]> {
     const output = this.all().find(
       (one) =>
@@ -151,7 +156,7 @@ function isOfRun(one: RunKey, other: RunKey): boolean {
   return one.deployment === other.deployment && one.number === other.number && one.dueMs === other.dueMs;
 }
 
-/** The oldest ones, without which the others fit. */
+/** Returns the oldest outputs that must be dropped for the rest to fit in `bytesMax`. */
 function beyond(outputs: readonly KeptOutput[], bytesMax: number): readonly KeptOutput[] {
   let sum = 0;
   return outputs.slice(0, outputs.findLastIndex(({ bytes }) => (sum += bytes) > bytesMax) + 1);

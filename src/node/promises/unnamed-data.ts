@@ -1,11 +1,13 @@
-/** The unnamed data (`model/unnamed-data.ts`) of a replica on this node. */
+/** Finds the unnamed data (`model/unnamed-data.ts`) of a replica on this node. */
 import type { BookView } from "../../core/keeper/messages.ts";
 import { unnamedPathsMax, type UnnamedDataHolder } from "../../model/unnamed-data.ts";
 import type { ContainerRuntime } from "../../ports/container-runtime.ts";
 
 export type UnnamedDataRuntime = Pick<ContainerRuntime, "writtenVolumes">;
 
-/** Leaves out jobs, one-off runs, init containers and replicas that have ended: nothing reads their files again. */
+/**
+ * Skips jobs, one-off runs, init containers and finished replicas, because their files are never read again.
+ */
 export async function unnamedDataOf(
   runtime: UnnamedDataRuntime,
   { terms, report, containers }: BookView,

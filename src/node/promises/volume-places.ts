@@ -1,4 +1,6 @@
-/** Where a replica finds a volume: among those of its deployment, or of its namespace. */
+/**
+ * Resolves a volume mount to a volume of the replica's deployment, or to a shared volume of its namespace.
+ */
 import type { PromiseTerms } from "../../model/promise.ts";
 import { volumeName, type VolumeMount } from "../../model/template.ts";
 import type { VolumeOwner } from "../../ports/volume-store.ts";
@@ -7,7 +9,7 @@ import { deploymentIdOf, volumeIdOf } from "../../wire/digest.ts";
 export interface VolumePlace {
   readonly owner: VolumeOwner;
   readonly volume: string;
-  /** One for each directory. */
+  /** A key that uniquely identifies the volume's directory. */
   readonly key: string;
 }
 
@@ -19,7 +21,7 @@ export function placeOfVolume(terms: PromiseTerms, mount: VolumeMount): VolumePl
   return { owner, volume, key: `${owner.deployment}/${volume}` };
 }
 
-/** The replica whose own volumes these are: a one-off has those of the deployment that it is from. */
+/** Returns the replica that owns the volumes. A one-off uses the volumes of its source deployment. */
 export function dataHolderOf(terms: PromiseTerms): Pick<PromiseTerms, "deployment" | "name" | "replica"> {
   const { from, replica = 0 } = terms.template.oneOff ?? {};
   return from === undefined
