@@ -1,16 +1,22 @@
-/** Time, as drivers see it. The simulator's clock is virtual; cores never see a clock, only its readings. */
+/**
+ * The source of time for drivers. The simulator provides a virtual clock. Cores never call a clock; they
+ * receive timestamps as input.
+ */
 import type { Instant } from "../core/machine.ts";
 
 export interface Clock {
-  /** Monotonic milliseconds; the origin means nothing. */
+  /** Returns monotonic time in milliseconds. The origin is arbitrary. */
   now(): Instant;
-  /** Wall clock, milliseconds since 1970. For people and logs, never for deciding what follows what. */
+  /**
+   * Returns wall-clock time in milliseconds since the Unix epoch. Use it for display and logs, never to order
+   * events.
+   */
   wallMs(): number;
-  /** Calls `callback` once, at or after `when`. The returned function cancels; cancelling twice is harmless. */
+  /** Calls `callback` once, at or after `when`. Returns an idempotent function that cancels the timer. */
   at(when: Instant, callback: () => void): () => void;
 }
 
-/** Resolves after that long, or as soon as `signal` is aborted. */
+/** Resolves after the given time, or as soon as `signal` aborts. Never rejects. */
 export function pause(clock: Clock, milliseconds: number, signal?: AbortSignal): Promise<void> {
   if (signal?.aborted === true) return Promise.resolve();
   return new Promise((resolve) => {

@@ -1,10 +1,11 @@
 /**
- * Runs containers. Life of one: create (root mounted, process made but not begun), start, ends by
- * itself or by signal, remove. Containers outlive the agent: a new agent finds them again with `list`.
+ * The port for running containers. A container's life cycle is: `create` (the root is mounted and the process
+ * is prepared but not started), `start`, exit (on its own or by a signal), and `remove`. Containers outlive
+ * the agent, and a restarted agent finds them with `list`.
  *
- * Every method is idempotent by container id: creating what exists, starting what runs, removing what
- * is gone all succeed. Calls for different containers may run at the same time; calls for one container
- * are made one after another by the keeper. Failures are RuntimeError.
+ * Every life-cycle method is idempotent by container ID: creating an existing container, starting a running
+ * one and removing a missing one all succeed. Calls for different containers may be concurrent. The
+ * supervisor serialises the calls for one container. Methods reject with RuntimeError.
  */
 import type { Advice } from "../model/advice.ts";
 import type { TerminalSize, ExecRequest, ExecSession } from "../model/container/exec.ts";
@@ -21,74 +22,96 @@ import type {
 import type { MachineNamespace } from "../model/template.ts";
 import type { ContainerCounters } from "../model/usage/usage.ts";
 
-/** What is put into the file tree; volumes have become directories of the machine by now. */
+/** A mount in the container's file system. The caller has already resolved volumes to host directories. */
 export type ContainerMount =
   | {
       readonly kind: "bind";
       readonly source: string;
       readonly target: string;
       readonly readOnly: boolean;
-      /** While it is empty it begins with what the image has at the target. */
+      /** Marks a volume. An empty volume is initialised with the image's content at the target path. */
       readonly isVolume?: true;
-      /** Of a volume: what is mounted of it, relative. It is made as a directory where it is missing, and no link is followed. */
+      /**
+       * The relative path within a volume to mount. It is created as a directory if missing. Symlinks are not
+       * followed.
+       */
       readonly subpath?: string;
-      /** Undefined: `slave` for a directory that the runtime's own lies in, whose mounts would else be kept from going; otherwise none. */
+      /**
+       * Defaults to `slave` if the source contains the runtime's own directory, whose mounts could otherwise
+       * not be removed, and to no propagation for any other source.
+       */
       readonly propagation?: Propagation;
     }
   | { readonly kind: "tmpfs"; readonly target: string; readonly sizeBytes: number };
 
 /**
- * What is undefined has the value that a template has by default, and a limit of 0 is none;
- * without `pids` a container may have as many as the node lets any have.
- * Containers that share a sandbox or a network have the same shared settings. The servers of `resolvers` are for `names.server`
- * to ask, where there is that.
+ * The description of a container to create. Undefined fields take the template defaults, and a limit of 0
+ * means unlimited. Without `pids`, the node's per-container process limit applies.
+ *
+ * Containers that share a sandbox or a network must have the same shared settings. If `names` is set, the
+ * servers in `resolvers` are the upstream resolvers of `names.server`.
  */
 export interface ContainerSpec extends Partial<RuntimeSettings & ContainerResources>, SharedSettings {
-  /** `[a-z0-9][a-z0-9.-]{0,126}`; unique on the node, never used again for another run. */
+  /** Matches `[a-z0-9][a-z0-9.-]{0,126}`. Unique on the node, and never reused for another run. */
   readonly id: string;
-  /** Given back by `list`, so that a new agent knows what a container belongs to. */
+  /** Returned by `list`, so that a restarted agent can identify the container's owner. */
   readonly labels: Readonly<Record<string, string>>;
-  /** Unpacked image layers, lowest first; the writable layer is the runtime's. */
+  /** Unpacked image layers, lowest first. The runtime adds the writable layer. */
   readonly layers: readonly string[];
   readonly args: readonly string[];
-  /** `NAME=value` lines. */
+  /** Entries of the form `NAME=value`. */
   readonly env: readonly string[];
   readonly workingDirectory: string;
-  /** `uid[:gid]` or names resolved in the image; empty for root. */
+  /** `uid[:gid]`, or names that are resolved in the image. Empty means root. */
   readonly user: string;
   readonly hostname: string;
-  /** What the hostname resolves to inside; undefined for a loopback address. */
+  /** The addresses that the hostname resolves to inside the container. Defaults to a loopback address. */
   readonly addresses?: readonly string[];
-  /** Whom the program asks for names, and in which domains short ones are first; undefined: the machine's resolvers. */
+  /** The container's DNS server and its first search domains. Defaults to the host's resolvers. */
   readonly names?: { readonly server: string; readonly domains: readonly string[] };
-  /** A network namespace to join; undefined for one of its own with only loopback. */
+  /** The path of a network namespace to join. By default, the container gets its own, with only loopback. */
   readonly networkNamespace?: string;
-  /** In which it is as the machine's programs are, and has none of its own. Never one that `networkNamespace` or `sandbox` give it. */
+  /**
+   * The host namespaces that the container shares. Must not include one that `networkNamespace` or `sandbox`
+   * provides.
+   */
   readonly machineNamespaces?: readonly MachineNamespace[];
-  /** Containers with one sandbox share IPC; undefined for a namespace of its own. `[a-z0-9][a-z0-9.-]{0,126}`. */
+  /**
+   * Containers with the same sandbox name share an IPC namespace. By default, the container gets its own.
+   * Matches `[a-z0-9][a-z0-9.-]{0,126}`.
+   */
   readonly sandbox?: string;
-  /** 0 means no limit. */
+  /** The CPU limit in millicores. 0 means unlimited. */
   readonly cpuMillis: number;
   readonly memoryBytes: number;
-  /** Where cores are short it gets its part of them by this; undefined: by `cpuMillis`. 0: as one that says nothing. */
+  /**
+   * Determines the container's CPU weight under contention. Defaults to `cpuMillis`. 0 selects the default
+   * weight.
+   */
   readonly reservedCpuMillis?: number;
   readonly mounts?: readonly ContainerMount[];
   /**
-   * Directories that the image's program writes to, as the image names them: they are there and can be written to,
-   * also under a read-only root, and what is in them goes on in the container that takes this one's place, but for one with a user namespace.
-   * What a mount covers or the system has is left out.
+   * The image's `VOLUME` paths. Each exists and is writable, even with a read-only root. Their content
+   * carries over to the container that replaces this one, unless it has a user namespace. Paths covered by a
+   * mount or provided by the system are skipped.
    */
   readonly imageVolumes?: readonly string[];
-  /** Name or absolute path of a runtime, such as `runc`; undefined: the node's default. */
+  /** The name or absolute path of an OCI runtime, such as `runc`. Defaults to the node's runtime. */
   readonly runtime?: string;
   /**
-   * Id of a container that has ended, whose place this one takes: its output is kept before this one's, as far as the
-   * limits of both allow, and it is gone when `create` resolves. While that has not happened it stays as it is.
+   * The ID of an exited container that this one replaces. Its logs are prepended to this container's, within
+   * the log limits of both. It has been removed when `create` resolves, and stays unchanged until then.
    */
   readonly replaces?: string;
-  /** Its input ends with that of the first session that is attached. Undefined: the input outlasts sessions. */
+  /**
+   * Closes the container's stdin when the first attached session closes its input. By default, stdin stays
+   * open across sessions.
+   */
   readonly hasOneCaller?: true;
-  /** Its programs connect to unix sockets of the machine in its mounts. Undefined: a runtime with a kernel of its own may refuse that. */
+  /**
+   * Set if the container connects to host Unix sockets in its mounts. Otherwise, a runtime with its own
+   * kernel may block such connections.
+   */
   readonly opensSockets?: true;
 }
 
@@ -96,124 +119,147 @@ export interface ContainerStatus {
   readonly id: string;
   readonly labels: Readonly<Record<string, string>>;
   /**
-   * `unknown`: it ended and nobody can say how (its monitor died, or the machine did),
-   * or it runs on without a monitor, so that neither its output nor its end will be known.
-   * Removing it ends it for certain.
+   * `unknown` means that the exit status was lost because the monitor or the machine died, or that the
+   * container still runs without a monitor, so its output and exit cannot be observed. `remove` kills it in
+   * either case.
    */
   readonly phase: "created" | "running" | "exited" | "unknown";
-  /** Of the program, while that is there. */
+  /** The PID of the container's main process, while that process exists. */
   readonly pid?: number;
-  /** True for an `unknown` one whose program never began: whoever made it died before. */
+  /** True for an `unknown` container whose process never started, because its creator died first. */
   readonly isUnbegun?: boolean;
-  /** 128 + signal for a death by signal. Present when exited. */
+  /** Present once the container has exited. 128 plus the signal number if a signal killed it. */
   readonly exitCode?: number;
   readonly oomKilled?: boolean;
-  /** Why the node ended it, for people; undefined when it was not the node. */
+  /** A user-facing reason why the node killed the container. Undefined if the node did not. */
   readonly message?: string;
 }
 
 export interface LogReadOptions {
   /**
-   * Wait for more until the container is removed or the signal aborts.
-   * Without it nothing comes that was written after the reading began.
+   * If true, waits for more lines until the container is removed or `signal` aborts. If false, returns no
+   * line written after the read began.
    */
   readonly follow: boolean;
-  /** Only the last so many lines; undefined means all that is kept. */
+  /** Returns only this many lines from the end. Defaults to all retained lines. */
   readonly tail?: number;
-  /** Only what was written then or later; wall clock, milliseconds since 1970. `tail` counts among those. */
+  /**
+   * Returns only lines written at or after this time, in milliseconds since the Unix epoch. `tail` applies
+   * after this filter.
+   */
   readonly sinceMs?: number;
   readonly signal: AbortSignal;
 }
 
-/** A reader who wants a rate takes two. */
+/** A sample of a container's cumulative counters. Compute rates from two samples. */
 export interface ContainerUsage extends ContainerCounters {
   readonly id: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** Monotonic milliseconds of this node; differences mean something, the value does not. */
+  /** This node's monotonic time in milliseconds. Only differences are meaningful. */
   readonly atMs: number;
 }
 
 export interface AttachOptions {
   readonly terminal?: TerminalSize | undefined;
-  /** The session is the only source of input for a container with `hasOneCaller`, and the program is killed if it breaks before `closeInput`. */
+  /**
+   * Makes the session the only source of input for a container with `hasOneCaller`. The process is killed if
+   * the session breaks before `closeInput`.
+   */
   readonly ownsInput?: boolean;
 }
 
 export interface ContainerRuntime {
   create(spec: ContainerSpec): Promise<void>;
   start(id: string): Promise<void>;
-  /** A signal number to the container's first process; harmless when it has ended. */
+  /** Sends a signal, by number, to the container's main process. Does nothing if the process has exited. */
   signal(id: string, signal: number): Promise<void>;
-  /** Another content for the file that has this place among the `files` of its spec. The program sees it at once, also where it has it open. */
+  /**
+   * Replaces the content of `files[index]` of the container's spec. The process sees the change immediately,
+   * even through an open descriptor.
+   */
   rewrite(id: string, index: number, file: FileSpec): Promise<void>;
-  /** Kills what still runs, unmounts, and forgets the container with its logs. */
+  /** Kills any remaining processes, unmounts the file system, and deletes the container and its logs. */
   remove(id: string): Promise<void>;
-  /** All containers this runtime keeps under its own directory, ended ones included. */
+  /** Returns all containers in this runtime's directory, including exited ones. */
   list(): Promise<readonly ContainerStatus[]>;
   /**
-   * Called with the new status whenever a container ends or becomes `unknown`, at least once for each;
-   * the returned function stops it.
+   * Calls `listener` at least once for every container that exits or becomes `unknown`. Returns a function
+   * that removes the listener.
    */
   watch(listener: (status: ContainerStatus) => void): () => void;
   logs(id: string, options: LogReadOptions): AsyncIterable<LogLine>;
   /**
-   * A program that is not there ends at once with 127, one that cannot be executed with 126; why is said on
-   * its standard error. Rejects only when nothing can be run in the container.
+   * Runs a command in the container. A missing executable exits immediately with 127, and one that cannot be
+   * executed with 126; the reason is written to stderr. Rejects only if no command can run in the container.
    */
   exec(id: string, request: ExecRequest): Promise<ExecSession>;
   /**
-   * Joins the container's own program: its output from now on, its input when it was made with one. `kill` and the
-   * end of the input only let go of it; the exit code is the container's. Who joins a container that is made and not
-   * started gets every byte: the program waits for a slow reader.
+   * Attaches to the container's main process. The session receives output from now on, and can write to stdin
+   * if the container was created with it. `kill` and closing the input only detach. The exit code is the
+   * container's.
+   *
+   * A session that attaches before `start` receives every byte, because the process blocks on a slow reader.
    */
   attach(id: string, options?: AttachOptions): Promise<ExecSession>;
   /**
-   * A file or directory as a tar archive whose first name is the last one of `path`. Links on the way lead where
-   * they lead for the program inside. Owners, modes and times are kept. Not only for what runs.
+   * Returns a file or directory as a tar archive whose top-level name is the last component of `path`.
+   * Symlinks in the path resolve as they do inside the container. Owners, modes and times are preserved. The
+   * container need not be running.
    */
   copyOut(id: string, path: string): Promise<AsyncIterable<Uint8Array>>;
   /**
-   * Unpacks a tar archive: into `path` when that is a directory, else under the name `path`, whose directory has to
-   * exist. Resolves when all of it is there; after a failure some of it may be.
+   * Extracts a tar archive into `path` if that is a directory. Otherwise extracts it under the name `path`,
+   * whose parent must exist. Resolves when extraction is complete. A failure may leave a partial result.
    */
   copyIn(id: string, path: string, archive: AsyncIterable<Uint8Array>): Promise<void>;
-  /** Of all that run. */
+  /** Returns the usage of all running containers. */
   usage(): Promise<readonly ContainerUsage[]>;
-  /** Of one container, cheap enough to be asked every few seconds; all 0 where nothing is counted, or there is no such container. */
+  /**
+   * Returns a container's limit counters, and is cheap enough to call every few seconds. All counters are 0
+   * if they are unavailable or the container does not exist.
+   */
   limitCounts(id: string): Promise<LimitCounts>;
-  /** The paths among `imageVolumes` that have files which the container or one that it replaced has written. Empty for an unknown id. */
+  /**
+   * Returns the `imageVolumes` paths with files written by this container or by one that it replaced. Empty
+   * for an unknown ID.
+   */
   writtenVolumes(id: string): Promise<readonly string[]>;
-  /** Stops watching; containers go on. */
+  /** Stops watching. Containers keep running. */
   close(): Promise<void>;
 }
 
 export type RuntimeErrorInfo =
   | { readonly code: "no-such-container"; readonly id: string }
   | { readonly code: "not-running"; readonly id: string }
-  /** The program is missing in the image, not executable, or the like: starting again will not help. */
+  /**
+   * The command is missing from the image, is not executable, or has a similar defect. Retrying will not
+   * help.
+   */
   | {
       readonly code: "bad-command";
       readonly id: string;
       readonly detail: string;
     }
   /**
-   * This node cannot carry out what is asked for, such as a mount whose source it does not have:
-   * starting again will not help.
+   * This node cannot satisfy the spec, for example because a mount source is missing. Retrying will not help.
    */
   | { readonly code: "bad-spec"; readonly id: string; readonly detail: string }
-  /** What is to be copied is not there, or cannot be put there. */
+  /** The source of a copy does not exist, or its destination cannot be written. */
   | {
       readonly code: "bad-path";
       readonly id: string;
       readonly path: string;
       readonly detail: string;
-      /** The commands that `detail` names, as data. */
+      /** The commands that `detail` suggests, in structured form. */
       readonly helps?: readonly Advice[];
     }
   | { readonly code: "unavailable"; readonly detail: string }
   | { readonly code: "failed"; readonly id: string; readonly detail: string };
 
-/** What went wrong, without the container's id, which says nothing to whoever knows it by its deployment. */
+/**
+ * Returns the reason for an error without the container ID, which means nothing to a user who knows only the
+ * deployment.
+ */
 export function reasonOf(error: unknown): string {
   if (error instanceof RuntimeError && "detail" in error.info) return error.info.detail;
   return errorMessage(error);

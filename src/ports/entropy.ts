@@ -1,5 +1,5 @@
-/** Randomness, as drivers see it. Cores get a seeded generator made from it. */
+/** The source of randomness for drivers. Cores receive an RNG that is seeded from it. */
 export interface Entropy {
-  /** Cryptographically strong in production, seeded in the simulator. */
+  /** Returns random bytes: cryptographically strong in production, and deterministic in the simulator. */
   bytes(length: number): Uint8Array;
 }

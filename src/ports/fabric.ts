@@ -1,78 +1,92 @@
 /**
- * The network of replicas on this node: a namespace for each, its addresses, its published ports.
+ * The port for the node-local replica network. Each replica gets an endpoint: a network namespace, its
+ * addresses and its published ports.
  *
- * `attach` and `detach` are idempotent by endpoint id and may run at the same time for different ones.
- * What a crash left behind is found by `list` and removed by `detach`. Nothing else on the machine is touched,
- * and after the last `detach` nothing of ours is left on it but settings.
+ * `attach` and `detach` are idempotent by endpoint ID, and may be concurrent for different IDs. `list` finds
+ * the endpoints that a crash left behind, and `detach` removes them. The fabric changes nothing else on the
+ * host. After the last `detach`, only kernel settings remain.
  */
 import type { AddressFamily, ReplicaNetwork } from "../model/network/endpoints.ts";
 import type { PortPlace } from "../model/network/port-place.ts";
 import type { NetworkMode, PortSpec, Protocol } from "../model/spec.ts";
 
 /**
- * The node, as each of its replicas sees it. A resolver that only listens on the node's loopback is asked
- * at port 53 of the IPv4 address.
+ * The node's addresses as seen from its replicas. A host resolver that listens only on loopback is reachable
+ * on port 53 of the IPv4 address.
  */
 export const replicaGateway = { ipv4: "169.254.1.1", ipv6: "fe80::1" } as const;
 
 export interface EndpointSpec {
-  /** `[a-z0-9][a-z0-9.-]{0,126}`; unique on the node. */
+  /** Matches `[a-z0-9][a-z0-9.-]{0,126}`. Unique on the node. */
   readonly id: string;
-  /** Its deployment, and behind a comma what people want to read in a refusal besides: `shop/web, replica 0`. */
+  /**
+   * The deployment's name, optionally followed by a comma and details for error messages, such as `shop/web,
+   * replica 0`.
+   */
   readonly owner: string;
-  /** Another deployment of its namespace, as `shop/web`: it is let in wherever that one is. */
+  /**
+   * Another deployment in the same namespace, such as `shop/web`, whose network permissions this endpoint
+   * gets.
+   */
   readonly countsAs?: string;
-  /** The replica's computed address. */
+  /** The replica's derived IPv6 address. */
   readonly ipv6: string;
-  /** Only those with `published` set are reachable from outside; of `anyPort` the fabric makes a free one. */
+  /**
+   * Only ports with `published` are reachable from outside. For `anyPort`, the fabric chooses a free port.
+   */
   readonly ports: readonly PortSpec[];
   /**
-   * `host`: its programs run in the machine's network, where its addresses lead. `internal`: nothing that it begins leaves the
-   * fleet's replicas. Undefined, and with `none`, whose programs do not join it: as all others.
+   * With `host`, the containers use the host network, and the endpoint's addresses route there. With
+   * `internal`, outbound connections can reach only the fleet's replicas. Undefined and `none` create a
+   * normal endpoint, but with `none` the containers do not join it.
    */
   readonly networkMode?: NetworkMode;
 }
 
 export interface Endpoint {
   readonly id: string;
-  /** Path of the network namespace that the container joins. */
+  /** The path of the network namespace that the containers join. */
   readonly networkNamespace: string;
   readonly ipv6: string;
-  /** Node-local, for programs that only speak IPv4. */
+  /** A node-local address for processes that support only IPv4. */
   readonly ipv4: string;
-  /** The ports that were asked for with `anyPort`, as they are published. */
+  /** The ports requested with `anyPort`, with the numbers that the fabric chose. */
   readonly chosenPorts: readonly PortSpec[];
-  /** As it was asked for. */
+  /** The mode from the endpoint's spec. */
   readonly networkMode?: NetworkMode;
-  /** How other machines reach it; undefined where none does. */
+  /** How other nodes reach the endpoint. Undefined if they cannot. */
   readonly network?: ReplicaNetwork;
 }
 
-/** A socket that takes what comes to a port from other machines; one on loopback does not. */
+/** A listening socket that other machines can reach. Sockets bound to loopback are excluded. */
 export interface Listener {
   readonly port: number;
   readonly protocol: Protocol;
-  /** By whose addresses it is reached. */
+  /** The address families that the socket accepts. */
   readonly families: readonly AddressFamily[];
 }
 
 export interface Fabric {
-  /** Rejects with FabricError; then nothing of the endpoint is left. */
+  /** Creates an endpoint. On failure, rejects with FabricError and leaves nothing behind. */
   attach(spec: EndpointSpec): Promise<Endpoint>;
   detach(id: string): Promise<void>;
   list(): Promise<readonly Endpoint[]>;
   /**
-   * Who has a port of this machine that nobody may publish again; undefined when it is free. Words for people.
-   * Programs of the endpoint `except` do not count: those in control groups whose names begin with its id, as its containers' do.
+   * Returns a user-facing description of the current user of a host port, or undefined if the port is free to
+   * publish. Ignores the processes of the endpoint `except`, which are recognised by cgroup names that begin
+   * with its ID.
    */
   portHolder(place: PortPlace, except?: string): Promise<string | undefined>;
   /**
-   * What programs listen on in an endpoint's network; sockets for datagrams may be left out where it has no port for them, for whoever has
-   * sent one holds such a socket. None where that cannot be seen, as with a sandbox that has a network stack of its own,
-   * or when there is no such endpoint.
+   * Returns the listening sockets in an endpoint's network. UDP sockets may be omitted if the endpoint
+   * declares no UDP port, because any process that has sent a datagram has one. Empty if the endpoint does
+   * not exist or its sockets are not visible, as in a sandbox with its own network stack.
    */
   listeners(id: string): Promise<readonly Listener[]>;
-  /** Those of which an endpoint still has its address. None where that cannot be seen, or when there is no such endpoint. */
+  /**
+   * Returns the families for which the endpoint still has its address. Empty if the endpoint does not exist
+   * or its addresses are not visible.
+   */
   families(id: string): Promise<readonly AddressFamily[]>;
   close(): Promise<void>;
 }

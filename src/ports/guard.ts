@@ -1,17 +1,18 @@
 /**
- * Ends the instances that run by a lease when that is over. It is beside the agent, not in it: one that was killed, or that hangs, renews
- * nothing, and what it ran ends all the same.
+ * A watchdog that kills leased instances when their lease expires. It runs outside the agent, so the
+ * instances are killed even if the agent has crashed or hangs.
  */
 export interface Guard {
-  /** Milliseconds on a clock that goes on while the machine sleeps; the origin means nothing. */
+  /** Returns milliseconds on a clock that keeps running during suspend. The origin is arbitrary. */
   now(): number;
   /**
-   * From `until` on nothing of this instance is left alive: neither containers that run, nor those that were made to, nor any that somebody
-   * makes later. Said again it takes the place of what was said before. Resolves when the guard has it; rejects when there is no guard.
+   * Sets the deadline of an instance, replacing any earlier one. From `until` on, the guard kills all of the
+   * instance's containers: running, created but not started, or created later. Resolves once the guard has
+   * the deadline. Rejects if no guard is available.
    */
   hold(instance: string, until: number): Promise<void>;
-  /** Nothing is left of the instance. */
+  /** Stops guarding an instance. Call this once all of its containers have been removed. */
   letGo(instance: string): void;
-  /** The agent ends; what it has held stays so. */
+  /** Disconnects at agent shutdown. Existing deadlines stay in effect. */
   close(): Promise<void>;
 }

@@ -1,31 +1,38 @@
 /**
- * Images on this node: pulled from registries, verified, unpacked into layers that every runtime can
- * mount. Nothing is visible before its digest is proven, and a crash in mid-pull leaves nothing half visible.
+ * The port for this node's images. Images are pulled from registries, verified, and unpacked into layers that
+ * any runtime can mount. No content is visible before its digest has been verified, and a crash during a pull
+ * leaves no partial image.
  *
- * Life cycle of an image: `ensure` or `load` brings it, its name moves on when the registry gives that name to
- * another one (the old one stays under its digest until it is pruned), `remove` and `prune` take it away. What
- * `protect` names is never taken. `find`, `ensure` and `inspect` always have `ownImage`; no list has it, and nothing removes it.
+ * `ensure` and `load` add an image. If the registry moves a tag to another image, the old image stays under
+ * its digest until it is pruned. `remove` and `prune` delete images, except those that `protect` lists.
+ *
+ * `ownImage` is always available to `find`, `ensure` and `inspect`. It is never listed or removed.
  */
 import type { Image, StoredImage, ImageDetails, PullProgress, PruneReport } from "../model/images/image.ts";
 import type { Pin } from "../model/images/pin.ts";
 import type { PullPolicy } from "../model/spec.ts";
 
-/** Images that must stay: by reference as users write them, or by digest. */
+/** The images that must not be removed, by user-written reference or by digest. */
 export interface ImageUse {
   readonly references: Iterable<string>;
   readonly digests: Iterable<string>;
-  /** References of what may be needed again: no `prune` takes it, but `remove` does, and a full disk last of all. */
+  /**
+   * References to images that may be needed again. `prune` keeps them, but `remove` deletes them, and so does
+   * a full disk as a last resort.
+   */
   readonly kept?: Iterable<string>;
 }
 
 export interface ImageStore {
-  /** The image if it is here, without asking anybody. */
+  /** Returns the local image, if any. Never contacts a registry. */
   find(reference: string): Promise<Image | undefined>;
   /**
-   * The image, pulled first as `pull` says (default `missing`). With `always` the registry is asked which
-   * digest the reference stands for; when that one is here nothing is pulled. With `never` nobody is asked: `not-here`.
-   * With `digest` that image of the repository, which gets the name only while the registry gives it that name.
-   * Two pulls of one reference at a time are one. Rejects with ImageError.
+   * Returns the image, pulling it according to `pull` (default `missing`). With `always`, resolves the
+   * reference at the registry and pulls only if that digest is missing. With `never`, a missing image fails
+   * with `not-here`.
+   *
+   * With `digest`, returns that image from the repository, and tags it only if the registry's tag still
+   * points to it. Concurrent pulls of one reference are merged. Rejects with ImageError.
    */
   ensure(
     reference: string,
@@ -36,31 +43,45 @@ export interface ImageStore {
       readonly onProgress?: (progress: PullProgress) => void;
     },
   ): Promise<Image>;
-  /** Of the image with this digest of its own that came under a tag; undefined when it is not here. */
+  /**
+   * Returns the pin of the local image that has this digest and was pulled under `tag`, or undefined if there
+   * is none.
+   */
   pinOf(tag: string, digest: string): Promise<Pin | undefined>;
-  /** What the registry says that a tag stands for now. Brings nothing. Rejects with ImageError. */
+  /** Resolves a tag to its current digest at the registry, without pulling. Rejects with ImageError. */
   digestOf(tag: string, signal: AbortSignal): Promise<string>;
-  /** Returns the ports of `EXPOSE`, such as `80/tcp`: of the image here, or else from its registry. Brings no layer. Rejects with ImageError. */
+  /**
+   * Returns the image's `EXPOSE` ports, such as `80/tcp`, from the local image or else from the registry.
+   * Downloads no layers. Rejects with ImageError.
+   */
   exposedPortsOf(reference: string, signal: AbortSignal): Promise<readonly string[]>;
   list(): Promise<readonly StoredImage[]>;
-  /** Rejects with ImageError `not-here`. */
+  /** Returns the details of a local image. Rejects with ImageError `not-here` if it is missing. */
   inspect(reference: string): Promise<ImageDetails>;
-  /** Says what must stay; called by the node once, before anything is removed. Without it nothing is in use. */
+  /**
+   * Registers the callback that lists the images in use. The node calls this once, before any removal. Until
+   * then, no image counts as in use.
+   */
   protect(inUse: () => ImageUse): void;
-  /** In a layer that is unpacked while `isSo`, devices become empty files, except those that every account may open. */
+  /**
+   * While `isSo` returns true, device nodes in newly unpacked layers become empty files, except for devices
+   * that any user may open.
+   */
   emptyDevicesWhile(isSo: () => boolean): void;
-  /** Takes the name away, and with its last name the image. Rejects with ImageError `not-here` or `in-use`. */
+  /**
+   * Removes a name, and the image along with its last name. Rejects with ImageError `not-here` or `in-use`.
+   */
   remove(reference: string): Promise<PruneReport>;
-  /** Removes what no name leads to; with `all` every image that is not in use. What is being pulled stays. */
+  /** Removes untagged images, or with `all` every unused image. Images that are being pulled are kept. */
   prune(options: { readonly all: boolean }): Promise<PruneReport>;
 }
 
-/** Images in and out of this node other than by a pull. Rejects with ImageError. */
+/** Imports, exports and pushes images. All methods reject with ImageError. */
 export interface ImageExchange {
   /**
-   * Takes the images of an archive on this machine: an OCI layout, as a directory or a tar file, or what
-   * `docker save` writes; tar files may be compressed by gzip, zstd, xz or bzip2.
-   * `name` names what the archive leaves nameless.
+   * Imports the images from an archive on this host: an OCI layout (a directory or a tar file), or the output
+   * of `docker save`. Tar files may be compressed with gzip, zstd, xz or bzip2. `name` is given to an image
+   * that has no name in the archive.
    */
   load(
     path: string,
@@ -70,9 +91,15 @@ export interface ImageExchange {
       readonly onProgress?: (progress: PullProgress) => void;
     },
   ): Promise<readonly Image[]>;
-  /** An archive of images that are here, in pieces as they are asked for: an OCI layout that `docker load` reads, too. */
+  /**
+   * Exports local images as an OCI layout archive that `docker load` also accepts. Chunks are produced on
+   * demand.
+   */
   save(references: readonly string[], options: { readonly signal: AbortSignal }): AsyncGenerator<Uint8Array>;
-  /** Sends an image to the registry that `destination` names, under that name; blobs that are there are not sent. */
+  /**
+   * Pushes an image under the name `destination`, to the registry in that name. Skips blobs that the registry
+   * already has.
+   */
   push(
     reference: string,
     destination: string,
@@ -87,7 +114,7 @@ export type ImageErrorInfo =
       readonly detail: string;
     }
   | { readonly code: "not-found"; readonly reference: string }
-  /** Not on this node, and nobody was to be asked for it. */
+  /** The image is not on this node, and pulling was not allowed. */
   | { readonly code: "not-here"; readonly reference: string }
   | { readonly code: "in-use"; readonly reference: string }
   | { readonly code: "unauthorized"; readonly reference: string }
@@ -96,7 +123,7 @@ export type ImageErrorInfo =
       readonly registry: string;
       readonly detail: string;
     }
-  /** It is there, and wants to be asked less. */
+  /** The registry is reachable, but is throttling requests. */
   | { readonly code: "rate-limited"; readonly registry: string; readonly detail: string }
   | {
       readonly code: "digest-mismatch";

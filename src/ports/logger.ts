@@ -1,12 +1,20 @@
-/** Diagnostics. Messages are constant; what varies goes into fields. No secrets, ever. */
+/**
+ * Structured logging. Messages are constant strings, and variable data goes into fields. Never log secrets.
+ */
 export type LogFields = Readonly<Record<string, string | number | boolean | undefined>>;
 
-/** `error` a human must act; `warn` degraded and retrying; `info` once per change of life cycle; `debug` per message. */
+/**
+ * The levels are:
+ * - `error`: an operator must act.
+ * - `warn`: the agent is degraded and is retrying.
+ * - `info`: a life-cycle change, logged once.
+ * - `debug`: details, up to one line per message.
+ */
 export interface Logger {
   error(message: string, fields?: LogFields): void;
   warn(message: string, fields?: LogFields): void;
   info(message: string, fields?: LogFields): void;
   debug(message: string, fields?: LogFields): void;
-  /** A logger that adds `fields` to every line. */
+  /** Returns a logger that adds `fields` to every line. */
   child(fields: LogFields): Logger;
 }

@@ -1,27 +1,28 @@
 /**
- * Where this node's replicas ask for names, from the first one to the last.
+ * The port for the DNS server that all of this node's replicas query.
  *
- * Each question comes with the address of the replica that asks. What is not the fleet's is asked of the machine's own
- * resolvers. Questions that come while no agent runs wait for the next one, for as long as who asks does.
+ * Each query carries the address of the replica that sent it. Queries for names outside the fleet are
+ * forwarded to the host's resolvers. Queries that arrive while no agent is running are queued for the next
+ * agent, for as long as the client waits.
  */
 
 export interface NameQuestion {
-  /** As it came: nobody has looked at it. */
+  /** The raw, unvalidated query packet. */
   readonly packet: Uint8Array;
   readonly from: string;
-  /** It came by TCP, where answers of any size fit. */
+  /** True if the query arrived over TCP, where the response size is not limited. */
   readonly isStream: boolean;
 }
 
 export type NameReply =
   | { readonly kind: "answer"; readonly packet: Uint8Array }
-  /** These resolvers know it, if anybody, by their addresses; undefined: the machine's. */
+  /** Forward the query to these resolver addresses. Undefined means the host's resolvers. */
   | { readonly kind: "outside"; readonly resolvers?: readonly string[] }
   | { readonly kind: "silence" };
 
 export interface NameServer {
-  /** `reply` never rejects. */
+  /** Starts serving queries. `reply` must never reject. */
   start(reply: (question: NameQuestion) => Promise<NameReply>): Promise<void>;
-  /** What is asked from here on is answered by the next agent. */
+  /** Stops serving. Later queries are left for the next agent. */
   close(): Promise<void>;
 }

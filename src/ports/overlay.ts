@@ -1,10 +1,13 @@
 /**
- * The network between machines: which replicas elsewhere are reached from here, and by which addresses.
+ * The port for the overlay network between nodes. It determines which remote replicas this node can reach,
+ * and at which addresses.
  *
- * It is told what is wanted and makes it so, and goes on doing so: what somebody else removes from the kernel comes back.
- * Each call replaces what an earlier one said of the same thing, and resolves when new connections go that way.
- * What was told survives the agent in the kernel, not in here: an agent that starts tells all of it again, and until `settled`
- * nothing that the one before had set up is taken away.
+ * The interface is declarative: the adapter applies the desired state, and repairs it if another program
+ * changes the kernel's configuration. Each call replaces the previous value for the same object, and resolves
+ * once new connections use it.
+ *
+ * The configuration survives an agent restart in the kernel, not in the adapter. A restarted agent must
+ * declare everything again. Until it calls `settled`, nothing from the previous agent run is removed.
  */
 import type { Advice } from "../model/advice.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "../model/ids.ts";
@@ -13,139 +16,181 @@ import type { Caller } from "../model/network/reach.ts";
 import type { PortSpec } from "../model/spec.ts";
 import type { Endpoint } from "./fabric.ts";
 
-/** Where this node stands among the others. */
+/** This node's identity and addresses in the overlay. */
 export interface OverlayPlace {
   readonly node: NodeId;
-  /** The fleet's, as `fleetPrefix` makes it. */
+  /** The fleet's IPv6 prefix, as returned by `fleetPrefix`. */
   readonly fleetPrefix: string;
-  /** The IPv4 addresses of its replicas, such as `10.208.4.0/23`; no other node has them. */
+  /** The IPv4 range of this node's replicas, such as `10.208.4.0/23`. No other node may have it. */
   readonly block: string;
 }
 
-/** Another machine whose replicas are reached. */
+/** Another node whose replicas this node routes to. */
 export interface OverlayPeer {
   readonly node: NodeId;
-  /** For people. */
+  /** The node's name, for display. */
   readonly name: string;
-  /** An IP address at which its machine takes the overlay's packets. */
+  /** The IP address at which the node receives overlay packets. */
   readonly address: string;
-  /** Further ones from which its packets may come, as a machine with several links has. */
+  /** Other source addresses that its packets may have, as on a host with several interfaces. */
   readonly otherAddresses?: readonly string[];
   readonly block: string;
-  /** As its own overlay's view has it. Without one, packets to it are not encrypted. */
+  /**
+   * The peer's WireGuard public key, from its `OverlayView`. Without a key, packets to the peer are not
+   * encrypted.
+   */
   readonly key?: string;
 }
 
-/** What is to be known of other nodes' blocks beside who has which. */
+/** The blocks of other nodes that need special routing. */
 export interface OtherBlocks {
-  /** Of members that are away: their addresses are refused. An address of no member's block is somebody else's, and is led out. */
+  /**
+   * The blocks of absent members. Connections to them are refused. An address outside all members' blocks is
+   * external, and is routed out.
+   */
   readonly absent: readonly string[];
-  /** Those that overlap a network of the machine: the machine itself goes on reaching that network. */
+  /** The blocks that overlap a host network. The host itself keeps reaching that network. */
   readonly overlapping: readonly string[];
 }
 
-/** One replica that takes connections. */
+/** A replica that accepts connections. */
 export interface OverlayReplica {
   readonly replica: number;
   readonly node: NodeId;
   readonly ipv6: string;
-  /** As a rule of its node's block; one that is not has a route of its own. */
+  /** Normally within its node's block. An address outside the block gets its own route. */
   readonly ipv4: string;
 }
 
-/** A deployment by the addresses that lead to any of its replicas. */
+/** A deployment's virtual addresses and ports, which are load-balanced across its replicas. */
 export interface OverlayService {
   readonly deployment: DeploymentId;
-  /** For people, such as `shop/web`. */
+  /** The name for display, such as `shop/web`. */
   readonly name: string;
-  /** As `serviceAddress` computes it. */
+  /** The service address, as computed by `serviceAddress`. */
   readonly ipv6: string;
-  /** Without one, connections are refused at once. */
+  /** The backends. If the list is empty, connections are refused immediately. */
   readonly replicas: readonly OverlayReplica[];
-  /** Ports of this machine that lead there. Those that a node chooses are each replica's own, and not among them. */
+  /**
+   * The host ports that forward to the service. Excludes node-chosen ports, which belong to individual
+   * replicas.
+   */
   readonly ports: readonly PortSpec[];
-  /** What comes by this machine, as by those ports, goes to a replica of this node while `replicas` has one. */
+  /**
+   * Sends connections that enter through this host, such as on `ports`, to a local replica whenever
+   * `replicas` has one.
+   */
   readonly prefersOwn?: true;
-  /** Who reaches it beside its own namespace, or its own replicas where it is private. */
+  /**
+   * The clients that may connect in addition to the deployment's namespace or, if it is private, its own
+   * replicas.
+   */
   readonly allow?: readonly Caller[];
-  /** Nobody is led to these, and `allow` still holds for them: a program lets go of a replica after the kernel has. */
+  /**
+   * Draining replicas get no new connections. `allow` still applies to them, because a proxy drops a backend
+   * later than the kernel does.
+   */
   readonly draining?: readonly OverlayReplica[];
 }
 
 export interface ServicePlace {
-  /** Means something on this node only, and stays the service's for as long as anything here may remember it. */
+  /**
+   * The service's node-local IPv4 address. It stays assigned to the service as long as a local client may
+   * have cached it.
+   */
   readonly ipv4: string;
 }
 
-/** The way to another machine, as its answers through the tunnel told last. */
+/** The state of the path to another node, according to the latest probes through the tunnel. */
 export interface OverlayWay {
   readonly node: NodeId;
   readonly address: string;
-  /** UDP port of that machine that packets go to. */
+  /** The UDP port on that node that packets are sent to. */
   readonly port: number;
-  /** There and back; undefined when nothing comes back. */
+  /** The round-trip time, or undefined if probes get no reply. */
   readonly roundTripMs: number | undefined;
-  /** Packets of its own arrive here. Where nothing comes back all the same, the way there is closed, and not the way back. */
+  /**
+   * Whether packets from that node arrive here. If they do but probes get no reply, only the outbound
+   * direction is blocked.
+   */
   readonly isHeard: boolean;
 }
 
-/** What `muster net` shows of it. */
+/** The overlay's status, as shown by `muster net`. */
 export interface OverlayView {
-  /** Why this node has no part in it, in words for people: a module that the kernel lacks. */
+  /** A user-facing reason why this node is not part of the overlay, such as a missing kernel module. */
   readonly problem?: string;
-  /** For people: which machines this one does not reach, and why; without those that just do not answer. */
+  /**
+   * User-facing descriptions of the nodes that this node cannot reach, with reasons. Excludes nodes that
+   * merely do not respond.
+   */
   readonly problems?: readonly string[];
-  /** To all others that were asked already. */
+  /** The paths to all peers that have been probed so far. */
   readonly ways?: readonly OverlayWay[];
-  /** Whether what is sent to the others is encrypted; `partly`: to some of them. */
+  /** Whether traffic to other nodes is encrypted. `partly` means that it is encrypted to some of them. */
   readonly encryption: "none" | "partly" | "wireguard";
-  /** To whom it is not, with the reason in words for people; without a peer, it is why nothing is. */
+  /**
+   * The peers with unencrypted traffic, each with a user-facing reason. An entry without `peer` applies to
+   * all peers.
+   */
   readonly plain?: readonly { readonly peer?: string; readonly reason: string }[];
-  /** For the others to know, who encrypt by it. */
+  /** This node's WireGuard public key, for distribution to its peers. */
   readonly key?: string;
-  /** Largest packet that a replica sends to one on another machine. */
+  /** The largest packet that a replica can send to a replica on another node. */
   readonly mtuBytes: number;
-  /** What somebody else had removed or changed, and is back: newest last, a bounded number. */
+  /**
+   * Recent repairs of configuration that another program removed or changed. The list is bounded, with the
+   * newest last.
+   */
   readonly repairs: readonly { readonly atMs: number; readonly what: string }[];
-  /** Chains of others that drop what the machine forwards. */
+  /** The firewall chains of other software that drop forwarded packets. */
   readonly firewall?: readonly StoppingChain[];
 }
 
 /**
- * One step of a packet's way from replica to replica, on the machine that is asked: what its kernel has at the moment, or what became
- * of a real packet.
+ * One step of a packet trace between replicas, on the queried node. It describes either the kernel's current
+ * configuration or the result of sending a real packet.
  */
 export interface PacketStep {
   readonly at: PacketPlace;
   readonly passes: boolean;
-  /** What was found, in words for people. */
+  /** A user-facing description of the finding. */
   readonly detail: string;
-  /** What to do where it does not pass; of the tunnel's packets that arrive, where their answers do not. */
+  /**
+   * A suggested fix if the step fails. For a `tunnel` step whose packets arrive, the fix to show if the
+   * replies are lost.
+   */
   readonly advice?: string;
-  /** The commands that `advice` names, as data. */
+  /** The commands that `advice` suggests, in structured form. */
   readonly helps?: readonly Advice[];
 }
 
 export interface PacketTarget {
   readonly node: NodeId;
-  /** Of a replica, or of the node's fabric. */
+  /** The address of a replica, or of the node's fabric. */
   readonly ipv6: string;
   readonly ipv4?: string;
 }
 
-/** Which part of the way is looked at. A replica is one of this node; undefined is the node itself. */
+/**
+ * Selects the part of the path to trace. An `Endpoint` is a replica on this node, and undefined means the
+ * node itself.
+ */
 export type PacketQuestion =
-  /** From its sender to the end of this node, and through the tunnel. `service`: its address was the one that was asked for. */
+  /**
+   * From the sender out of this node and through the tunnel. `service` is set if the packet is addressed to
+   * the service.
+   */
   | {
       readonly part: "leaving";
       readonly from: Endpoint | undefined;
       readonly to: PacketTarget;
       readonly service?: { readonly ipv4: string; readonly ipv6: string };
     }
-  /** Whether anything comes from another node, which hears no answer, and sends again meanwhile. */
+  /** Listens for packets from another node, which is getting no replies and resends during the check. */
   | { readonly part: "tunnel"; readonly from: NodeId }
   | { readonly part: "arriving"; readonly to: Endpoint; readonly port?: PacketPort }
-  /** All of it: an echo request, or a connection where there is a port of TCP. */
+  /** End to end, with an ICMP echo request, or with a connection if a TCP port is given. */
   | {
       readonly part: "whole";
       readonly from: Endpoint | undefined;
@@ -154,35 +199,55 @@ export type PacketQuestion =
     };
 
 export interface Overlay {
-  /** Before it, replicas reach each other on this node only. Again with another block when this one was lost to another node. */
+  /**
+   * Joins the overlay. Until then, replicas can reach only replicas on this node. Call it again with a new
+   * block after losing a block conflict.
+   */
   join(place: OverlayPlace): Promise<void>;
-  /** All there are; who is not among them is cut off. */
+  /** Sets the complete list of peers. Nodes that are not in the list are disconnected. */
   setPeers(peers: readonly OverlayPeer[], blocks?: OtherBlocks): Promise<void>;
   setService(service: OverlayService): Promise<ServicePlace>;
   removeService(deployment: DeploymentId): Promise<void>;
-  /** Where services have their IPv4 addresses on this node, such as `10.223.0.0/16`; undefined until that is chosen. */
+  /**
+   * Returns the IPv4 range of services on this node, such as `10.223.0.0/16`, or undefined until it has been
+   * chosen.
+   */
   serviceNetwork(): string | undefined;
   /**
-   * Replicas of these namespaces reach each other. Those of any other one are reached from their own, by whom their service allows, and by
-   * published ports. Connections that are open go on. Told before `join`, it holds from then on.
+   * Sets the namespaces whose replicas can all reach each other. Replicas in any other namespace accept
+   * connections only from their own namespace, from clients in `allow`, and through published ports.
+   * Established connections are not affected. If called before `join`, it takes effect on joining.
    */
   setOpenNamespaces(namespaces: readonly string[]): Promise<void>;
   /**
-   * Replicas of these are reached by each other, by whom their service allows, and by published ports: not by the rest of their namespace, nor by
-   * open ones. Connections that are open go on. Told before `join`, it holds from then on.
+   * Sets the private deployments. Their replicas accept connections only from each other, from clients in
+   * `allow`, and through published ports, and not from their own namespace or from open namespaces.
+   * Established connections are not affected. If called before `join`, it takes effect on joining.
    */
   setPrivateDeployments(deployments: readonly DeploymentName[]): Promise<void>;
-  /** All that is wanted has been told once since this agent started: the rest may go. */
+  /** Signals that this agent run has declared the complete desired state, so leftovers may be removed. */
   settled(): Promise<void>;
-  /** The node leaves the fleet: nothing of it stays on the machine, also not of what an earlier agent had set up. */
+  /**
+   * Removes all overlay configuration from the host, including that of earlier agent runs. Called when the
+   * node leaves the fleet.
+   */
   leave(): Promise<void>;
   view(): Promise<OverlayView>;
-  /** `changed` is called each time that another machine falls silent in the overlay, or answers again: `ways` has it then. */
+  /**
+   * Calls `changed` whenever a peer stops or resumes responding through the overlay. `ways` in the view
+   * already reflects the change.
+   */
   watchWays(changed: () => void): void;
-  /** Asks all others through the tunnel, for a view that is true now; takes two seconds at most. */
+  /** Probes all peers through the tunnel, so that the next view is current. Takes at most two seconds. */
   measure(): Promise<void>;
-  /** How far a packet gets on this machine: the steps up to the first that does not let it pass. After `join`. */
+  /**
+   * Traces a packet on this node, and returns the steps up to and including the first that blocks it.
+   * Requires `join`.
+   */
   trace(question: PacketQuestion): Promise<readonly PacketStep[]>;
-  /** Calls `open` where replicas ask for names: sockets that it opens before it returns are theirs to reach. */
+  /**
+   * Calls `open` in the network namespace where replicas send DNS queries. Replicas can reach the sockets
+   * that it opens synchronously.
+   */
   within<T>(open: () => T): T;
 }

@@ -1,21 +1,21 @@
 /**
- * Asks programs at an address whether they are well. Called by the node for the replicas that run on it.
+ * The port for network health checks. The node uses it to probe its own replicas.
  *
- * `probe` never rejects: whatever goes wrong is an answer. It resolves when the signal aborts, at the
- * latest, and leaves no connection behind. Calls may run at the same time.
+ * `probe` never rejects, because every failure is a result. It resolves no later than when the signal aborts,
+ * and leaves no connection open. Calls may be concurrent.
  */
 import type { ProbeAction } from "../model/container/probe.ts";
 
-/** What is asked over the network; `exec` is for the runtime. */
+/** The probe actions that use the network. The container runtime handles `exec` probes. */
 export type NetworkAction = Exclude<ProbeAction, { readonly kind: "exec" }>;
 
 export interface ProbeAnswer {
   readonly isWell: boolean;
-  /** What was found, in words for people; one line. */
+  /** A one-line, user-facing description of the result. */
   readonly detail: string;
 }
 
 export interface Prober {
-  /** The addresses are tried in order until one accepts a connection. */
+  /** Runs one probe. The addresses are tried in order until one accepts a connection. */
   probe(action: NetworkAction, addresses: readonly string[], signal: AbortSignal): Promise<ProbeAnswer>;
 }

@@ -1,38 +1,44 @@
 /**
- * A node's durable memory: tables of small records, and one append-only log per consensus group.
+ * The port for a node's durable storage: tables of small records, and one append-only log per Raft group.
  *
- * Life cycle: opened with its directory (an adapter's `open`), read once while the agent starts,
- * written by the node's driver for as long as it runs, closed. One process at a time.
+ * An adapter's `open` opens the store in a directory. The agent reads it once at startup, and the node's
+ * driver writes to it until it is closed. Only one process can have it open.
  *
- * All writes of one `commit` become durable together or not at all,
- * and the promise resolves only once they survive a power cut.
- * Commits take effect in call order.
- * An adapter may join several pending commits into one; that is why a node has one store for all its groups.
- * What is read is what is durable: a commit that is still pending is not seen.
- * Failures: StoreError `locked` (from `open`), `full` (no space; nothing was written, the store stays usable),
- * `corrupt`, `closed`, `failed`.
+ * Guarantees:
+ * - A `commit` is atomic, and resolves only once its writes would survive a power loss.
+ * - Commits take effect in call order.
+ * - An adapter may merge pending commits (group commit), which is why all groups on a node share one store.
+ * - Reads see only durable data, never a pending commit.
+ *
+ * Methods reject with StoreError: `locked` (from `open`), `full` (nothing was written, and the store remains
+ * usable), `corrupt`, `closed` or `failed`.
  */
 import type { GroupId } from "../model/ids.ts";
 
 export type StoreTable =
-  /** Node-wide single records: fleet secrets are not among them. */
+  /** Node-wide singleton records. The fleet's secrets are stored elsewhere. */
   | "node"
-  /** The promise book, by promise id. */
+  /** The promise table, by promise ID. */
   | "promises"
-  /** What runs that failed here wrote last, sealed. */
+  /** The encrypted crash output of runs that failed on this node. */
   | "last-words"
-  /** What is kept here of the output of jobs, by promise and container; and its lines, sealed, by the same keys. */
+  /**
+   * Saved job output, by promise and container: the metadata, and the encrypted lines under the same keys.
+   */
   | "run-outputs"
   | "run-lines"
-  /** Directory records held here as a guardian, each entry by `kind:key:name`, or by `kind:key` where it is the only one. */
+  /**
+   * The records that this node stores as a directory node. Entries are keyed by `kind:key:name`, or by
+   * `kind:key` for a record with a single entry.
+   */
   | "directory"
-  /** Last known members, for finding the fleet again after a restart, by node id. */
+  /** The last known members, by node ID, used to rejoin the fleet after a restart. */
   | "members"
-  /** Records of other tables that could not be read, by `table/key`: kept for who can. */
+  /** Unreadable records from other tables, by `table/key`, kept for a release that can read them. */
   | "set-aside"
-  /** Per group: hard state, by group id. */
+  /** The Raft hard state of each group, by group ID. */
   | "hard-states"
-  /** Per group: newest snapshot and what the group is, by group id. */
+  /** The latest snapshot and the description of each group, by group ID. */
   | "snapshots";
 
 export type StoreWrite =
@@ -47,30 +53,33 @@ export type StoreWrite =
       readonly table: StoreTable;
       readonly key: string;
     }
-  /** Replaces everything at and after `firstIndex`; entries are consecutive. */
+  /** Appends consecutive entries, replacing any existing entries at or after `firstIndex`. */
   | {
       readonly kind: "append";
       readonly group: GroupId;
       readonly firstIndex: number;
       readonly entries: readonly Uint8Array[];
     }
-  /** Forgets entries up to and including `throughIndex`. */
+  /** Deletes the entries up to and including `throughIndex`. */
   | {
       readonly kind: "compact";
       readonly group: GroupId;
       readonly throughIndex: number;
     }
-  /** Forgets the group's log; its records in tables are deleted by their own writes. */
+  /** Deletes the group's log. Its table records must be deleted with separate writes. */
   | { readonly kind: "drop-log"; readonly group: GroupId };
 
 export interface Store {
   commit(writes: readonly StoreWrite[]): Promise<void>;
   get(table: StoreTable, key: string): Promise<Uint8Array | undefined>;
-  /** Every record of a table, ordered by key. */
+  /** Returns all records of a table, ordered by key. */
   scan(table: StoreTable): Promise<readonly { readonly key: string; readonly value: Uint8Array }[]>;
-  /** The group's log in index order; empty when there is none. */
+  /** Returns the group's log in index order. Empty if the group has no log. */
   readLog(group: GroupId): Promise<readonly { readonly index: number; readonly value: Uint8Array }[]>;
-  /** False when hardly more is left of the disk than the store has set aside for itself: nothing new is to begin. */
+  /**
+   * Returns false if the disk has little more free space than the store's own reserve. Callers must then
+   * start no new work.
+   */
   hasRoom(): boolean;
   close(): Promise<void>;
 }
@@ -78,7 +87,7 @@ export interface Store {
 export type StoreErrorInfo =
   | { readonly code: "full"; readonly path: string }
   | { readonly code: "corrupt"; readonly path: string; readonly detail: string }
-  /** Another process has it, or this one has it open already. */
+  /** The store is already open, in this process or in another. */
   | {
       readonly code: "locked";
       readonly path: string;

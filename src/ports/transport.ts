@@ -1,60 +1,72 @@
 /**
- * How a node talks to other nodes of its fleet. Four ways, from cheapest to richest:
- * datagrams (gossip), posts (ordered one-way messages, for consensus), calls (request and answer),
- * and open streams (logs, exec, requests passed on).
+ * The port for communication between the nodes of a fleet. It has four mechanisms, from cheapest to most
+ * capable:
+ * - Datagrams, for gossip.
+ * - Posts: ordered one-way messages, for Raft.
+ * - Calls: request and response.
+ * - Streams, for logs, exec and forwarded requests.
  *
- * Life cycle: constructed with the node's identity, `start` binds the addresses and hands in the handlers,
- * `close` ends everything.
- * Peers are authenticated before any handler sees them: `from` is the node id that the peer proved to own,
- * in this fleet.
- * A datagram proves membership of the fleet, not which node sent it.
+ * A transport is constructed with the node's identity. `start` binds the addresses and registers the
+ * handlers, and `close` shuts everything down.
  *
- * Posts to one peer on one channel arrive in order, each at most once, and may be dropped (no connection, full
- * queue, peer gone): consensus retries by itself. Calls reject with TransportError; a call that timed out may
- * have been carried out. Every queue is bounded.
+ * Peers are authenticated before any handler runs: `from` is a node ID that the peer has proved it owns in
+ * this fleet. A datagram proves only fleet membership, not the sender's identity.
+ *
+ * Posts to one peer on one channel arrive in order and at most once. They may be dropped if there is no
+ * connection, the queue is full or the peer is gone; Raft retries on its own. Calls reject with
+ * TransportError, and a call that timed out may still have been executed. Every queue is bounded.
  */
 import type { NodeId } from "../model/ids.ts";
 
-/** `host:port`, or `[v6]:port`. The same port number serves datagrams and streams. */
+/** `host:port` or `[v6]:port`. Datagrams and streams use the same port number. */
 export type Address = string;
 
-/** Where to reach a peer: its id, so that nobody else answers in its place, and its addresses, best first. */
+/**
+ * A peer's addresses in order of preference, and its ID, which is verified so that no other node can respond
+ * in its place.
+ */
 export interface PeerAddress {
   readonly id: NodeId;
   readonly addresses: readonly Address[];
 }
 
-/** Both ends of an open stream: chunks either way, half-close, abort. */
+/** One end of a bidirectional stream, with half-close and abort. */
 export interface Duplex {
-  /** Chunks from the other end, until it finishes; throws TransportError when the stream breaks. */
+  /** Yields the peer's chunks until the peer finishes. Throws TransportError if the stream breaks. */
   readonly incoming: AsyncIterable<Uint8Array>;
-  /** Resolves when there is room for more; rejects when the stream broke. */
+  /** Sends a chunk, and resolves when the buffer has space for more. Rejects if the stream is broken. */
   write(chunk: Uint8Array): Promise<void>;
-  /** No more chunks from this end. */
+  /** Half-closes the stream: this end sends no more chunks. */
   finish(): Promise<void>;
-  /** Ends both directions at once; harmless when already ended. */
+  /** Closes both directions immediately. Idempotent. */
   abort(): void;
 }
 
 export interface TransportHandlers {
   datagram(from: Address, payload: Uint8Array): void;
   post(from: NodeId, channel: string, payload: Uint8Array): void;
-  /** The answer, or a throw: then the caller gets TransportError `remote` with the message. */
+  /**
+   * Returns the response. If the handler throws, the caller gets TransportError `remote` with the error's
+   * message.
+   */
   call(from: NodeId, method: string, payload: Uint8Array): Promise<Uint8Array>;
   open(from: NodeId, method: string, header: Uint8Array, stream: Duplex): void;
 }
 
 /**
- * The agent answered; the machine took the connection and its agent was silent; the machine refused;
- * or nothing came back.
+ * The result of probing a peer:
+ * - `answered`: the agent responded.
+ * - `accepted`: the host accepted the connection, but the agent did not respond.
+ * - `refused`: the host refused the connection.
+ * - `timeout`: nothing responded.
  */
 export type ProbeOutcome = "answered" | "accepted" | "refused" | "timeout";
 
 export interface Transport {
   start(handlers: TransportHandlers): Promise<void>;
-  /** Where others reach this node, as bound. */
+  /** Returns the bound addresses at which other nodes reach this node. */
   addresses(): readonly Address[];
-  /** Best effort, at most `datagramBytesMax` bytes of payload. */
+  /** Sends a datagram, best effort. The payload must not exceed `datagramBytesMax`. */
   datagram(to: Address, payload: Uint8Array): void;
   post(to: PeerAddress, channel: string, payload: Uint8Array): void;
   call(
@@ -69,15 +81,18 @@ export interface Transport {
     header: Uint8Array,
     options: { readonly timeoutMs: number },
   ): Promise<Duplex>;
-  /** Connects anew, to tell a dead machine from a dead agent. Never rejects. */
+  /** Opens a new connection to distinguish a dead host from a dead agent. Never rejects. */
   probe(to: PeerAddress, options: { readonly timeoutMs: number }): Promise<ProbeOutcome>;
-  /** The member of this fleet that answers at an address; undefined when nobody does, or a stranger. Never rejects. */
+  /**
+   * Returns the ID of the fleet member at an address, or undefined if nothing responds or the responder is
+   * not in this fleet. Never rejects.
+   */
   whoIsAt(address: Address, options: { readonly timeoutMs: number }): Promise<NodeId | undefined>;
   close(): Promise<void>;
 }
 
 export const datagramBytesMax = 1_200;
-/** Largest payload of a post, a call, its answer, or one stream chunk. */
+/** Maximum payload size of a post, a request, a response or a stream chunk. */
 export const frameBytesMax = 16 * 1024 * 1024;
 
 export type TransportErrorInfo =
@@ -88,14 +103,14 @@ export type TransportErrorInfo =
       readonly peer: NodeId;
       readonly timeoutMs: number;
     }
-  /** The peer answered with an error; `detail` is its message. */
+  /** The peer responded with an error, and `detail` is its message. */
   | { readonly code: "remote"; readonly peer: NodeId; readonly detail: string }
-  /** Whoever answers there is not that node, or not of this fleet. */
+  /** The responder is not the expected node, or is not in this fleet. */
   | {
       readonly code: "identity";
       readonly peer: NodeId;
       readonly detail: string;
-      /** The peer's own words, where it does not let this node in. */
+      /** The peer's own message, if the peer rejected this node. */
       readonly verdict?: string;
     }
   | {

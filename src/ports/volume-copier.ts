@@ -1,13 +1,16 @@
 /**
- * Copies a volume to another machine while containers write to it, and exchanges the two afterwards.
+ * The port for live migration of volumes. It copies a volume to another node while containers still write to
+ * it, and then switches over.
  *
- * Life cycle: the source's `send` and the target's `receive` get the two ends of one stream. Each pass brings the target's copy up to
- * date, in a directory that nobody mounts. The last pass leaves it *whole*: synced, compared, and marked durably. Then the target
- * calls `takeIntoUse` and the source `setAside`; or the target calls `drop`, and nothing has changed.
+ * The source's `send` and the target's `receive` get the two ends of one stream. Each pass updates the
+ * target's copy, in a directory that no container mounts. The last pass makes the copy complete (`isWhole`):
+ * synced, verified and durably marked. To commit, the target calls `takeIntoUse` and the source calls
+ * `setAside`. To abort, the target calls `drop`, which leaves everything unchanged.
  *
- * A copy lives as long as its stream: after any failure the next `send` begins with nothing.
- * All steps from `takeIntoUse` on are durable when they resolve, and may be repeated after a loss of power at any moment.
- * The volumes are those of the machine's VolumeStore. All reject with VolumeError.
+ * A transfer cannot be resumed: after any failure, the next `send` starts from scratch. All steps from
+ * `takeIntoUse` on are durable when they resolve, and can be repeated after a power loss at any point.
+ *
+ * The volumes belong to the node's VolumeStore. All methods reject with VolumeError.
  */
 import type { DeploymentId } from "../model/ids.ts";
 import type { Duplex } from "./transport.ts";
@@ -19,29 +22,33 @@ export interface OwnedVolume {
 }
 
 export interface MovingVolume extends OwnedVolume {
-  /** No other move has this id: at most 96 letters, digits and signs such as `/.-`. The volumes of one move share it. */
+  /**
+   * The unique ID of the move, shared by all of its volumes. At most 96 letters, digits and symbols such as
+   * `/.-`.
+   */
   readonly move: string;
 }
 
 export interface PassCounts {
-  /** Of files that had to be read, because they may have changed. */
+  /** Bytes read from files that may have changed. */
   readonly readBytes: number;
   readonly sentBytes: number;
-  /** Names in the volume, of any kind. */
+  /** The number of entries in the volume, of any file type. */
   readonly files: number;
-  /** The sizes of its regular files together. */
+  /** The total size of the volume's regular files. */
   readonly bytes: number;
 }
 
 export interface VolumeSender {
   /**
-   * Resolves when the target has all that the volume held as the pass began. One at a time, and none after a rejection.
-   * Nobody may write during the last pass: it resolves when the copy is whole.
+   * Runs one copy pass, and resolves once the target has everything that the volume held when the pass began.
+   * Passes must not overlap or follow a rejection. Nothing may write to the volume during the last pass,
+   * which resolves when the copy is complete.
    */
   pass(options: { readonly isLast: boolean }): Promise<PassCounts>;
-  /** Of all passes so far, the one at work included. */
+  /** Bytes sent by all passes so far, including the running one. */
   readonly sentBytes: number;
-  /** Aborts the stream; a pass at work rejects. Harmless when repeated. */
+  /** Aborts the stream, which rejects a running pass. Idempotent. */
   close(): void;
 }
 
@@ -50,40 +57,53 @@ export interface IncomingCopy extends MovingVolume {
 }
 
 export interface OldCopy extends MovingVolume {
-  /** A machine's name. Absent: a volume of the same name that came here took its place. */
+  /**
+   * The name of the node that the volume moved to. Absent if an incoming volume with the same name replaced
+   * it.
+   */
   readonly movedTo?: string;
-  /** When it was set aside; wall clock, milliseconds since 1970. */
+  /** The time at which it was set aside, in milliseconds since the Unix epoch. */
   readonly atMs: number;
 }
 
 export interface VolumeCopier {
-  /** What the volume takes on the disk; undefined when that takes too long to find out. */
+  /** Returns the volume's disk usage in bytes, or undefined if measuring takes too long. */
   sizeOf(volume: OwnedVolume): Promise<number | undefined>;
-  /** Bytes that are free for volumes. */
+  /** Returns the free disk space for volumes, in bytes. */
   room(): Promise<number>;
 
-  /** The first pass rejects when the machine has no such volume. */
+  /** Creates a sender for a volume. The first pass rejects if the volume does not exist. */
   send(volume: OwnedVolume, stream: Duplex): VolumeSender;
-  /** Resolves when the copy is whole. Otherwise the sender is told why, and what has come is removed. */
+  /**
+   * Receives a copy, and resolves when it is complete. On failure, sends the reason to the sender and removes
+   * the partial copy.
+   */
   receive(copy: MovingVolume, stream: Duplex): Promise<void>;
-  /** All that is neither taken into use nor dropped, also from before this agent started. */
+  /**
+   * Returns the incoming copies that have been neither installed nor dropped, including those of earlier
+   * agent runs.
+   */
   incoming(): Promise<readonly IncomingCopy[]>;
 
   /**
-   * The incoming copies of the move become this machine's volumes; without any, nothing happens. Rejects, and takes none, when one is
-   * not whole. A volume of the same name is set aside. `users` are entered as having come for the volumes of a deployment.
+   * Installs the move's incoming copies as this node's volumes. Does nothing if there are none. If any copy
+   * is incomplete, rejects and installs none. An existing volume with the same name is set aside. `users` are
+   * recorded as users of a deployment's volumes.
    */
   takeIntoUse(move: string, users: readonly VolumeUser[], atMs: number): Promise<void>;
-  /** Ends and removes the incoming copies of the move, whole or not. */
+  /** Aborts and removes the move's incoming copies, complete or not. */
   drop(move: string): Promise<void>;
 
-  /** The store has the volume no more, and its data stays as an old copy. Once for each move. No container may use the volume. */
+  /**
+   * Removes a volume from the store and keeps its data as an old copy. Takes effect once per move. No
+   * container may be using the volume.
+   */
   setAside(old: OldCopy): Promise<void>;
   oldCopies(): Promise<readonly OldCopy[]>;
-  /** What it takes on the disk, as `sizeOf` says it. */
+  /** Like `sizeOf`, for an old copy. */
   sizeOfOld(old: MovingVolume): Promise<number | undefined>;
-  /** The volume's old copies, or only that of one move; false when there is none. */
+  /** Removes all old copies of a volume, or only the one from `move`. Returns false if there is none. */
   removeOld(deployment: DeploymentId, volume: string, move?: string): Promise<boolean>;
-  /** Finishes the removals that a loss of power has cut short. */
+  /** Completes removals that a power loss interrupted. */
   removeLeftovers(): Promise<void>;
 }

@@ -1,44 +1,46 @@
 /**
- * What the machine has for containers to mount, above all directories that the node keeps for deployments: what their containers write there outlives replicas,
- * agents and losses of power, and the deployment itself; it stays on this node until somebody removes it.
+ * The port for host storage that containers mount, mainly the volume directories that the node manages for
+ * deployments. A volume survives replicas, agent restarts, power loss and the deletion of its deployment. It
+ * stays on this node until it is explicitly removed.
  *
- * `directory` is idempotent and may be called for one volume by several replicas at a time. Whoever gets
- * the path may write there; nobody else of the machine but root reaches it. The store remembers which replica used a
- * deployment's volumes when, so that each finds its own data again. All reject with VolumeError.
+ * `directory` is idempotent, and several replicas may call it concurrently for one volume. The caller may
+ * write to the returned path, and no host user except root can reach it. The store records which replica used
+ * a deployment's volumes and when, so that each replica can find its data again. Methods reject with
+ * VolumeError.
  */
 import type { DeploymentId, PromiseId } from "../model/ids.ts";
 
-/** Whose volumes they are: a later deployment of the same name finds them again. */
+/** The owner of a set of volumes. A later deployment with the same name gets the same volumes. */
 export interface VolumeOwner {
-  /** Of a shared volume its own id, as `volumeIdOf` gives it. */
+  /** The deployment's ID or, for a shared volume, the volume's own ID from `volumeIdOf`. */
   readonly deployment: DeploymentId;
   readonly namespace: string;
-  /** Undefined: the deployments of the namespace share it. */
+  /** The deployment's name. Undefined for a volume that the namespace's deployments share. */
   readonly name?: string;
 }
 
-/** Who comes for a volume. */
+/** The replica that requests a volume. */
 export interface VolumeUser {
   readonly replica: number;
   readonly promise: PromiseId;
-  /** Wall clock, milliseconds since 1970. */
+  /** Wall-clock time in milliseconds since the Unix epoch. */
   readonly atMs: number;
 }
 
 /**
- * When the last promise of a replica first came for its volumes. That it comes again, after a crash or a loss of power, makes
- * its data no newer than what another node has got since.
+ * Records when a replica's latest promise first used its volumes. Reuse after a crash or power loss does not
+ * update the time, because that does not make the data newer than what another node has written since.
  */
 export interface VolumeUse {
-  /** Undefined where that is not known: a release that kept no account made them. */
+  /** Undefined if the volumes were created by a release that did not record their users. */
   readonly replica?: number;
-  /** Wall clock, milliseconds since 1970. */
+  /** Wall-clock time in milliseconds since the Unix epoch. */
   readonly atMs: number;
 }
 
 export interface OwnedData {
   readonly owner: VolumeOwner;
-  /** At least one. */
+  /** Never empty. */
   readonly uses: readonly VolumeUse[];
   readonly volumes: readonly string[];
 }
@@ -46,39 +48,49 @@ export interface OwnedData {
 export interface StoredVolume {
   readonly owner: VolumeOwner;
   readonly volume: string;
-  /** What it takes on the disk; absent when that takes too long to find out. */
+  /** Disk usage in bytes. Absent if measuring takes too long. */
   readonly bytes?: number;
-  /** The time of the last `release`; without one, when a replica last came for any of the deployment's. Wall clock, milliseconds since 1970. */
+  /**
+   * The time of the last `release` or, without one, the last time that a replica requested any of the
+   * deployment's volumes. In milliseconds since the Unix epoch.
+   */
   readonly usedAtMs: number;
 }
 
 export interface VolumeStore {
-  /** The absolute path of a directory, made empty the first time, and since when this promise uses the deployment's. */
+  /**
+   * Returns the absolute path of a volume's directory, which is created empty on first use. `sinceMs` is when
+   * this promise first used the deployment's volumes.
+   */
   directory(
     owner: VolumeOwner,
     volume: string,
     user: VolumeUser,
   ): Promise<{ readonly path: string; readonly sinceMs: number }>;
-  /** Records that a container has stopped using the volume, for `usedAtMs` alone. Never rejects. */
+  /** Records that a container has stopped using the volume. Affects only `usedAtMs`. Never rejects. */
   release(deployment: DeploymentId, volume: string, atMs: number): Promise<void>;
   list(): Promise<readonly StoredVolume[]>;
-  /** Whose volumes are here at all; quick, whatever they hold. */
+  /** Returns the owners of all volumes on this node. Fast regardless of volume size. */
   owners(): Promise<readonly OwnedData[]>;
   /**
-   * What a deployment has alone becomes the shared volume of that name; false when it has none, or the shared one is there already.
-   * The deployment goes on to find it by `directory`, and whoever has it open goes on with it.
+   * Converts a deployment's own volume into the shared volume with the same name. Returns false if the
+   * deployment has no such volume or the shared volume already exists. The deployment still finds the volume
+   * through `directory`, and open files remain valid.
    */
   share(deployment: DeploymentId, volume: string, owner: VolumeOwner): Promise<boolean>;
-  /** The first of these paths that the machine does not have, or that does not answer, as a network disk may do. */
+  /**
+   * Returns the first of these host paths that is missing or unresponsive, as a network file system can be.
+   * Undefined if all are available.
+   */
   lacks(paths: readonly string[]): Promise<string | undefined>;
-  /** Takes it away with all it holds; false when there is none. No container may use it. */
+  /** Deletes a volume and its content. Returns false if it does not exist. No container may be using it. */
   remove(deployment: DeploymentId, volume: string): Promise<boolean>;
 }
 
 export type VolumeErrorInfo =
-  /** It is no name that a directory can have. */
+  /** The name is not a valid directory name. */
   | { readonly code: "bad-volume"; readonly volume: string }
-  /** It is shared, and another node has it. */
+  /** The volume is shared, and another node has it. */
   | { readonly code: "elsewhere"; readonly volume: string }
   | { readonly code: "failed"; readonly volume: string; readonly detail: string };
 
