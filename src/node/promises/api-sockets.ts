@@ -1,6 +1,6 @@
 /**
- * Which replicas of this node have a socket to the API. The edge serves the sockets; the book says for whom, and starts no
- * program before its socket answers.
+ * Decides which replicas on this node have an API socket. The edge serves the sockets. The promise table
+ * determines which replicas get one, and starts a program only once its socket accepts connections.
  */
 import { endpointIdOf } from "../../core/keeper/container-ids.ts";
 import type { PromiseId } from "../../model/ids.ts";
@@ -11,16 +11,16 @@ import { needsImages } from "../../model/template.ts";
 import type { ContainerSpec } from "../../ports/container-runtime.ts";
 
 export interface SocketServer {
-  /** Resolves with the directory of the machine that has the socket, once the socket answers. Harmless when it is open. */
+  /** Opens the socket, and resolves with its host directory once it accepts connections. Idempotent. */
   open(id: string, replica: ProgramReplica): Promise<string>;
-  /** Ends the socket with all its connections, and removes its directory. */
+  /** Closes the socket and all its connections, and removes its directory. */
   end(id: string): void;
-  /** Removes what a former agent has left for other replicas than these. */
+  /** Removes the sockets that an earlier agent run left behind, except for the given IDs. */
   keepOnly(ids: readonly string[]): void;
 }
 
 export interface ProgramsApi {
-  /** Resolves when the replicas that the node holds already have their sockets again. */
+  /** Sets the socket server, and resolves once the sockets of existing replicas have been reopened. */
   serveWith(server: SocketServer): Promise<void>;
 }
 
@@ -30,7 +30,7 @@ interface Held {
 }
 
 export interface ApiSocketsPorts {
-  /** Of the book, once it is read. */
+  /** Returns the entries of the promise table, once it has been loaded. */
   readonly all: () => Promise<readonly Held[]>;
   readonly get: (promise: PromiseId) => Held | undefined;
 }
@@ -41,7 +41,10 @@ export class ApiSockets implements ProgramsApi {
   readonly #open = new Map<PromiseId, string>();
   #server: SocketServer | undefined;
 
-  /** `awaitsEdge`: an edge follows the agent's start. Without one, as in a simulated fleet, replicas run without a socket. */
+  /**
+   * `awaitsEdge` is true if an edge will call `serveWith` after the agent has started. Without an edge, as in
+   * the simulator, replicas run without a socket.
+   */
   constructor(ports: ApiSocketsPorts, awaitsEdge: boolean) {
     this.#ports = ports;
     if (!awaitsEdge) this.#served.resolve();
@@ -58,7 +61,7 @@ export class ApiSockets implements ProgramsApi {
     await Promise.allSettled(held.map(({ terms }) => this.open(terms)));
   }
 
-  /** The directory of the replica's socket; undefined when it has none. */
+  /** Opens the replica's socket and returns its directory, or undefined if the replica gets no socket. */
   async open(terms: PromiseTerms): Promise<string | undefined> {
     const { api } = terms.template;
     if (api === undefined) return undefined;
@@ -78,12 +81,15 @@ export class ApiSockets implements ProgramsApi {
   }
 }
 
-/** A program that is told to stop may still save its state. */
+/** A stopping replica keeps its socket, because it may still need to save its state. */
 function lives(held: Held | undefined): boolean {
   return held !== undefined && held.report.phase !== "stopped";
 }
 
-/** The directory is mounted, because the next agent makes another socket file. A program of the machine gets the machine's path. */
+/**
+ * Adds the API socket to a container spec. The directory is mounted instead of the socket file, because a
+ * restarted agent creates a new file. A host process gets the host path.
+ */
 export function withApiSocket(
   spec: ContainerSpec,
   terms: PromiseTerms,

@@ -1,4 +1,7 @@
-/** An award on its way into the book: what the machine and the fleet have to say first, then the keeper's one atomic step. */
+/**
+ * Processes awards: first the asynchronous checks against the host and the fleet, then one atomic admission
+ * step in the supervisor.
+ */
 import type { KeeperInput } from "../../core/keeper/messages.ts";
 import type { BookSummary, TakenPort } from "../../core/placement/book.ts";
 import type { DeploymentId, NodeId, PromiseId } from "../../model/ids.ts";
@@ -17,25 +20,25 @@ export interface AwardPorts {
   readonly clock: Clock;
   readonly fabric: Fabric;
   readonly volumeHomes: Pick<VolumeHomes, "take">;
-  /** Says where the replica's data is, when it has moved away from this node. */
+  /** Returns a refusal with the new location if the replica's data has moved away from this node. */
   readonly forwarded: (terms: PromiseTerms) => Promise<Refusal | undefined>;
-  /** Refuses the try of a job whose volumes are moving. */
+  /** Returns a refusal for a job attempt whose volumes are being moved. */
   readonly postponed: (terms: PromiseTerms) => Refusal | undefined;
-  /** Published ports that other deployments have on this node by the network between machines. */
+  /** Returns the published ports that other deployments own on this node through the overlay network. */
   readonly portsOfOthers: (deployment: DeploymentId, ports: readonly PortSpec[]) => readonly TakenPort[];
 }
 
-/** The book, as far as an award concerns it. */
+/** The part of the promise table that awards need. */
 export interface AwardedBook {
   readonly node: NodeId;
   readonly rooms: KeptRooms;
   readonly has: (promise: PromiseId) => boolean;
   readonly summary: (taken?: readonly TakenPort[]) => BookSummary;
-  /** The input is made when the keeper is about to take it. */
+  /** Queues an input that is built just before the supervisor processes it. */
   readonly feedWith: (make: () => KeeperInput) => void;
 }
 
-/** One result of an award, in the order of its promises. */
+/** The result for one promise of an award. Results are in the order of the promises. */
 export interface Admission {
   readonly promise: PromiseId;
   readonly refusal?: Refusal;
@@ -44,7 +47,7 @@ export interface Admission {
 export class Awards {
   readonly #ports: AwardPorts;
   readonly #book: AwardedBook;
-  /** Awards whose `admission` has not come yet, oldest first. */
+  /** Awards that are waiting for their `admission` effect, oldest first. */
   readonly #waiting: ((admitted: ReadonlySet<PromiseId>) => void)[] = [];
 
   constructor(ports: AwardPorts, book: AwardedBook) {
@@ -53,8 +56,8 @@ export class Awards {
   }
 
   /**
-   * Each promise is in the book and durable, or refused with a reason.
-   * `makesRoom`: what is less important is to go where there is no room.
+   * Resolves once each promise is either durably admitted or refused with a reason. `makesRoom` allows
+   * preemption of lower-priority replicas if capacity is short.
    */
   async take(
     promises: readonly PromiseTerms[],
@@ -87,12 +90,15 @@ export class Awards {
     });
   }
 
-  /** The keeper's answer to the oldest award. */
+  /** Completes the oldest waiting award with the supervisor's result. */
   admitted(promises: readonly PromiseId[]): void {
     this.#waiting.shift()?.(new Set(promises));
   }
 
-  /** Becomes the home of what these share, or says who is; one that was admitted before is not judged again. */
+  /**
+   * Claims the promises' shared volumes for this node, or returns refusals that name the node that has them.
+   * Promises that are already admitted are not checked again.
+   */
   async #takeVolumes(promises: readonly PromiseTerms[]): Promise<Map<PromiseId, Refusal>> {
     const refusals = new Map<PromiseId, Refusal>();
     for (const terms of promises) {

@@ -1,6 +1,6 @@
 /**
- * Drives the keeper: the durable promise book, and the steps that make it true through the runtime,
- * the image store and the fabric. It knows nothing of cohorts but whom to report to.
+ * The driver of the supervisor. Persists the promise table, and executes the supervisor's steps through the
+ * container runtime, the image store and the fabric. Of cohorts, it knows only where to send reports.
  */
 import type {
   BookRecord,
@@ -49,24 +49,27 @@ export interface BookPorts extends AwardPorts, InstanceLeasePorts, LastWordsPort
   readonly images: ImageStore;
   readonly volumes: VolumeStore;
   readonly prober: Prober;
-  /** Where replicas ask for names, once that is decided; undefined: not this node. */
+  /**
+   * Resolves with the DNS server address for replicas, or undefined if they should not use this node's
+   * server.
+   */
   readonly namesAt: () => Promise<string | undefined>;
   readonly hasEditor: (namespace: string) => boolean;
-  /** Whether a published port leads to all replicas of its deployment. */
+  /** Returns whether published ports are load-balanced across all replicas of a deployment. */
   readonly sharesPorts: () => boolean;
-  /** Its users want it to take nothing new. */
+  /** Returns whether the node is cordoned. */
   readonly isClosed: () => boolean;
-  /** What users say of it. */
+  /** Returns the node's labels and taints. */
   readonly marks: () => NodeMarks;
-  /** Takes a report on its way to the cohort's steward. */
+  /** Sends a report to the cohort's leader. */
   readonly report: (report: InstanceReport, cohort: CohortRef) => void;
-  /** Something about what is promised or free changed. */
+  /** Called when the promises or the free capacity have changed. */
   readonly changed: () => void;
 }
 
 export interface BookOptions {
   readonly node: NodeId;
-  /** Of the node. */
+  /** The node's name. */
   readonly name: string;
   readonly zone?: string;
   readonly architecture: string;
@@ -77,7 +80,7 @@ export interface BookOptions {
   readonly awaitsEdge?: true;
 }
 
-/** So long others are left to try what this machine could not run. */
+/** How long this node refuses a deployment that it failed to run, so that other nodes get to try. */
 const unableMs = 60_000;
 
 export class Book {
@@ -97,7 +100,7 @@ export class Book {
   readonly #probes: InstanceProbes;
   readonly #leases: InstanceLeases;
   #unwatch: (() => void) | undefined;
-  /** Deployments that this machine could not run lately. */
+  /** The deployments that this node recently failed to run. */
   readonly #unable = new Map<DeploymentId, { readonly until: number; readonly reason: string }>();
   readonly #rooms: KeptRooms;
   #isStopping = false;
@@ -155,7 +158,7 @@ export class Book {
     });
   }
 
-  /** Reads the book, looks at what runs, and takes it from there. */
+  /** Loads the promise table, lists the existing containers and endpoints, and starts the supervisor. */
   async start(): Promise<void> {
     const { store, runtime, clock } = this.#ports;
     await this.lastWords.start();
@@ -178,17 +181,17 @@ export class Book {
     this.#steps.close();
   }
 
-  /** All promises that are not stopped. */
+  /** Returns all promises that are not stopped. */
   held(): readonly HeldPromise[] {
     return this.#machine.summary();
   }
 
-  /** Every promise in the book with its newest report. */
+  /** Returns every promise in the table with its latest report. */
   entries(): ReturnType<KeeperMachine["entries"]> {
     return this.#machine.entries();
   }
 
-  /** One of them; undefined when the book does not hold it. */
+  /** Returns one entry, or undefined if the promise is not in the table. */
   get(promise: PromiseId): ReturnType<KeeperMachine["get"]> {
     return this.#machine.get(promise);
   }
@@ -224,7 +227,7 @@ export class Book {
     return new Map([...this.#unable].map(([deployment, { reason }]) => [deployment, reason]));
   }
 
-  /** Resolves at the next change of the book, or when the signal aborts. */
+  /** Resolves at the next change to the promise table, or when the signal aborts. */
   async nextChange(signal: AbortSignal): Promise<void> {
     await new Promise<void>((resolve) => {
       this.#changeWaiters.push(resolve);
@@ -232,7 +235,10 @@ export class Book {
     });
   }
 
-  /** `unknown` are not in the book; a late copy of their award is refused from here on all the same. */
+  /**
+   * Releases promises. `unknown` lists the ones that are not in the table; a delayed award for them is still
+   * refused from now on.
+   */
   release(
     promises: readonly PromiseId[],
     reason: string,
@@ -247,42 +253,47 @@ export class Book {
     };
   }
 
-  /** False for a steward that was deposed without hearing of it: it does not know what its successor awarded. */
+  /**
+   * Returns whether the cohort's leader has authority over the promise. False for a stale leader, which does
+   * not know what its successor has awarded.
+   */
   isJudge(cohort: CohortRef, promise: PromiseId): boolean {
     const entry = this.get(promise);
     return entry === undefined || entry.cohort.epoch !== cohort.epoch || entry.cohort.term <= cohort.term;
   }
 
-  /** Lets go of everything promised to a group that is no more. */
+  /** Releases all promises of a group that no longer exists. */
   releaseGroup(group: GroupId, reason: string): void {
     const entries = this.#machine.entries().filter(({ terms }) => terms.group === group);
     const promises = entries.filter(({ report }) => report.phase !== "stopped").map(({ terms }) => terms.id);
     if (promises.length > 0) this.#lane.feed({ kind: "release", promises, reason });
-    // Nobody is left to acknowledge what has stopped.
+    // No leader is left to acknowledge the stopped promises, so acknowledge them here.
     const acks = entries
       .filter(({ report }) => report.phase === "stopped")
       .map(({ report }) => ({ promise: report.promise, seq: report.seq }));
     if (acks.length > 0) this.#lane.feed({ kind: "acked", acks });
   }
 
-  /** New runs of what a promise keeps running; false when the promise is not here. */
+  /**
+   * Restarts one or all containers of a promise in place. Returns false if the promise is not on this node.
+   */
   restart(promise: PromiseId, container: string | undefined, cause: string): boolean {
     if (this.#machine.get(promise) === undefined) return false;
     this.#lane.feed({ kind: "restart", promise, cause, ...(container === undefined ? {} : { container }) });
     return true;
   }
 
-  /** Somebody is attached to the container: a one-off may begin. */
+  /** Records that a client has attached to the container, which allows a one-off to start. */
   attended(promise: PromiseId, containerId: string): void {
     this.#lane.feed({ kind: "attended", promise, containerId });
   }
 
-  /** Its replicas are reached by other addresses than before. */
+  /** Notifies the supervisor that the addresses of this node's replicas have changed. */
   endpointsChanged(): void {
     this.#lane.feed({ kind: "endpoints-changed" });
   }
 
-  /** By whose addresses its programs are reached. */
+  /** Records the address families that a replica listens on. */
   familiesSeen(promise: PromiseId, families: readonly AddressFamily[]): void {
     this.#lane.feed({ kind: "families-seen", promise, families });
   }
@@ -291,13 +302,19 @@ export class Book {
     this.#lane.feed({ kind: "cohort-changed", cohort });
   }
 
-  /** The newest word on every promise of a group, for a steward that asks; the keeper repeats what it owes, `isAnew` under greater numbers. */
+  /**
+   * Returns the latest report for each promise of a group, in response to a leader's inquiry. The supervisor
+   * also resends unacknowledged reports, with higher sequence numbers if `isAnew` is set.
+   */
   async reportsOf(group: GroupId, isAnew: boolean): Promise<readonly InstanceReport[]> {
     this.#lane.feed({ kind: "inquired", group, isAnew });
     return (await this.#ofGroup(group)).map(({ report }) => report);
   }
 
-  /** After a power cut a number that was never durable would be given again, and nobody would believe the second report of it. */
+  /**
+   * Waits for durability. Otherwise a sequence number could be reused after a power loss, and the second
+   * report with that number would be ignored.
+   */
   async #ofGroup(group: GroupId): Promise<ReturnType<KeeperMachine["entries"]>> {
     return this.#lane.seen(() => this.#machine.entries().filter(({ terms }) => terms.group === group));
   }
@@ -306,22 +323,25 @@ export class Book {
     this.#lane.feed({ kind: "acked", acks });
   }
 
-  /** Another machine has reported in this node's name. */
+  /**
+   * Reports everything again with higher sequence numbers, because another machine has reported under this
+   * node's identity.
+   */
   reportAnew(): void {
     this.#lane.feed({ kind: "number-anew" });
   }
 
-  /** Its steward may have forgotten what it was told. */
+  /** Resends a group's reports, because its leader may have lost them. */
   async reportAgain(group: GroupId): Promise<void> {
     for (const { report, cohort } of await this.#ofGroup(group)) this.#report(report, cohort);
   }
 
-  /** Everything runs on, and is reported as not ready: what leads connections to it goes elsewhere. */
+  /** Reports all replicas as not ready so that traffic moves away from them. They keep running. */
   withdraw(reason: string): void {
     this.#lane.feed({ kind: "withdraw", reason });
   }
 
-  /** Releases everything and admits nothing more; resolves when nothing runs. */
+  /** Releases all promises and stops admitting new ones. Resolves when nothing is running. */
   async stopAll(reason: string): Promise<void> {
     this.#isStopping = true;
     this.#lane.feed({ kind: "stop-all", reason });
@@ -334,28 +354,31 @@ export class Book {
     });
   }
 
-  /** Ends what runs, and starts and admits nothing more; the promises stay. */
+  /** Stops all containers, and stops starting or admitting any. The promises are kept. */
   halt(): void {
     this.#isStopping = true;
     this.#lane.feed({ kind: "halt" });
   }
 
-  /** Nothing runs, and that is durable. */
+  /** Resolves with whether everything has halted, once that state is durable. */
   isHalted(): Promise<boolean> {
     return this.#lane.seen(() => this.#machine.isHalted());
   }
 
-  /** Halts these promises, and lets those go on that were halted by the call before. */
+  /** Halts the promises that match `isHeld`, and resumes the others that the previous call halted. */
   hold(isHeld: (terms: PromiseTerms) => boolean): void {
     this.#lane.feed({ kind: "hold", isHeld });
   }
 
-  /** Nothing of these promises writes, and that is durable. */
+  /**
+   * Resolves with whether the matching promises have quiesced and can no longer write, once that state is
+   * durable.
+   */
   isStill(isMeant: (terms: PromiseTerms) => boolean): Promise<boolean> {
     return this.#lane.seen(() => this.#machine.isStill(isMeant));
   }
 
-  /** Their cohorts look for other places. */
+  /** Returns promises to their cohorts, which reschedule the replicas. */
   giveBack(promises: readonly PromiseId[], reason: string): void {
     this.#lane.feed({ kind: "give-back", promises, reason });
   }
@@ -425,7 +448,7 @@ export class Book {
     logKeeper(logger, event);
   }
 
-  /** With the output, where it tells of a try's end. */
+  /** Attaches the tail of the output to a report of a finished job attempt. */
   readonly withOutput = (report: InstanceReport): Promise<InstanceReport> =>
     withOutput(this.#ports, report, this.get(report.promise));
 

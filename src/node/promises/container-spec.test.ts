@@ -24,10 +24,10 @@ test.each([
   [{ entrypoint: ["/own"] }, ["/own"]],
   [{ entrypoint: [], command: ["own"] }, ["own"]],
   [{ entrypoint: [""], command: ["own"] }, ["own"]],
-])("an image's entrypoint and command with %p", (given, args) => {
+])("entrypoint and command combine with the image's, given %p", (given, args) => {
   expect(argsOf({ entrypoint: ["/entry"], command: ["cmd"] }, given)).toEqual(args);
 });
 
-test("an image's empty entrypoint is none", () => {
+test("an image's empty entrypoint is ignored", () => {
   expect(argsOf({ entrypoint: [""], command: ["cmd"] }, {})).toEqual(["cmd"]);
 });

@@ -1,4 +1,4 @@
-/** What a promise's terms and an image make together: the container to run. Pure. */
+/** Builds the runtime's container spec from a promise's terms and an image. Pure. */
 import { containerLabels, endpointIdOf } from "../../core/keeper/container-ids.ts";
 import type { ContainerRun } from "../../core/keeper/messages.ts";
 import type { Image } from "../../model/images/image.ts";
@@ -10,17 +10,17 @@ import { searchDomainsOf } from "../names/readings.ts";
 import { placeOfVolume } from "./volume-places.ts";
 import { assert } from "../../model/assert.ts";
 
-/** What a run of a container begins with, beside the terms of its promise. */
+/** The inputs for a container's run, in addition to the terms of its promise. */
 export interface ContainerStart {
   readonly run: ContainerRun;
   readonly networkNamespace?: string;
-  /** Of the replica, as its own host name resolves. */
+  /** The replica's addresses, to which its own host name resolves. */
   readonly addresses: readonly string[];
-  /** Undefined: this node answers no questions for names. */
+  /** Undefined if this node runs no DNS server. */
   readonly nameServer?: string;
-  /** Directories of the machine, by the keys that `placeOfVolume` gives. */
+  /** Host directories, keyed by the keys from `placeOfVolume`. */
   readonly volumes: ReadonlyMap<string, string>;
-  /** What the machine is called. */
+  /** The node's name. */
   readonly machineName: string;
 }
 
@@ -68,25 +68,27 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
   };
 }
 
-/** What it joins, and what it is told of it. */
+/** Returns the container's network namespace, addresses and DNS settings. */
 function networkOf(
   { namespace, template: { networkMode } }: PromiseTerms,
   { networkNamespace, addresses, nameServer }: ContainerStart,
 ): Pick<ContainerSpec, "networkNamespace" | "addresses" | "names"> {
   if (networkMode === "none") return {};
-  // From the machine's network the name server is reached by the replica's own address, and so knows who asks.
+  // On the host network, the replica reaches the DNS server at the replica's own address, which lets the
+  // server identify the client.
   const server = networkMode === "host" ? addresses.find((address) => !address.includes(":")) : nameServer;
   return {
     ...(nameServer === undefined || server === undefined
       ? {}
       : { names: { server, domains: searchDomainsOf(namespace) } }),
-    // Programs bind to what their host name resolves to, and the machine does not have the replica's addresses.
+    // Omitted on the host network, because processes bind to the address of their host name, and the host
+    // does not have the replica's addresses.
     ...(networkMode === "host" ? {} : { addresses }),
     ...(networkMode === "host" || networkNamespace === undefined ? {} : { networkNamespace }),
   };
 }
 
-/** All but what the agent itself deals with. */
+/** Returns the template fields that are passed to the runtime unchanged. */
 function settingsOf({
   name: _name,
   image: _image,
@@ -108,14 +110,14 @@ function settingsOf({
   return settings;
 }
 
-/** Of the replica: all its containers share it. */
+/** Returns the replica's host name, which all of its containers share. */
 function hostnameOf({ name, replica, template }: PromiseTerms, machineName: string | undefined): string {
   return template.hostname ?? machineName ?? `${name}-${replica}`.slice(-hostNameMax).replace(/^-+/, "");
 }
 
 /**
- * As Docker does: another entrypoint drops the image's command, another command keeps its entrypoint,
- * and one of an empty word is none.
+ * Follows Docker: overriding the entrypoint drops the image's command, overriding the command keeps the
+ * image's entrypoint, and an entrypoint of one empty string means none.
  */
 function argumentsOf(given: ContainerTemplate, { config }: Image): readonly string[] {
   const entrypoint = given.entrypoint ?? config.entrypoint;

@@ -1,6 +1,7 @@
 /**
- * A container may make device files, and its control group keeps it from opening them. A person with a shell on the machine is
- * outside that group, and reaches the files of a process with their own uid through /proc/PID/root. An editor could so open the disk.
+ * By default, a container may create device nodes, and its cgroup prevents it from opening them. A user with
+ * a shell on the host is outside that cgroup, and can reach the files of a process with the same UID through
+ * /proc/PID/root. A user with the editor role could open the raw disk this way.
  */
 import { machineAccessOf } from "../../model/rights/machine-access.ts";
 import type { ReplicaTemplate } from "../../model/spec.ts";
@@ -8,7 +9,10 @@ import type { ContainerSpec } from "../../ports/container-runtime.ts";
 
 const makesDevices = "MKNOD";
 
-/** For a namespace that has an editor. A replica that reaches the machine stays as it is: no editor changes or enters that one. */
+/**
+ * Drops the MKNOD capability, for a namespace that has an editor. A replica with host access is left
+ * unchanged, because editors can neither change it nor exec into it.
+ */
 export function withoutDeviceFiles(spec: ContainerSpec, template: ReplicaTemplate): ContainerSpec {
   if (machineAccessOf(template).length > 0) return spec;
   const { add = [], drop = [] } = spec.capabilities ?? {};

@@ -21,12 +21,12 @@ function tokenOf(ordinal: number, epoch: number): number {
   return Number(files?.[0]?.content);
 }
 
-test("each promise of a slot has a greater token, also in a cohort that was founded again", () => {
+test("each promise of a slot has a higher token, even after recovery from quorum loss", () => {
   const tokens = [tokenOf(1, 1), tokenOf(2, 1), tokenOf(10, 1), tokenOf(1, 2)];
   expect(tokens).toEqual(tokens.toSorted((a, b) => a - b));
   expect(new Set(tokens).size).toBe(tokens.length);
 });
 
-test("what runs without a lease has none", () => {
+test("an instance without a lease gets no token", () => {
   expect(fenced(spec, simulatedTerms(1, 0, "always"))).toBe(spec);
 });

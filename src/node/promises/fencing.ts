@@ -1,4 +1,7 @@
-/** How an instance that runs by a lease learns its fencing token: whatever it writes to can refuse what comes with an older one. */
+/**
+ * Passes the fencing token to a leased instance. Systems that the instance writes to can then reject writes
+ * with an older token.
+ */
 import { fencingToken } from "../../model/lease.ts";
 import type { PromiseTerms } from "../../model/promise.ts";
 import { needsImages } from "../../model/template.ts";
@@ -7,7 +10,10 @@ import type { ContainerSpec } from "../../ports/container-runtime.ts";
 export const tokenVariable = "MUSTER_FENCING_TOKEN";
 const tokenPath = "/run/muster/fencing-token";
 
-/** A program of the machine has no files of its own: it has the variable alone. */
+/**
+ * Adds the token as a variable and a file. A host process has no file system of its own, so it gets only the
+ * variable.
+ */
 export function fenced(spec: ContainerSpec, terms: PromiseTerms): ContainerSpec {
   if (terms.guarantee === undefined) return spec;
   const token = fencingToken(terms);

@@ -1,6 +1,7 @@
 /**
- * A cohort that was founded anew has the promises of the one before it. But where a network was cut that one may live, and then a node stays
- * with it: the two have yet to meet (docs/internals/protocols/bootstrap.md).
+ * Transfers promises between lineages. A cohort that was recovered after quorum loss inherits the promises of
+ * its predecessor. During a network partition, however, the predecessor may still be alive. A node then stays
+ * with the predecessor until the two cohorts merge (docs/internals/protocols/bootstrap.md).
  */
 import type { HeldInstance } from "../../model/ancestry.ts";
 import type { DeploymentId, GroupId, PromiseId } from "../../model/ids.ts";
@@ -14,7 +15,10 @@ export interface InheritancePorts {
   readonly book: Pick<Book, "entries">;
 }
 
-/** The cohort as this node is to know it: without those before it that somebody leads. */
+/**
+ * Returns the cohort with `groupsBefore` limited to the predecessors that have promises here and no live
+ * leader.
+ */
 export async function heirOf({ peers, book }: InheritancePorts, cohort: CohortRef): Promise<CohortRef> {
   const { groupsBefore = [], ...alone } = cohort;
   const held = new Map(
@@ -31,7 +35,7 @@ export async function heirOf({ peers, book }: InheritancePorts, cohort: CohortRe
   return { ...alone, groupsBefore: [...held.keys()].filter((group) => !living.has(group)) };
 }
 
-/** Of another lineage than this one and those before it. */
+/** Returns whether the promise belongs to a lineage other than this cohort's and its predecessors'. */
 export function isForeign(
   book: Pick<Book, "get">,
   { group, groupsBefore = [] }: CohortRef,
@@ -41,7 +45,7 @@ export function isForeign(
   return holder !== undefined && holder !== group && !groupsBefore.includes(holder);
 }
 
-/** This node runs something of the deployment for another lineage. */
+/** Returns whether this node runs a replica of the deployment for another lineage. */
 export function runsForOthers(book: Pick<Book, "entries">, { deployment, group }: CohortRef): boolean {
   return book
     .entries()
@@ -51,7 +55,10 @@ export function runsForOthers(book: Pick<Book, "entries">, { deployment, group }
     );
 }
 
-/** What runs here for a lineage of the deployment, as another one can take it over. */
+/**
+ * Returns the deployment's running instances on this node, in the form that another lineage needs to adopt
+ * them.
+ */
 export function heldOf(
   book: Pick<Book, "entries">,
   deployment: DeploymentId,

@@ -1,6 +1,7 @@
 /**
- * What an agent does for instances that run by a lease: it asks their stewards, and tells the guard until when each may run before the
- * keeper hears of it. Time is the guard's here, which goes on while the machine sleeps.
+ * Renews the leases of leased instances. Requests each renewal from the cohort's leader, and passes the new
+ * deadline to the guard before notifying the supervisor. Deadlines use the guard's clock, which keeps running
+ * during suspend.
  */
 import { endpointIdOf } from "../../core/keeper/container-ids.ts";
 import type { KeeperEffect } from "../../core/keeper/messages.ts";
@@ -14,7 +15,7 @@ import type { Logger } from "../../ports/logger.ts";
 export interface InstanceLeasePorts {
   readonly guard: Guard;
   readonly logger: Logger;
-  /** Those of a cohort's promises that its steward lets run on; none when nobody answers. */
+  /** Returns the promises whose leases the cohort's leader renews. Empty if no leader responds. */
   readonly askLeases: (cohort: CohortRef, promises: readonly PromiseId[]) => Promise<readonly PromiseId[]>;
 }
 
@@ -23,9 +24,9 @@ type Ask = Extract<KeeperEffect, { readonly kind: "ask-lease" }>;
 export class InstanceLeases {
   readonly #ports: InstanceLeasePorts;
   readonly #leased: (promise: PromiseId, askedAt: Instant) => void;
-  /** What is asked of each cohort in this turn. */
+  /** The lease requests of this turn, batched by cohort. */
   readonly #questions = new Map<GroupId, Ask[]>();
-  /** As the guard was told. */
+  /** The deadlines that were passed to the guard. */
   readonly #until = new Map<PromiseId, number>();
 
   constructor(ports: InstanceLeasePorts, leased: (promise: PromiseId, askedAt: Instant) => void) {
@@ -44,12 +45,15 @@ export class InstanceLeases {
     queueMicrotask(() => void this.#send(cohort));
   }
 
-  /** Asked right before something of it is made or begun: the machine may have slept since the keeper decided to. */
+  /**
+   * Returns whether the lease is still valid. Checked just before a container is created or started, because
+   * the machine may have been suspended since the supervisor's decision.
+   */
   mayRun({ id, guarantee }: PromiseTerms): boolean {
     return guarantee === undefined || this.#ports.guard.now() < (this.#until.get(id) ?? 0);
   }
 
-  /** Nothing is left of it, also of one that an agent before this one had. */
+  /** Drops the lease of a removed instance, including a lease from an earlier agent run. */
   forget(promise: PromiseId, instance: string): void {
     this.#until.delete(promise);
     this.#ports.guard.letGo(instance);

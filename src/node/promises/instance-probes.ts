@@ -1,4 +1,4 @@
-/** Carries out what the keeper asks of running containers: their probes, and the hooks before their stop. */
+/** Runs the probes and pre-stop hooks that the supervisor requests for running containers. */
 import type { ProbeAction } from "../../model/container/probe.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -13,7 +13,7 @@ export interface InstanceProbesPorts {
   readonly prober: Prober;
 }
 
-/** Where a probe or a hook goes. */
+/** The target of a probe or hook. */
 export interface ProbeTarget {
   readonly containerId: string;
   readonly endpointId: string;
@@ -24,19 +24,19 @@ const detailMax = 200;
 
 export class InstanceProbes {
   readonly #ports: InstanceProbesPorts;
-  /** Addresses by endpoint. */
+  /** A cache of addresses by endpoint ID. */
   readonly #addresses = new Map<string, readonly string[]>();
 
   constructor(ports: InstanceProbesPorts) {
     this.#ports = ports;
   }
 
-  /** The endpoint was made anew or taken away. */
+  /** Invalidates the cached addresses of an endpoint that was recreated or removed. */
   forget(endpointId: string): void {
     this.#addresses.delete(endpointId);
   }
 
-  /** Never rejects, and is over at the timeout. */
+  /** Runs a probe. Never rejects, and resolves no later than the timeout. */
   async probe(action: ProbeAction, target: ProbeTarget): Promise<ProbeAnswer> {
     const { clock } = this.#ports;
     const abort = new AbortController();
@@ -75,7 +75,7 @@ export class InstanceProbes {
     return { isWell: code === 0, detail: words };
   }
 
-  /** The address that programs without IPv6 listen on goes first. */
+  /** Returns the endpoint's addresses with IPv4 first, because some processes do not support IPv6. */
   async #addressesOf(endpointId: string): Promise<readonly string[]> {
     const known = this.#addresses.get(endpointId);
     if (known !== undefined) return known;

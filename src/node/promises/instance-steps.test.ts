@@ -3,7 +3,7 @@ import { FabricError } from "../../ports/fabric.ts";
 import { RuntimeError } from "../../ports/container-runtime.ts";
 import { failureOf } from "./instance-steps.ts";
 
-test("the same failure on two machines has the same words", () => {
+test("the same failure on two nodes produces the same message", () => {
   const containers = ["b1-0-main", "c2-0-main"];
   const detail = "there is no /data here";
   const ofRuntime = containers.map((id) =>

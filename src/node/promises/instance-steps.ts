@@ -1,5 +1,6 @@
 /**
- * The steps that make a promise true, in the keeper's order: images, network, containers, and back.
+ * Executes the supervisor's steps for a promise: pulls images, attaches the network, starts containers, and
+ * tears them down again.
  */
 import { errorMessage } from "../../model/error-message.ts";
 import type { Image } from "../../model/images/image.ts";
@@ -39,12 +40,15 @@ export interface InstanceStepsPorts {
   readonly seal: FileSeal;
   readonly probes: InstanceProbes;
   readonly sockets: Pick<ApiSockets, "open">;
-  /** Where replicas ask for names, once that is decided: a program keeps what it was told. Undefined: not this node. */
+  /**
+   * Resolves with the DNS server address for replicas, or undefined if they should not use this node's
+   * server. Waits for the decision, because a container keeps this setting for life.
+   */
   readonly namesAt: () => Promise<string | undefined>;
   readonly hasEditor: (namespace: string) => boolean;
 }
 
-/** What the keeper wants to know of a step that is done. */
+/** The result of a completed step, for the supervisor. */
 export interface StepResult {
   readonly imageDigest?: string;
   readonly pin?: Pin;
@@ -54,7 +58,7 @@ export interface StepResult {
   readonly network?: ReplicaNetwork;
 }
 
-/** Stands for an image where the runtime needs none. */
+/** A placeholder for runtimes that need no image. */
 const noImage: Image = {
   reference: "none",
   digest: "none",
@@ -70,7 +74,7 @@ export class InstanceSteps {
   readonly #ports: InstanceStepsPorts;
   readonly #fleetPrefix: string;
   readonly #machineName: string;
-  /** By promise and container. */
+  /** Running pulls, by promise and container. */
   readonly #pulls = new Map<string, AbortController>();
 
   constructor(ports: InstanceStepsPorts, options: { readonly fleetPrefix: string; readonly name: string }) {
@@ -79,7 +83,7 @@ export class InstanceSteps {
     this.#machineName = options.name;
   }
 
-  /** Gives up the pull under way for a container. */
+  /** Cancels a container's running image pull. */
   abort(promise: string, container: string): void {
     this.#pulls.get(`${promise} ${container}`)?.abort();
   }
@@ -88,7 +92,7 @@ export class InstanceSteps {
     for (const pull of this.#pulls.values()) pull.abort();
   }
 
-  /** Rejects with the port's error; `failureOf` says what the keeper makes of it. */
+  /** Executes one step. Rejects with the port's error, which `failureOf` converts for the supervisor. */
   async perform(effect: StepEffect): Promise<StepResult> {
     const { step, terms, endpointId } = effect;
     if (step === "attach") return this.#attach(terms, endpointId);
@@ -115,7 +119,7 @@ export class InstanceSteps {
       case "create":
         return this.#create(effect);
       case "start":
-        // A former agent may have made the container.
+        // An earlier agent run may have created the container, so its socket may not be open yet.
         if (terms.template.api !== undefined) await this.#ports.sockets.open(terms);
         return runtime.start(id);
       case "pre-stop":
@@ -145,14 +149,14 @@ export class InstanceSteps {
     const owner = `${terms.namespace}/${terms.name}, replica ${terms.replica}`;
     const { networkMode } = terms.template;
     const declared = portsOf(terms.template);
-    // In the machine's network a program has its port by itself.
+    // On the host network, the process binds its port directly, so nothing is published.
     const ports =
       networkMode === "host" ? declared.map(({ published: _published, ...port }) => port) : declared;
     const mode = networkMode === undefined ? {} : { networkMode };
     const from = terms.template.oneOff?.from;
     const counted = from === undefined ? {} : { countsAs: `${terms.namespace}/${from}` };
     const spec = { id: endpointId, owner, ipv6, ports, ...mode, ...counted };
-    // By then the node has addresses that other machines reach, if it gets any.
+    // This waits until the node has its overlay addresses, if it gets any.
     await this.#ports.namesAt();
     const { networkNamespace, chosenPorts, network } = await this.#ports.fabric.attach(spec);
     return { networkNamespace, chosenPorts, ...(network === undefined ? {} : { network }) };
@@ -195,7 +199,7 @@ export class InstanceSteps {
     );
   }
 
-  /** One that fails is told, and does not keep the container from being stopped. */
+  /** Runs the pre-stop hook. A failure is reported, but does not prevent the stop. */
   async #runHook({ terms, endpointId, container }: StepEffect): Promise<void> {
     const { id, template } = defined(container, "the container of a step");
     const action = defined(template.preStop, "a hook");
@@ -216,7 +220,10 @@ export class InstanceSteps {
     }
   }
 
-  /** As the image's own configuration has it: the store keeps of most images only what a container is made of. */
+  /**
+   * Returns the image's HEALTHCHECK as a probe. This needs `inspect`, because for most images the store keeps
+   * only the fields needed to create a container.
+   */
   async #imageProbe(run: ContainerRun): Promise<Pick<StepResult, "imageProbe">> {
     if (run.template.probes.asksImage !== true) return {};
     const { healthCheck } = await this.#ports.images.inspect(referenceOf(run));
@@ -242,7 +249,7 @@ export class InstanceSteps {
   }
 }
 
-/** Codes for which trying again soon will not help. */
+/** Error codes for which a prompt retry will not help. */
 const permanentCodes: ReadonlySet<string> = new Set([
   "bad-command",
   "bad-spec",
@@ -258,7 +265,7 @@ const permanentCodes: ReadonlySet<string> = new Set([
   "unauthorized",
 ]);
 
-/** Codes of failures that every machine would meet. */
+/** Error codes that would occur on every node. */
 const specCodes: ReadonlySet<string> = new Set([
   "bad-command",
   "bad-volume",
@@ -270,7 +277,7 @@ const specCodes: ReadonlySet<string> = new Set([
   "unauthorized",
 ]);
 
-/** What the keeper is told of a failed step. */
+/** Converts the error of a failed step into the supervisor's `StepFailure`. */
 export function failureOf(error: unknown): StepFailure {
   const isOfPort =
     error instanceof RuntimeError ||
@@ -287,19 +294,20 @@ export function failureOf(error: unknown): StepFailure {
 }
 
 /**
- * Without the id of the container or attachment: it differs from machine to machine, and equal reasons are told once.
+ * Returns the message without the container or endpoint ID. The ID differs between nodes, and would prevent
+ * identical reasons from being merged.
  */
 function toldOf(error: RuntimeError | FabricError | ImageError | VolumeError): string {
   if (error instanceof RuntimeError) return reasonOf(error);
   return error instanceof FabricError && error.info.code === "failed" ? error.info.detail : error.message;
 }
 
-/** The name may be another image's by now. */
+/** Returns the reference by digest if it is known, because the tag may have moved to another image. */
 function referenceOf({ template: { image }, imageDigest: digest }: ContainerRun): string {
   return digest === undefined ? image : pinnedReference({ image, digest });
 }
 
-/** `find` is asked only when the replica's runtime runs images at all. */
+/** Calls `find` only if the replica's runtime uses images. */
 async function imageOf(
   template: ReplicaTemplate,
   find: () => Promise<Image | undefined>,

@@ -1,4 +1,7 @@
-/** The containers and endpoints that the machine has, for the keeper: listed when it asks, and removed when no promise wants them. */
+/**
+ * Lists the node's containers and endpoints for the supervisor, and removes the ones that belong to no
+ * promise.
+ */
 import type { KeeperInput, SweepTarget } from "../../core/keeper/messages.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ContainerRuntime, ContainerStatus } from "../../ports/container-runtime.ts";
@@ -27,8 +30,9 @@ export class Inventory {
   }
 
   /**
-   * What an agent finds at its start. One that was killed before a new container had its labels on disk leaves something that no promise
-   * can be told to own: it is taken away here, while nothing else is being made.
+   * Returns the containers and endpoints found at startup. An agent that was killed before it wrote a new
+   * container's labels leaves a container with no known owner. Such containers are removed here, while no
+   * other container is being created.
    */
   async first(): Promise<Lists> {
     const { fabric, logger, runtime } = this.#ports;

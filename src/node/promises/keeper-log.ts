@@ -1,4 +1,4 @@
-/** What the keeper tells of itself, for the node's log. */
+/** Writes supervisor events to the node's log. */
 import type { KeeperEvent } from "../../core/keeper/messages.ts";
 import type { Logger } from "../../ports/logger.ts";
 

@@ -1,6 +1,6 @@
 /**
- * Room that this node keeps for what is more important, from when others were told to go until it is taken. It is forgotten with the
- * agent: whoever is still without a place asks again.
+ * Reserves capacity for a higher-priority replica, from the start of the preemption until its admission.
+ * Reservations are kept only in memory, because the leader retries for a replica that is still unscheduled.
  */
 import type { Instant } from "../../core/machine.ts";
 import type { BookLine, KeptRoom } from "../../core/placement/book.ts";
@@ -12,10 +12,10 @@ import type { Clock } from "../../ports/clock.ts";
 
 export interface KeptRoomsPorts {
   readonly clock: Clock;
-  /** Others are to lead no new connections to them. */
+  /** Takes the replicas out of load balancing. */
   readonly withdraw: (promises: readonly PromiseId[], reason: string) => void;
   readonly giveBack: (promises: readonly PromiseId[], reason: string) => void;
-  /** There is more room than before. */
+  /** Called when capacity has become free. */
   readonly changed: () => void;
 }
 
@@ -23,15 +23,15 @@ interface Room extends KeptRoom {
   readonly holder: DeploymentName;
   readonly since: Instant;
   readonly displaced: readonly PromiseId[];
-  /** Stops the timer that ends it. */
+  /** Cancels the expiry timer. */
   readonly cancel: () => void;
 }
 
-/** What takes longer to stop keeps nobody waiting. */
+/** Maximum lifetime of a reservation, so that a replica that is slow to stop does not block scheduling. */
 const keptMs = 60_000;
-/** Its steward asks every half second. */
+/** A reservation expires after this time without a request. The leader retries every half second. */
 const unaskedMs = 5_000;
-/** Until then new connections go elsewhere. */
+/** Time for traffic to move away from a preempted replica before it is stopped. */
 const withdrawnMs = 500;
 
 export class KeptRooms {
@@ -51,12 +51,15 @@ export class KeptRooms {
     return this.#rooms.has(promise);
   }
 
-  /** These were told to go, though the book may not say so yet. */
+  /** Returns whether the promise is being preempted. The promise table may not reflect that yet. */
   isGoing(promise: PromiseId): boolean {
     return [...this.#rooms.values()].some(({ displaced }) => displaced.includes(promise));
   }
 
-  /** Deployments whose replicas had to go, and for whom, as long as that one is here. */
+  /**
+   * Maps each preempted deployment to the deployment that preempted it, for as long as the latter is on this
+   * node.
+   */
   madeRoom(lines: readonly Pick<BookLine, "holder">[]): ReadonlyMap<DeploymentId, DeploymentName> {
     const here = new Set([...lines, ...this.#rooms.values()].map(({ holder }) => holder));
     for (const [deployment, holder] of this.#madeRoom)
@@ -64,7 +67,10 @@ export class KeptRooms {
     return this.#madeRoom;
   }
 
-  /** Tells these to go and keeps the room that they leave; false when that has taken too long. */
+  /**
+   * Preempts the `displaced` replicas and reserves their capacity for `terms`. Returns false if the
+   * reservation has exceeded its maximum lifetime.
+   */
   keep(terms: PromiseTerms, displaced: readonly BookLine[]): boolean {
     const { clock, withdraw, giveBack } = this.#ports;
     const now = clock.now();
@@ -92,7 +98,7 @@ export class KeptRooms {
     return true;
   }
 
-  /** It was taken, or is not wanted any more. */
+  /** Removes a reservation that has been used or is no longer needed. */
   end(promise: PromiseId): void {
     this.#rooms.get(promise)?.cancel();
     this.#rooms.delete(promise);

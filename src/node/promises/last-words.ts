@@ -1,6 +1,7 @@
 /**
- * What runs that failed on this node wrote last, kept beyond their containers. A program may write secrets, so the lines stay where they
- * were written, sealed as secret files are: no cohort's log, snapshot or backup has them.
+ * Stores crash output: the last log lines of runs that failed on this node, kept after their containers are
+ * removed. Logs may contain secrets, so the lines stay on this node, encrypted like secret files. They never
+ * enter a cohort's log, snapshot or backup.
  */
 import type { BookView, HeldContainer } from "../../core/keeper/messages.ts";
 import type { Charter } from "../../model/charter.ts";
@@ -31,16 +32,19 @@ export interface LastWordsPorts {
 }
 
 const linesMax = 100;
-/** In characters. */
+/** Limits in characters, for one line and for all lines of a run. */
 const lineLengthMax = 1_000;
 const lengthMax = 16_000;
-/** Containers of one version, and all together; the oldest go first. */
+/** Limits on the number of saved containers, per version and in total. The oldest are dropped first. */
 const ofVersionMax = 8;
 const keptMax = 128;
 const keptMs = 7 * 24 * 3_600_000;
-/** The next run waits for the reading. */
+/** Timeout for reading the lines, which delays the next run. */
 const readingMsMax = 2_000;
-/** A node that has nothing else of a deployment is not told of its deletion, and asks. */
+/**
+ * Interval at which the directory is polled for deleted deployments, because a node that has only crash
+ * output is not notified.
+ */
 const sweepPauseMs = 3_600_000;
 
 type Origin = Omit<KeptWords, "atMs" | "sealed">;
@@ -69,7 +73,7 @@ export class LastWords {
     this.#cancelSweep?.();
   }
 
-  /** In the place of what an earlier run of this container wrote. */
+  /** Saves a container's last lines, replacing those of its earlier run. */
   keep(view: BookView, { name, id }: Pick<HeldContainer, "name" | "id">): void {
     const promise = view.terms.id;
     const reading: Promise<void> = Promise.resolve(this.#readings.get(promise))
@@ -78,12 +82,18 @@ export class LastWords {
     this.#readings.set(promise, reading);
   }
 
-  /** Until it is over no container of the promise may be taken away; undefined when nothing is being read. */
+  /**
+   * Returns the pending read for a promise, if any. The promise's containers must not be removed until it
+   * completes.
+   */
   reading(promise: PromiseId): Promise<void> | undefined {
     return this.#readings.get(promise);
   }
 
-  /** A version may have failed by a replica that still runs and is not ready: `held` are looked at for these. */
+  /**
+   * Returns the latest matching crash output. Also checks the live containers in `held`, because a version
+   * can fail through a replica that runs but never becomes ready.
+   */
   async answer(question: LastWordsQuestion, held: readonly BookView[]): Promise<LastWordsAnswer> {
     await Promise.all(this.#readings.values());
     for (const view of question.templateHash === undefined ? [] : held)
@@ -99,7 +109,9 @@ export class LastWords {
     return { words: { replica: words.replica, atMs: words.atMs, lines } };
   }
 
-  /** Drops what is old, and what is of a deployment that is deleted: of this one, or of all. */
+  /**
+   * Deletes expired output and the output of deleted deployments. `only` limits the sweep to one deployment.
+   */
   async sweep(only?: DeploymentId): Promise<void> {
     for (const deployment of new Set([...this.#kept.values()].map((one) => one.deployment))) {
       if (only !== undefined && deployment !== only) continue;
@@ -115,7 +127,7 @@ export class LastWords {
   async #keep(origin: Origin, containerId: string): Promise<void> {
     const key = keyOf(origin);
     const before = this.#kept.get(key);
-    // The log of a run begins with those of the runs before it.
+    // A run's log begins with the lines of earlier runs, so skip the lines that were saved before.
     const known = before?.promise === origin.promise ? this.#opened(before).at(-1) : undefined;
     const lines = await this.#read(containerId, known === undefined ? 0 : known.atMs + 1);
     if (lines.length === 0) return;
@@ -138,7 +150,7 @@ export class LastWords {
     this.#sweepLater();
   }
 
-  /** Never rejects: what cannot be read is not kept. */
+  /** Reads a container's last lines. Never rejects; unreadable lines are skipped. */
   async #read(containerId: string, sinceMs: number): Promise<LogLine[]> {
     const { clock, logger, runtime } = this.#ports;
     const abort = new AbortController();
@@ -171,7 +183,10 @@ export class LastWords {
     return keys.map((key) => ({ kind: "delete", table: "last-words", key }));
   }
 
-  /** On a disk that is nearly full the lines last as long as this agent: what is left there is the book's. */
+  /**
+   * On a nearly full disk, the lines are kept only in memory, so that the remaining space is left for the
+   * promise table.
+   */
   #commit(all: readonly StoreWrite[]): void {
     const { store, logger } = this.#ports;
     if (all.length === 0 || this.#isClosed) return;
@@ -211,7 +226,10 @@ function keyOf({ deployment, templateHash, replica, container }: Origin): string
   return `${deployment}/${templateHash}/${replica}/${container}`;
 }
 
-/** A deployment that takes the name of a deleted one has another epoch. */
+/**
+ * Returns whether a record matches the query. The epoch distinguishes a deployment from a deleted one with
+ * the same name.
+ */
 function fits(origin: Origin, asked: LastWordsQuestion): boolean {
   const fields = ["deployment", "epoch", "templateHash", "replica", "container"] as const;
   return fields.every((field) => asked[field] === undefined || asked[field] === origin[field]);

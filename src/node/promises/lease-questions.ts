@@ -1,4 +1,4 @@
-/** Brings a node's question whether it may run its instances on to the steward of their cohort. */
+/** Sends this node's lease renewal requests to the cohort's leader. */
 import { methods } from "../../wire/calls.ts";
 import { askSteward, type StewardRoutePorts } from "../cohorts/steward-route.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -6,11 +6,11 @@ import type { InstanceLeasePorts } from "./instance-leases.ts";
 
 export interface LeaseQuestionPorts extends StewardRoutePorts {
   readonly peers: Peers;
-  /** This may be the copy of a machine that runs what the lease is for. */
+  /** Returns true if this machine may be a clone of another machine that runs the leased instances. */
   readonly mayBeCopy: () => boolean;
 }
 
-/** The keeper asks anew after as long. */
+/** Request timeout. The supervisor retries at the same interval. */
 const askMs = 1_000;
 
 export function leaseQuestions(ports: LeaseQuestionPorts): InstanceLeasePorts["askLeases"] {

@@ -1,6 +1,7 @@
 /**
- * Looks at what the kernel does to containers that go on: a worker that is killed for memory ends no container, and nobody is told.
- * Each change is a write to the book and an entry in a cohort's log, so a container is passed over for a while after one.
+ * Polls the resource limit counters of running containers. Polling is needed because, for example, an OOM
+ * kill of a worker process does not stop the container and triggers no event. Each change costs a write to
+ * the promise table and an entry in the cohort's log, so a container is skipped for a while after a report.
  */
 import type { BookView, KeeperInput } from "../../core/keeper/messages.ts";
 import type { Instant } from "../../core/machine.ts";
@@ -22,7 +23,7 @@ const toldPauseMs = 60_000;
 
 export class LimitWatch {
   readonly #ports: LimitWatchPorts;
-  /** Until when containers are passed over, by their ids. */
+  /** The time until which each container is skipped, by container ID. */
   readonly #told = new Map<string, Instant>();
   #cancel: (() => void) | undefined;
   #isClosed = false;
@@ -31,7 +32,7 @@ export class LimitWatch {
     this.#ports = ports;
   }
 
-  /** Something may run now. It goes on by itself for as long as the book holds anything. */
+  /** Starts polling, which continues as long as the promise table is not empty. */
   wake(): void {
     if (this.#cancel !== undefined || this.#isClosed) return;
     const { clock } = this.#ports;
@@ -51,7 +52,7 @@ export class LimitWatch {
         const known = report.containers[index];
         if (known?.phase !== "running" || this.#told.has(id) || this.#isClosed) continue;
         const counts = await runtime.limitCounts(id).catch(() => undefined);
-        // One that has gone meanwhile counts nothing.
+        // A container that has been removed meanwhile has all counters at zero.
         if (
           counts === undefined ||
           areSameCounts(counts, undefined) ||

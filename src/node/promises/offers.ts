@@ -1,4 +1,4 @@
-/** What this node answers to those who look for a place: from its book, and without reserving anything. */
+/** Responds to requests for offers. Offers are computed from the promise table, and reserve nothing. */
 import type { PreparationAnswer } from "../../core/cohort/messages.ts";
 import { endpointIdOf } from "../../core/keeper/container-ids.ts";
 import { isFixed, type BookSummary, type TakenPort } from "../../core/placement/book.ts";
@@ -45,7 +45,8 @@ export class Offers {
     const unfit = await this.#isWithout(request);
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     const summary = await this.#summary(request);
-    // Every node has the own image, and makes it when it is first looked for: on a slow disk that outlasts the call.
+    // Every node has `ownImage`, but builds it on the first lookup, which on a slow disk would exceed the RPC
+    // timeout.
     const pulled = request.images.filter((image) => image !== ownImage);
     const found = await Promise.all(pulled.map((image) => images.find(image)));
     return quote(
@@ -55,7 +56,7 @@ export class Offers {
     );
   }
 
-  /** Gets ready for a replica that takes the place of another one here. */
+  /** Prepares this node for a replica that will replace one running here. */
   async prepare({
     replaces,
     deployment,
@@ -76,18 +77,18 @@ export class Offers {
     const unfit = await this.#isWithout({ volumes, paths: boundPathsOf(template) });
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     const needs = needsOf(template);
-    // In the machine's network the old program may have a port that only the new version declares.
+    // On the host network, the old process may already hold a port that only the new version declares.
     const old = this.#ports.book.get(replaces)?.terms;
     const summary = await this.#summary({ deployment, ports: needs.ports }, old && endpointIdOf(old));
     const lines = summary.lines.filter(({ promise }) => promise !== replaces);
-    // What has to stay here is replaced here, also on a node that takes nothing new.
+    // A replica that must stay on this node is replaced in place, even if the node is cordoned.
     const isClosed = summary.isClosed === true && lines.length === summary.lines.length;
     const where = { ...(name === undefined ? {} : { name }), ...(place === undefined ? {} : { place }) };
     const answer = quote({ ...summary, lines, isClosed }, { deployment, count: 1, ...needs, ...where }, true);
     return answer.kind === "refusal" ? answer : this.#preparations.images(template, pins);
   }
 
-  /** It lacks what the replica is to mount. */
+  /** Returns a refusal if this node lacks a host path or shared volume that the replica mounts. */
   async #isWithout({
     volumes = [],
     paths = [],
@@ -108,7 +109,7 @@ export class Offers {
   }
 }
 
-/** Published ports that something outside the book has. */
+/** Returns the requested ports that are in use by something outside the promise table. */
 export async function takenPorts(
   fabric: Pick<Fabric, "portHolder">,
   { lines }: BookSummary,

@@ -1,4 +1,6 @@
-/** Secret files, and variables and files from configs, as the runtime is to get them. */
+/**
+ * Decrypts secret files, and resolves variables and files from configs, into the form that the runtime needs.
+ */
 import { bareLine, copyOf, kindOf, type ConfigCopy } from "../../model/config.ts";
 import { contentIn, contentOfBytes } from "../../model/container/file-content.ts";
 import type { ContainerTemplate, FileSpec } from "../../model/spec.ts";
@@ -6,7 +8,10 @@ import type { FileSeal } from "../identity/file-seal.ts";
 
 type Copies = readonly ConfigCopy[] | undefined;
 
-/** Throws for what another fleet has sealed: then the container is not made. */
+/**
+ * Returns the template with all references resolved. Throws if another fleet encrypted a value, which
+ * prevents the container's creation.
+ */
 export function openedContainer(
   container: ContainerTemplate,
   copies: Copies,
@@ -16,7 +21,7 @@ export function openedContainer(
     if (typeof value === "string") return [name, value];
     const { content, binary, secret } = openedCopy(copies, value.from, seal);
     if (binary === true) throw new Error(`${value.from} is binary, and cannot be the variable ${name}`);
-    // A secret has lost the end of its line when it was set, unless it was to keep it.
+    // A secret's trailing newline was already removed when it was set, unless the user chose to keep it.
     return [name, secret === true ? content : bareLine(content)];
   });
   return {

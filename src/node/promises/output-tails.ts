@@ -1,4 +1,7 @@
-/** The end of a try's output goes to its cohort with the report of its end, sealed: a program may write secrets. */
+/**
+ * Attaches the tail of a job attempt's output to its final report to the cohort. The tail is encrypted,
+ * because it may contain secrets.
+ */
 import type { BookView } from "../../core/keeper/messages.ts";
 import { outputBytesKept } from "../../model/jobs/job.ts";
 import type { InstanceReport } from "../../model/promise.ts";
@@ -10,7 +13,10 @@ export function hasOutput({ phase }: InstanceReport, view: BookView | undefined)
   return phase === "completed" && view?.terms.run !== undefined;
 }
 
-/** Of the container that failed, or else of the first one that is no init container. Never rejects. */
+/**
+ * Adds the output of the failed container or, if none failed, of the first container that is not an init
+ * container. Never rejects.
+ */
 export async function withOutput(
   { clock, logger, runtime, seal }: Omit<LastWordsPorts, "charterOf" | "store">,
   report: InstanceReport,

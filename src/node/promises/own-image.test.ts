@@ -9,7 +9,7 @@ const sources = { source: "/usr/lib/node_modules/muster/src", target: "/opt/must
 const config = { entrypoint: [], command: [], env: [], workingDirectory: "/", user: "" };
 const image = { reference: "", digest: "", layers: [], config, sizeBytes: 0, machineFiles: [sources] };
 
-test("the agent's files are read-only, and nothing is mounted inside them", () => {
+test("the agent's files are mounted read-only, and mounts inside them are rejected", () => {
   const memory = (target: string) => ({
     ...spec,
     mounts: [{ kind: "tmpfs", target, sizeBytes: 0 } as const],

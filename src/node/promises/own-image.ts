@@ -1,4 +1,4 @@
-/** Replicas of the node's own image follow the agent's release. */
+/** Keeps replicas that run the agent's built-in image (`ownImage`) on the same release as the agent. */
 import { isWithin } from "../../model/container/tree-path.ts";
 import type { Image } from "../../model/images/image.ts";
 import { ownImage } from "../../model/images/own-image.ts";
@@ -6,7 +6,10 @@ import { RuntimeError, type ContainerSpec } from "../../ports/container-runtime.
 import type { ImageStore } from "../../ports/image-store.ts";
 import type { Book } from "./book.ts";
 
-/** Restarts in place what an earlier agent's image runs. A container that is meant to end is left to end. */
+/**
+ * Restarts, in place, the containers that run an earlier agent's image. Containers whose restart policy is
+ * not `always` are left to finish.
+ */
 export async function renewOwnImages(
   book: Pick<Book, "entries" | "restart">,
   images: ImageStore,
@@ -19,14 +22,17 @@ export async function renewOwnImages(
     }),
   );
   if (running.length === 0) return;
-  // Where the new image cannot be made, the old one is better than none.
+  // If the new image cannot be built, the containers keep running the old one.
   const image = await images.find(ownImage).catch(() => undefined);
   for (const { id, name, digest } of running)
     if (image !== undefined && digest !== image.digest)
       book.restart(id, name, "the machine has another build");
 }
 
-/** Throws RuntimeError for a mount or file inside one of them: its place would be made in the agent's own files. */
+/**
+ * Mounts the agent's files that the image needs. Throws RuntimeError if a mount or file lies inside one of
+ * them, because its mount point would be created in the agent's own files.
+ */
 export function withMachineFiles(spec: ContainerSpec, { machineFiles = [] }: Image): ContainerSpec {
   const paths = [
     ...(spec.mounts ?? []).map(({ target }) => target),

@@ -1,4 +1,7 @@
-/** Which image a container gets on this node: that of its version's pin, wherever the tag has gone since. */
+/**
+ * Selects a container's image on this node. The digest that its version pinned is used, even if the tag has
+ * moved since.
+ */
 import type { BookRecord } from "../../core/keeper/messages.ts";
 import { commandName } from "../../model/advice-words.ts";
 import type { Image } from "../../model/images/image.ts";
@@ -11,11 +14,11 @@ type Wanted = Pick<ContainerTemplate, "image" | "pull">;
 
 export interface PinnedImage {
   readonly image: Image;
-  /** By which it is found again; undefined where the template names a digest itself. */
+  /** The pin that identifies the image. Undefined if the template itself specifies a digest. */
   readonly pin?: Pin;
 }
 
-/** What is here and will do, without asking anybody. */
+/** Returns a suitable local image, without contacting a registry. */
 export async function findPinned(
   images: ImageStore,
   wanted: Wanted,
@@ -28,7 +31,7 @@ export async function findPinned(
   return named?.pin?.origin === "node" ? named : undefined;
 }
 
-/** Rejects with ImageError. */
+/** Returns the pinned image, pulling it if necessary. Rejects with ImageError. */
 export async function ensurePinned(
   images: ImageStore,
   wanted: Wanted,
@@ -47,7 +50,7 @@ export async function ensurePinned(
       );
     } catch (error) {
       if (!(error instanceof ImageError) || signal.aborted) throw error;
-      // A machine without a way to the registry runs what it was given by an archive.
+      // A node that cannot reach the registry runs the image that was loaded from an archive.
       const named = await findNamed(images, wanted);
       if (named !== undefined && (pin.origin === "unknown" || named.pin?.origin === "node")) return named;
       if (error.info.code !== "not-found") throw error;
@@ -57,7 +60,10 @@ export async function ensurePinned(
   return withPin(images, wanted, await images.ensure(reference, { signal, pull }));
 }
 
-/** The book of a release that knew no pins says which images its containers have, and the store where they are from. */
+/**
+ * Adds pins to a record written by a release without pins. The record has the image digests, and the image
+ * store knows their origin.
+ */
 export async function withPins(images: ImageStore, record: BookRecord): Promise<BookRecord> {
   if (record.kind !== "promise" || !needsImages(record.terms.template)) return record;
   const { initContainers, containers } = record.terms.template;
@@ -65,20 +71,20 @@ export async function withPins(images: ImageStore, record: BookRecord): Promise<
   const entries = record.containers.map(async (entry, at) => {
     const wanted = all[at];
     if (wanted === undefined || entry.imageDigest === undefined || entry.pin !== undefined) return entry;
-    // What runs is adopted also when the store cannot be read.
+    // Running containers must be adopted even if the image store is unreadable.
     const pin = await pinOf(images, wanted, entry.imageDigest).catch(() => undefined);
     return pin === undefined ? entry : { ...entry, pin };
   });
   return { ...record, containers: await Promise.all(entries) };
 }
 
-/** What this node has under the name. */
+/** Returns the local image that has the wanted name. */
 export async function findNamed(images: ImageStore, wanted: Wanted): Promise<PinnedImage | undefined> {
   const image = await images.find(wanted.image);
   return image === undefined ? undefined : withPin(images, wanted, image);
 }
 
-/** What a registry has given is known to be there. */
+/** Changes an `unknown` origin to `registry` if this node pulled the image from a registry. */
 async function withOrigin(images: ImageStore, image: Image, pin: Pin): Promise<PinnedImage> {
   const own = pin.origin === "unknown" ? await images.pinOf(pin.image, image.digest) : undefined;
   return { image, pin: own?.origin === "registry" ? { ...pin, origin: "registry" } : pin };
@@ -94,7 +100,10 @@ async function pinOf(images: ImageStore, { image, pull }: Wanted, digest: string
   return pin !== undefined && pull === "never" ? { ...pin, origin: "node" } : pin;
 }
 
-/** No fault of the declaration: another machine may have it still. */
+/**
+ * Returns the error for a pinned image that the registry has deleted. The code `not-here` blames the node
+ * instead of the spec, because another node may still have the image.
+ */
 function dropped(pin: Pin, cause: ImageError): ImageError {
   return new ImageError(
     `the registry no longer has the ${pin.image} of this version (${shortDigest(pin.digest)}); ${commandName("restart")} --pull always takes what the tag means now`,

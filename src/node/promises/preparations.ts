@@ -1,4 +1,4 @@
-/** What a node gets ready before a replica is awarded to it: its images. */
+/** Pre-pulls a replica's images before the replica is awarded to this node. */
 import type { PreparationAnswer } from "../../core/cohort/messages.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -14,7 +14,7 @@ export interface PreparationsPorts {
   readonly clock: Clock;
 }
 
-/** What other nodes would find, too. */
+/** Error codes that would occur on every node. */
 const faults: ReadonlySet<ImageErrorInfo["code"]> = new Set([
   "not-found",
   "unauthorized",
@@ -22,13 +22,13 @@ const faults: ReadonlySet<ImageErrorInfo["code"]> = new Set([
   "bad-manifest",
   "digest-mismatch",
 ]);
-/** What is there in a moment is waited for. */
+/** Time to wait for a quick pull before responding with `pulling`. */
 const patienceMs = 400;
 
 export class Preparations {
   readonly #ports: PreparationsPorts;
   readonly #self: NodeId;
-  /** Pulls under way, and those whose end nobody has asked for yet. */
+  /** Running pulls, and finished pulls whose result has not been collected yet. */
   readonly #pulls = new Map<string, { error?: unknown; isOver: boolean }>();
 
   constructor(ports: PreparationsPorts, self: NodeId) {

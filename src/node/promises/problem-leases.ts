@@ -1,6 +1,6 @@
 /**
- * The leases of the problems that this node's replicas report. A renewal only moves a timer here. The book, and through it the
- * deployment's log, is written when a list changes or expires.
+ * Tracks the leases of the problems that this node's replicas report. A renewal only resets a local timer.
+ * The promise table, and through it the deployment's log, is written only when a list changes or expires.
  */
 import type { BookView, KeeperInput } from "../../core/keeper/messages.ts";
 import type { Instant } from "../../core/machine.ts";
@@ -17,7 +17,7 @@ import type { Clock } from "../../ports/clock.ts";
 
 export interface ProblemLeasePorts {
   readonly clock: Clock;
-  /** Whether every machine of the fleet knows reported problems. */
+  /** Returns whether every node in the fleet supports reported problems. */
   readonly mayReportProblems: () => boolean;
 }
 
@@ -30,13 +30,13 @@ interface BookAccess {
 interface Lease {
   wanted: ProblemReport;
   expiresAt: Instant;
-  /** The list that the book has. */
+  /** The list as stored in the promise table. */
   written: ProblemReport;
   writtenAt: Instant;
   cancel?: () => void;
 }
 
-/** A replica causes at most one log entry in this time, however often its list changes. */
+/** Minimum interval between log entries for one replica, however often its list changes. */
 const writePauseMs = 5_000;
 const noProblems: ProblemReport = { problems: [], ttlMs: problemTtlMs.default };
 
@@ -51,7 +51,7 @@ export class ProblemLeases {
     this.#book = book;
   }
 
-  /** Replaces the replica's list. The list of a replica that is being stopped is dropped. */
+  /** Replaces the replica's list of problems. Reports from a stopping replica are ignored. */
   report({ deployment, replica }: ProgramReplica, report: ProblemReport): ProblemReceipt {
     const isShown = this.#ports.mayReportProblems();
     const held = this.#book
@@ -64,7 +64,10 @@ export class ProblemLeases {
     return { isShown };
   }
 
-  /** Gives the list that an earlier agent has stored a new lease: its program could not renew it while no agent ran. */
+  /**
+   * Grants a new lease to a list stored by an earlier agent run, because the program could not renew it while
+   * the agent was down.
+   */
   adopt(promise: PromiseId): void {
     const held = this.#book.get(promise);
     if (held?.reported !== undefined && !this.#leases.has(promise)) this.#renew(held, held.reported);

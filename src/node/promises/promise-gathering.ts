@@ -10,11 +10,14 @@ import type { FleetView } from "../cohorts/views.ts";
 import { askMembers } from "../peers/ask-members.ts";
 import type { Peers } from "../peers/peers.ts";
 
-/** A node searches its unnamed volumes before it responds, and without its response nothing protects their files. */
+/**
+ * The timeout is long because a node scans its unnamed volumes before it responds, and their files are
+ * protected only if it does respond.
+ */
 const promisesTimeoutMs = 5_000;
 const retryPauseMs = 250;
 
-/** Every reachable node's promises. */
+/** Returns the promises of all reachable nodes. */
 export async function gatherPromises(
   peers: Peers,
   members: readonly MemberRecord[],
@@ -36,11 +39,14 @@ export interface LivePromisesPorts {
 
 export interface LivePromises {
   readonly promises: readonly PromiseView[];
-  /** The names of the nodes that have not responded, and do not count as dead. */
+  /** The names of the nodes that did not respond but are not considered dead. */
   readonly silent: readonly string[];
 }
 
-/** Returns the promises of these nodes. A failed call is repeated until the timeout, because the node may be restarting, or about to count as dead. */
+/**
+ * Returns the promises of these nodes. Failed calls are retried until the timeout, because the node may be
+ * restarting or about to be declared dead.
+ */
 export async function gatherLivePromises(
   { peers, clock, view, fleet }: LivePromisesPorts,
   nodes: ReadonlySet<NodeId>,
