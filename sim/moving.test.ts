@@ -148,7 +148,8 @@ class Fleet implements AsyncDisposable {
 
   watchSteps(): void {
     this.steps.clear();
-    this.onLine = (line) => void this.steps.add(/step of a move.*"step":"([\w-]+)"/.exec(line)?.[1] ?? "");
+    this.onLine = (line) =>
+      void this.steps.add(/running a volume move step.*"step":"([\w-]+)"/.exec(line)?.[1] ?? "");
   }
 
   /** All runs on one whole copy, and nothing else is left but old copies. */
@@ -277,7 +278,7 @@ test("a target that does not fit, a slow pass, a user and a deletion end a move 
     return answer.ok ? "" : answer.error.message;
   };
   expect(await refusal({ to: from.name })).toContain("already");
-  expect(await refusal({ to: "n9" })).toBe("no machine is called n9");
+  expect(await refusal({ to: "n9" })).toBe("no node is named n9");
   to.volumes.roomBytes = 21_000;
   expect(await refusal({ to: to.name })).toContain("free on its disk");
   await fleet.declare({ ...db, place: { on: [`node!=${to.name}`] } });

@@ -19,7 +19,7 @@ export class Descendants {
   /** Makes this process a child subreaper, so that orphans are reparented to it instead of PID 1. */
   constructor() {
     if (this.#libc.symbols.prctl(setChildSubreaper, 1, 0, 0, 0) !== 0)
-      throw new SystemCallError("adopting orphans", this.#libc.errno());
+      throw new SystemCallError("prctl(PR_SET_CHILD_SUBREAPER)", this.#libc.errno());
   }
 
   /**

@@ -143,7 +143,7 @@ export class TarReader {
   end(): void {
     const inHeader = this.#header.subarray(0, this.#headerFilled);
     if (this.#dataLeft > 0 || this.#special !== undefined || inHeader.some((byte) => byte !== 0))
-      throw new ArchiveError(this.#entryName, "the archive ends in its middle");
+      throw new ArchiveError(this.#entryName, "the archive is truncated");
   }
 
   #takeData(chunk: Uint8Array, at: number): number {
@@ -188,14 +188,14 @@ export class TarReader {
       // If the input is not a tar file, the name field holds arbitrary bytes, so the error omits it.
       const isTar = this.#entryName !== "" || header.toString("latin1", 257, 262) === "ustar";
       throw isTar
-        ? new ArchiveError(name, "the checksum of a header is wrong")
-        : new ArchiveError("", "it does not begin as a tar file");
+        ? new ArchiveError(name, "invalid header checksum")
+        : new ArchiveError("", "not a tar archive");
     }
     const type = String.fromCharCode(header[156] ?? 0);
     const size = fieldNumber(header, 124, 12, name);
     if (specialTypes.has(type)) {
       if (size > specialBytesMax || size < 0)
-        throw new ArchiveError(name, `an extended header of ${size} bytes`);
+        throw new ArchiveError(name, `invalid extended header size: ${size} bytes`);
       this.#special = { type, bytes: Buffer.alloc(size), filled: 0 };
       this.#expectData(size);
       return;
@@ -232,7 +232,7 @@ export class TarReader {
     const isDirectory = kind === "directory" || (kind === "file" && path.endsWith("/"));
     // Only regular files carry data, whatever the size field says (as in Go's archive/tar).
     const size = kind === "file" && !isDirectory ? recordNumber(records, "size", path, headerSize) : 0;
-    if (!Number.isSafeInteger(size) || size < 0) throw new ArchiveError(path, `an impossible size: ${size}`);
+    if (!Number.isSafeInteger(size) || size < 0) throw new ArchiveError(path, `invalid size: ${size}`);
     const isLink = kind === "hard-link" || kind === "symlink";
     return {
       kind: isDirectory ? "directory" : kind,
@@ -315,7 +315,7 @@ function readRecords(bytes: Buffer, into: Records): void {
     const end = at + length;
     const equals = bytes.indexOf(0x3d, blank);
     if (length === 0 || end > bytes.length || bytes[end - 1] !== 0x0a || equals === -1 || equals >= end)
-      throw new ArchiveError("", "a broken pax record");
+      throw new ArchiveError("", "invalid pax record");
     const key = bytes.toString("latin1", blank + 1, equals);
     const value = bytes.subarray(equals + 1, end - 1);
     if (value.length === 0 && !key.startsWith(attributePrefix)) into.delete(key);
@@ -339,7 +339,7 @@ function recordTime(records: Records, entry: string, fallbackSeconds: number): b
   const text = recordString(records, "mtime");
   if (text === undefined) return BigInt(fallbackSeconds) * 1_000_000_000n;
   const match = /^(-?)([0-9]{1,12})(?:\.([0-9]*))?$/.exec(text);
-  if (match === null) throw new ArchiveError(entry, `not a time: ${displayName(text)}`);
+  if (match === null) throw new ArchiveError(entry, `not a timestamp: ${displayName(text)}`);
   const fraction = (match[3] ?? "").slice(0, 9).padEnd(9, "0");
   const magnitude = BigInt(match[2] ?? 0) * 1_000_000_000n + BigInt(fraction);
   return match[1] === "-" ? -magnitude : magnitude;

@@ -338,7 +338,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       const logs = (await fleet.status()).flatMap(({ log }) => readFileSync(log, "utf8").split("\n"));
       const complaints = logs.filter((line) => /"level":"(warn|error)"/.test(line));
       // Where the machine under the lab is busy, and where a restart was asked for.
-      const expected = /"message":"(this node was paused|ending a container)"/;
+      const expected = /"message":"(this node was paused|(ending|stopping) a container)"/;
       expect(complaints.filter((line) => !expected.test(line))).toEqual([]);
       const starts = logs.filter((line) => line.includes('"message":"agent started"'));
       expect(starts.length).toBe(fleet.machines.length + changes);

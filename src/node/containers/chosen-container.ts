@@ -81,11 +81,11 @@ export function noReplica(view: DeploymentView, replica: number | undefined): Pr
   const { replicas } = view;
   const isThere = replicas.some((one) => replica === undefined || one.replica === replica);
   const known = replicas.map((one) => `${one.replica} (${one.phase})`).join(", ");
-  const wanted = replica === undefined ? "no replica that runs" : `no running replica ${replica}`;
+  const wanted = replica === undefined ? "no running replica" : `no running replica ${replica}`;
   return {
     code: isThere ? "conflict" : "not-found",
     message: `${deploymentName(view)} has ${wanted}; its replicas: ${known === "" ? "none" : known}`,
-    ...advise`${{ kind: "inspect", deployment: deploymentName(view) }} shows what becomes of them`,
+    ...advise`${{ kind: "inspect", deployment: deploymentName(view) }} shows their status`,
   };
 }
 
@@ -126,10 +126,10 @@ export function heldRunOf(
 ): string {
   const id = runOf(book, promise, container);
   if (id !== undefined) return id;
-  throw new ProblemError(movedAway("the node that was asked"));
+  throw new ProblemError(movedAway("the node"));
 }
 
 export function movedAway(nodeName: string): Problem {
-  const message = `${nodeName} does not hold that replica any more`;
+  const message = `${nodeName} no longer has that replica`;
   return { code: "conflict", message, next: "try again in a moment" };
 }

@@ -89,12 +89,12 @@ export class Containers implements ContainersApi {
     if (query.previous === true && query.follow)
       return refused({
         code: "invalid-request",
-        message: "a previous run cannot be followed: it writes no more",
+        message: "cannot follow the logs of a previous run: it has exited",
       });
     if (query.previous !== true && query.version !== undefined)
       return refused({
         code: "invalid-request",
-        message: "a version is chosen among previous runs only",
+        message: "a version can be selected only for previous runs",
         next: "add --previous",
       });
     const view = await this.#ports.inspect(key);
@@ -106,7 +106,7 @@ export class Containers implements ContainersApi {
     if (query.run !== undefined)
       return refused({
         code: "invalid-request",
-        message: `${deploymentName(key)} is no job, and has no runs`,
+        message: `${deploymentName(key)} is not a job, so it has no runs`,
       });
     const { peers, membership } = this.#ports;
     if (query.previous === true) return previousLogs(peers, membership.members(), view.value, query);
@@ -183,8 +183,8 @@ export class Containers implements ContainersApi {
         if (spec.template.restart === "never")
           throw new ProblemError({
             code: "conflict",
-            message: "it cannot be restarted: its restart policy is never",
-            ...advise`${{ kind: "restart", deployment: name }} replaces all replicas by new ones`,
+            message: "cannot restart the replica: its restart policy is never",
+            ...advise`${{ kind: "restart", deployment: name }} replaces all replicas`,
           });
         const request = { promise, ...(container === undefined ? {} : { container }) };
         const answer = await this.#ports.peers.call(node, methods.restart, request, restartTimeoutMs);

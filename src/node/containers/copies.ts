@@ -38,7 +38,8 @@ export class Copies {
     const messages = new MessageStream(duplex).messages();
     try {
       const first = frameOf(await messages.next());
-      if (first.kind !== "started") throw new Error("the holder did not say that it begins");
+      if (first.kind !== "started")
+        throw new Error("the replica's node did not confirm the start of the copy");
     } catch (error) {
       duplex.abort();
       throw error;
@@ -97,7 +98,10 @@ type Frame = v.InferOutput<typeof copyFrameSchema>;
 /** Parses the next frame. Throws if it is a problem frame or the stream has ended. */
 function frameOf(next: IteratorResult<unknown>): Frame {
   if (next.done === true)
-    throw new ProblemError({ code: "unreachable", message: "the node went away during the copy" });
+    throw new ProblemError({
+      code: "unreachable",
+      message: "lost the connection to the node during the copy",
+    });
   const frame = v.parse(copyFrameSchema, next.value);
   if (frame.kind === "problem") throw new ProblemError(frame.problem);
   return frame;

@@ -67,7 +67,7 @@ export class EnteredVolumes implements VolumeStore {
   start(): void {
     this.#enterAll()
       .catch((error: unknown) => {
-        this.#ports.logger.warn("volumes could not be looked at", { error: String(error) });
+        this.#ports.logger.warn("failed to scan volumes", { error: String(error) });
       })
       .finally(() => {
         const { clock } = this.#ports;

@@ -20,7 +20,7 @@ export function problemFrom(error: unknown): Problem {
   return {
     code,
     message: "the container is not running",
-    ...advise`${{ kind: "inspect" }} shows why it does not run`,
+    ...advise`${{ kind: "inspect" }} shows why it is not running`,
   };
 }
 
@@ -33,8 +33,8 @@ export function brokenOff(what: string, nodeName: string, error: unknown): unkno
   return new ProblemError(
     {
       code: "unreachable",
-      message: `${nodeName} broke off ${what}: ${error.message}`,
-      ...advise`run it again; ${{ kind: "list-nodes" }} shows who is up`,
+      message: `lost the connection to ${nodeName} during ${what}: ${error.message}`,
+      ...advise`try again; ${{ kind: "list-nodes" }} shows which nodes are up`,
     },
     { cause: error },
   );

@@ -56,13 +56,13 @@ export class Forwards {
     const terms = book.get(promise)?.terms;
     const ipv6 = terms && replicaAddress(this.#fleetPrefix, terms.deployment, terms.replica);
     const endpoint = (await fabric.list()).find((one) => one.ipv6 === ipv6);
-    if (endpoint === undefined) throw new ProblemError(movedAway("the node that was asked"));
+    if (endpoint === undefined) throw new ProblemError(movedAway("the node"));
     return connect([endpoint.ipv4, endpoint.ipv6], port).catch((cause: unknown) => {
       throw new ProblemError(
         {
           code: "conflict",
-          message: `nothing takes connections at port ${port}: ${errorMessage(cause)}`,
-          next: "its program may listen on 127.0.0.1 only, or at another port",
+          message: `cannot connect to port ${port}: ${errorMessage(cause)}`,
+          next: "check that the process listens on this port, and not only on 127.0.0.1",
         },
         { cause },
       );

@@ -123,7 +123,10 @@ export class LogStreams {
       const range = reading.position.resume(begin);
       const task = this.#copy(replica, range, { query, channel, position: reading.position })
         .catch((error: unknown) =>
-          this.#ports.logger.debug("logs break off", { promise: replica.promise, error: String(error) }),
+          this.#ports.logger.debug("log stream interrupted", {
+            promise: replica.promise,
+            error: String(error),
+          }),
         )
         .finally(() => {
           reading.isUnderWay = false;
@@ -180,7 +183,7 @@ export class LogStreams {
       for await (const message of new MessageStream(duplex).messages())
         yield* v.parse(logLinesSchema, message);
     } catch (error) {
-      throw brokenOff(`the logs of replica ${replica.replica}`, replica.nodeName, error);
+      throw brokenOff(`the log stream of replica ${replica.replica}`, replica.nodeName, error);
     } finally {
       signal.removeEventListener("abort", abort);
       duplex?.abort();

@@ -85,7 +85,7 @@ export class NodeImages implements ImagesApi {
       return await told(() => this.#images.exposedPortsOf(reference, abort.signal));
     } catch (error) {
       if (!abort.signal.aborted) throw error;
-      const message = `the registry of ${reference} has not answered within ${exposedPortsWithinMs / 1_000} s`;
+      const message = `the registry of ${reference} did not respond within ${exposedPortsWithinMs / 1_000} s`;
       throw new ProblemError({ code: "unreachable", message }, { cause: error });
     } finally {
       cancel();
@@ -235,16 +235,16 @@ async function told<T>(work: () => Promise<T>): Promise<T> {
 
 const nextSteps: Readonly<Partial<Record<ImageErrorInfo["code"], Advised>>> = {
   "not-found": { next: "check the name and the tag" },
-  "not-here": advise`${{ kind: "list-images" }} shows what is here; ${{ kind: "pull-image" }} brings it`,
+  "not-here": advise`${{ kind: "list-images" }} lists the images on this node; ${{ kind: "pull-image" }} pulls one`,
   "in-use": advise`delete or change the deployments that need it first: ${{ kind: "list-promises" }}`,
-  unauthorized: { next: "log in, or look at the name" },
-  "registry-unreachable": { next: "look at the registry's name and at this machine's network" },
-  "rate-limited": { next: "wait, or log in: many registries let those do more whom they know" },
+  unauthorized: { next: "log in to the registry, or check the image name" },
+  "registry-unreachable": { next: "check the registry's host name and this node's network" },
+  "rate-limited": { next: "wait, or log in: many registries have higher limits for authenticated users" },
   "digest-mismatch": {
-    next: "something between here and the registry changes what it sends; nothing of it was kept",
+    next: "the download was altered between the registry and this node, and was discarded",
   },
-  "plain-http": { next: "exempt it with plainHttpRegistries if that is meant" },
-  "disk-full": advise`make room, or remove what no deployment needs: ${{ kind: "prune-images" }}`,
+  "plain-http": { next: "to allow plain HTTP, add the registry to plainHttpRegistries" },
+  "disk-full": advise`free some disk space, or remove unused images: ${{ kind: "prune-images" }}`,
 };
 
 const codes: Readonly<Partial<Record<ImageErrorInfo["code"], Problem["code"]>>> = {

@@ -37,7 +37,7 @@ export class OutputSweep {
     const cancel = clock.at(atMs, () => {
       this.#pending.delete(deployment);
       this.#sweep(deployment).catch((error: unknown) =>
-        logger.debug("the output of runs is not swept", { deployment, error: String(error) }),
+        logger.debug("failed to clean up the output of old runs", { deployment, error: String(error) }),
       );
     });
     this.#pending.set(deployment, { atMs, cancel });

@@ -101,7 +101,9 @@ export class PastUsage {
     const { clock, logger } = this.#ports;
     const reading = await this.#read().catch((error: unknown) => {
       if (!this.#isFailing && !this.#isClosed)
-        logger.warn("usage cannot be read: its past has a gap", { error: String(error) });
+        logger.warn("failed to read resource usage; the usage history will have a gap", {
+          error: String(error),
+        });
       return undefined;
     });
     if (this.#isClosed) return;

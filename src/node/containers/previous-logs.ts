@@ -22,7 +22,7 @@ export async function previousLogs(
   const name = deploymentName(view);
   const templateHash = hashOf(view, version);
   if (version !== undefined && templateHash === undefined) {
-    const advised = advise`${briefly({ kind: "list-versions", deployment: name })} ${name} lists those that are kept`;
+    const advised = advise`${briefly({ kind: "list-versions", deployment: name })} ${name} lists the retained versions`;
     return refused({ code: "not-found", message: `${name} has no version ${version}`, ...advised });
   }
   const question = {
@@ -38,11 +38,11 @@ export async function previousLogs(
   const [newest] = answers.flatMap(({ words }) => words ?? []).toSorted((a, b) => b.atMs - a.atMs);
   if (newest === undefined) {
     const whose = `${version === undefined ? "" : `version ${version} of `}${name}${replica === undefined ? "" : `/${replica}`}`;
-    const silent = unreachable.length === 0 ? "" : `; no answer from ${unreachable.join(", ")}`;
+    const silent = unreachable.length === 0 ? "" : `; no response from ${unreachable.join(", ")}`;
     return refused({
       code: "not-found",
-      message: `no lines are kept of a failed run of ${whose}${container === undefined ? "" : ` in container ${container}`}${silent}`,
-      ...advise`${{ kind: "read-logs", deployment: name }} shows what its replicas write now`,
+      message: `no saved logs from a failed run of ${whose}${container === undefined ? "" : ` in container ${container}`}${silent}`,
+      ...advise`${{ kind: "read-logs", deployment: name }} shows the current logs`,
     });
   }
   const lines = newest.lines.filter(({ atMs }) => atMs >= sinceMs);

@@ -147,7 +147,9 @@ export class RunLogs {
     const lack = lackOf(run, { silent, isAnyKept: tries.length > 0, hasEnd: end !== "" });
     if (lack !== undefined) yield note(lack);
     else if (query.replica !== undefined && !tries.some(({ replica }) => replica === query.replica))
-      yield note(`run ${run.number} has no output of a replica ${query.replica}; without one, all is shown`);
+      yield note(
+        `run ${run.number} has no output from replica ${query.replica}; omit the replica to see all output`,
+      );
     const atMs = run.endedMs ?? run.dueMs;
     if (end !== "" && atMs >= (query.sinceMs ?? 0))
       for (const text of end.replace(/\n$/, "").split("\n"))
@@ -197,16 +199,17 @@ function lackOf(
   run: RunView,
   { silent, isAnyKept, hasEnd }: { silent: readonly string[]; isAnyKept: boolean; hasEnd: boolean },
 ): string | undefined {
-  const end = hasEnd ? `; these are only the last ${outputBytesKept / 1024} KiB of its last try` : "";
-  if (silent.length > 0) return `no answer from ${joined(silent)}, with output of run ${run.number}${end}`;
+  const end = hasEnd ? `; showing only the last ${outputBytesKept / 1024} KiB of its last try` : "";
+  if (silent.length > 0)
+    return `no response from ${joined(silent)}, where output of run ${run.number} is stored${end}`;
   if (isAnyKept) return undefined;
   // The run's process may never have started.
   if (run.nodes.length > 0 && hasFailed(run) && !hasEnd)
-    return `no machine has output of run ${run.number}, which ${run.result === "lost" ? "was lost" : "failed"}: ${run.reason ?? "nobody saw how"}`;
-  if (run.nodes.length > 0 && isOver(run)) return `no machine has the output of run ${run.number}${end}`;
+    return `no node has output of run ${run.number}, which ${run.result === "lost" ? "was lost" : "failed"}: ${run.reason ?? "reason unknown"}`;
+  if (run.nodes.length > 0 && isOver(run)) return `no node has the output of run ${run.number}${end}`;
   return isOver(run)
-    ? `run ${run.number} never began: ${run.reason ?? run.result}`
-    : `run ${run.number} has not begun yet`;
+    ? `run ${run.number} never started: ${run.reason ?? run.result}`
+    : `run ${run.number} has not started yet`;
 }
 
 /** Yields the last `tail` lines. Notes do not count as lines, and only the last note is kept. */
@@ -230,7 +233,7 @@ function noRun(view: DeploymentView, { run, previous }: LogQuery): Problem {
   const deployment = deploymentName(view);
   return {
     code: "not-found",
-    message: `${deployment} ${run === undefined ? (previous === true ? "keeps no failed run" : "has not run yet") : `keeps no run ${run}`}`,
+    message: `${deployment} ${run === undefined ? (previous === true ? "has no retained failed run" : "has not run yet") : `has no retained run ${run}`}`,
     ...advise`${{ kind: "list-runs", deployment }} lists its runs`,
   };
 }

@@ -29,7 +29,10 @@ export async function openSession(clock: Clock, duplex: Duplex, nodeName: string
   try {
     const first = await messages.next();
     if (first.done === true)
-      throw new ProblemError({ code: "unreachable", message: "the node ended the session before it began" });
+      throw new ProblemError({
+        code: "unreachable",
+        message: "the node closed the session before it started",
+      });
     const started = v.parse(execOutputSchema, first.value);
     if (started.kind === "problem") throw new ProblemError(started.problem);
   } catch (error) {
@@ -124,7 +127,10 @@ function remoteSession(
         if (frame.kind === "exit") return exit.resolve(frame.code);
         if (frame.kind === "problem") throw new ProblemError(frame.problem);
       }
-      throw new ProblemError({ code: "unreachable", message: "the node went away during the exec" });
+      throw new ProblemError({
+        code: "unreachable",
+        message: "lost the connection to the node during the exec",
+      });
     } catch (error) {
       const failure = brokenOff("the command", nodeName, error);
       exit.reject(failure);

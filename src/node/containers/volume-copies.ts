@@ -67,7 +67,7 @@ export class VolumeCopies {
     for (const { owner, volume, move, atMs } of await copier.oldCopies()) {
       if (clock.wallMs() < atMs + oldCopyKeptMs) continue;
       await copier.removeOld(owner.deployment, volume, move);
-      logger.info("old copy of a volume removed", { namespace: owner.namespace, volume });
+      logger.info("removed an old copy of a volume", { namespace: owner.namespace, volume });
     }
     await copier.removeLeftovers();
   }
@@ -76,13 +76,13 @@ export class VolumeCopies {
     const { copier, expects, logger } = this.#ports;
     try {
       const copy = decodeAs(movingVolumeSchema, header);
-      if (!expects(from, copy)) throw new Error("this node has not agreed to take it");
+      if (!expects(from, copy)) throw new Error("this node has not agreed to receive the volume");
       // The copier closes the stream itself, after sending the error to the sender.
       await copier.receive(copy, stream).catch((error: unknown) => {
-        logger.info("copy of a volume given up", { volume: copy.volume, error: String(error) });
+        logger.info("volume copy aborted", { volume: copy.volume, error: String(error) });
       });
     } catch (error) {
-      logger.warn("copy of a volume refused", { from, error: String(error) });
+      logger.warn("volume copy rejected", { from, error: String(error) });
       stream.abort();
     }
   }

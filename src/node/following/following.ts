@@ -222,7 +222,7 @@ export class Following {
         return this.#takers.changed(effect.deployment, effect.debt === undefined ? [] : [effect.debt]);
       case "settled":
         if (effect.late.length > 0)
-          this.#ports.logger.warn("nodes may still lead connections to what is being stopped", {
+          this.#ports.logger.warn("some nodes may still route connections to replicas that are stopping", {
             nodes: effect.late.join(", "),
           });
         this.#waits.get(effect.wait)?.();

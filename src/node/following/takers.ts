@@ -78,9 +78,12 @@ export class Takers {
     const busy = { isNews: false, debts: [] };
     this.#busy.set(deployment, busy);
     try {
-      await within(clock, takenTimeoutMs, Promise.all(pending), () => new Error("it takes too long"));
+      await within(clock, takenTimeoutMs, Promise.all(pending), () => new Error("timed out"));
     } catch (error) {
-      logger.warn("connections may still go to replicas that are gone", { deployment, error: String(error) });
+      logger.warn("failed to apply an endpoint change; connections may still go to removed replicas", {
+        deployment,
+        error: String(error),
+      });
     }
     this.#busy.delete(deployment);
     this.#finish(followed, debts);

@@ -57,7 +57,7 @@ export class Arrivals {
     // Reserve the volumes first, so that no replica can create one of them after the check.
     await ledger.take({ kind: "expect", move });
     if (ledger.machine.arrivals.get(move.id)?.step !== "expect")
-      return "takes part in another move of these volumes";
+      return "is already part of another move of these volumes";
     const refusal = await this.#inTheWay(move, bytes);
     if (refusal !== undefined) await ledger.take({ kind: "drop", id: move.id });
     return refusal;
@@ -71,13 +71,13 @@ export class Arrivals {
     const twin = cargo.volumes.find((volume) => own.includes(volumeKey(volume)));
     const user = unfinished(book).find((terms) => mounts(terms, cargo));
     if (user !== undefined)
-      return `runs replica ${user.replica} of ${user.name} on a volume of the same name`;
+      return `runs replica ${user.replica} of ${user.name} on a volume with the same name`;
     if (twin !== undefined)
-      return `has a volume ${volumeWords(twin)} already, and ${removeVolumeCommand(twin.owner, twin.volume)} on that machine removes it`;
+      return `already has a volume ${volumeWords(twin)}; run ${removeVolumeCommand(twin.owner, twin.volume)} on that node to remove it`;
     const [room, needed] = [await copier.room(), Math.ceil(bytes * roomFactor)];
     return room >= needed
       ? undefined
-      : `has ${formatMemory(room)} free on its disk, and the data needs ${formatMemory(needed)}`;
+      : `has ${formatMemory(room)} of free disk space, but the data needs ${formatMemory(needed)}`;
   }
 
   /**
@@ -114,7 +114,7 @@ export class Arrivals {
         const slots = new Set(move.cargo.parties.flatMap((party) => party.slots));
         const users = [...slots].map((replica) => ({ replica, promise: `move ${move.id}`, atMs }));
         await copier.takeIntoUse(move.id, users, atMs);
-        logger.info("volumes taken", { move: move.id });
+        logger.info("volumes received and installed", { move: move.id });
         return done;
       }
       case "tell":

@@ -94,7 +94,7 @@ export class Departures {
   }
 
   #undertaking({ id }: Move): Undertaking {
-    return defined(this.undertakings.get(id), "a move that this agent began");
+    return defined(this.undertakings.get(id), "a move that this agent started");
   }
 
   async #unfit({ to }: Move, plan: Plan, signal: AbortSignal): Promise<StepResult | undefined> {
@@ -184,7 +184,7 @@ export class Departures {
     while (left().length > 0 && clock.now() < until && !signal.aborted) await pause(clock, lookMs, signal);
     // The supervisor gets this input before the hold is lifted, and persists the two in that order.
     book.giveBack(left(), movedReason);
-    logger.info("volumes let go", { move: id });
+    logger.info("volumes released after a move", { move: id });
     return done;
   }
 
@@ -195,7 +195,7 @@ export class Departures {
   async #undo(move: Move, reason: string | undefined, signal: AbortSignal): Promise<StepResult> {
     const { peers, clock, logger } = this.#ports;
     const undertaking = this.undertakings.get(move.id);
-    logger.info("move of volumes given up", { move: move.id, reason });
+    logger.info("volume move abandoned", { move: move.id, reason });
     undertaking?.transfer?.close();
     void peers.call(move.to, methods.dropMove, { id: move.id }, askTimeoutMs).catch(() => undefined);
     if (undertaking !== undefined && undertaking.isAnnounced !== true) return done;

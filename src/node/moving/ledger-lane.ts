@@ -49,7 +49,7 @@ export class LedgerLane {
   }
 
   async start(): Promise<void> {
-    const stored = new Remembered(this.#ports, { key, schema: ledgerSchema, subject: "moves of data" });
+    const stored = new Remembered(this.#ports, { key, schema: ledgerSchema, subject: "volume moves" });
     const ledger = await stored.read();
     if (ledger !== undefined) await this.take({ kind: "start", ledger });
   }
@@ -91,14 +91,14 @@ export class LedgerLane {
     this.#atWork.get(move.id)?.abort();
     this.#atWork.set(move.id, work);
     const { logger, perform } = this.#ports;
-    logger.debug("step of a move", { move: move.id, step });
+    logger.debug("running a volume move step", { move: move.id, step });
     const result = await perform(effect, work.signal).catch((error: unknown): StepResult => ({
       kind: "failed",
       reason: errorMessage(error),
     }));
     if (work.signal.aborted) return;
     if (result.kind === "failed")
-      logger.info("a move has failed at a step", { move: move.id, step, reason: result.reason });
+      logger.info("volume move step failed", { move: move.id, step, reason: result.reason });
     this.#atWork.delete(move.id);
     this.#lane.feed({ kind: "stepped", id: move.id, step, result });
   }

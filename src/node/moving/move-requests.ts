@@ -62,7 +62,7 @@ export class MoveRequests implements MovesApi {
     if (!source.ok) return source;
     if (from !== undefined && from !== source.value) {
       const [is, wanted] = [source.value, from].map((node) => nodeNameOf(this.#ports.view, node));
-      return refused({ code: "not-found", message: `the data that counts is on ${is}, not on ${wanted}` });
+      return refused({ code: "not-found", message: `the current data is on ${is}, not on ${wanted}` });
     }
     return this.#ask(source.value, (node) =>
       this.#ports.peers.call(node, methods.beginMove, { ...request, ...asker }, beginTimeoutMs),
@@ -99,7 +99,7 @@ export class MoveRequests implements MovesApi {
       const name = nodeNameOf(this.#ports.view, node);
       return refused({
         code: "unreachable",
-        message: `${name} has the data, and does not answer: ${error.message}`,
+        message: `${name} has the data but does not respond: ${error.message}`,
         next: `run the command again when ${name} is up`,
       });
     }
@@ -111,11 +111,11 @@ export class MoveRequests implements MovesApi {
       new ProblemError({
         code: "not-found",
         message: what,
-        ...advise`${{ kind: "list-volumes" }} lists the volumes of all machines`,
+        ...advise`${{ kind: "list-volumes" }} lists the volumes of all nodes`,
       });
     if (name === undefined) {
       const home = await volumeHomes.of(`${namespace}/${volume}`);
-      if (home?.isMade !== true) throw none(`${namespace} shares no volume ${volume}`);
+      if (home?.isMade !== true) throw none(`namespace ${namespace} has no shared volume ${volume}`);
       return home.node;
     }
     const found = await deployments.inspect({ namespace, name });
@@ -123,7 +123,7 @@ export class MoveRequests implements MovesApi {
     const homes = (found.value.homes ?? []).filter((home) => home.replica === (replica ?? home.replica));
     const [first] = homes;
     if (first === undefined && found.value.freshness.source !== "steward")
-      throw new ProblemError(unknownProblem(found.value, "it is not known where its data is"));
+      throw new ProblemError(unknownProblem(found.value, "the location of its data is unknown"));
     if (first === undefined)
       throw none(
         `${replica === undefined ? "" : `replica ${replica} of `}${namespace}/${name} has no data in a volume`,
@@ -132,7 +132,7 @@ export class MoveRequests implements MovesApi {
     throw new ProblemError({
       code: "invalid-request",
       message: `${namespace}/${name} has data on ${joined(homes.map(({ nodeName }) => nodeName))}`,
-      next: "say which replica is to move",
+      next: "specify which replica to move",
     });
   }
 
@@ -159,7 +159,7 @@ export class MoveRequests implements MovesApi {
     departures.undertakings.delete(id);
     throw new ProblemError({
       code: "conflict",
-      message: "another move of these volumes has just begun",
+      message: "another move of these volumes has just started",
       next: "run the command again",
     });
   }
@@ -170,15 +170,15 @@ export class MoveRequests implements MovesApi {
     const found =
       named.length > 0 ? named : members.filter(({ id }) => wanted.length >= 4 && id.startsWith(wanted));
     const [member] = found;
-    const look = advise`${{ kind: "list-nodes" }} lists the machines`;
+    const look = advise`${{ kind: "list-nodes" }} lists the nodes`;
     if (member === undefined || found.length > 1)
       throw new ProblemError({
         code: "not-found",
-        message: `${found.length > 1 ? "more than one" : "no"} machine is called ${wanted}`,
+        message: `${found.length > 1 ? "more than one" : "no"} node is named ${wanted}`,
         ...look,
       });
     if (member.id === this.#ports.peers.self)
-      throw new ProblemError({ code: "invalid-request", message: `the data is on ${member.name} already` });
+      throw new ProblemError({ code: "invalid-request", message: `the data is already on ${member.name}` });
     if (member.status === "dead")
       throw new ProblemError({ code: "unreachable", message: `${member.name} is dead`, ...look });
     return member;
@@ -197,7 +197,7 @@ export class MoveRequests implements MovesApi {
     throw new ProblemError({
       code: "conflict",
       message: `the data is moving from ${nodeNameOf(view, move.from)} to ${nodeNameOf(view, move.to)}`,
-      next: "run the command again when that move is over",
+      next: "run the command again when that move has finished",
     });
   }
 
@@ -237,8 +237,8 @@ export class MoveRequests implements MovesApi {
     }
     throw new ProblemError({
       code: "unplaceable",
-      message: `${joined(begun.cargo.volumes.map(volumeWords))} cannot move: ${reasons.slice(0, 5).join("; ") || "no other machine takes replicas"}`,
-      next: "name another machine, or change the machine or the declaration so that they fit",
+      message: `${joined(begun.cargo.volumes.map(volumeWords))} cannot move: ${reasons.slice(0, 5).join("; ") || "no other node accepts replicas"}`,
+      next: "choose another node, or change the node or the spec so that the replicas fit",
     });
   }
 
@@ -250,8 +250,9 @@ export class MoveRequests implements MovesApi {
     if (departure.reason !== undefined && !isRevocable(departure)) return viewOf(departure);
     throw new ProblemError({
       code: "conflict",
-      message: "the target has the whole copy, and decides: the move cannot be given up any more",
-      next: "move the data back when this move is over",
+      message:
+        "the move can no longer be cancelled: the target has the complete copy and decides the outcome",
+      next: "move the data back when this move has finished",
     });
   }
 }

@@ -102,7 +102,7 @@ export class Moving {
     throw new ProblemError({
       code: "conflict",
       message: `volume ${volume.volume} is moving from ${from} to ${to}`,
-      next: "try again when the move is over",
+      next: "try again when the move has finished",
     });
   }
 
@@ -110,7 +110,7 @@ export class Moving {
     const { clock, logger } = this.#ports;
     this.#cancelTidying = clock.at(clock.now() + tidyIntervalMs, () => this.#tidy());
     Promise.all([this.#arrivals.dropLeftovers(), this.#copies.removeExpired()]).catch((error: unknown) => {
-      logger.warn("what moves have left was not removed", { error: String(error) });
+      logger.warn("failed to remove leftovers of volume moves", { error: String(error) });
     });
   }
 

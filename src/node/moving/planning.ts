@@ -58,7 +58,7 @@ export async function planMove(
     throw new ProblemError({
       code: "not-found",
       message: `${here} has no data of ${namespace}/${name ?? request.volume}`,
-      ...advise`${{ kind: "list-volumes" }} lists the volumes of all machines`,
+      ...advise`${{ kind: "list-volumes" }} lists the volumes of all nodes`,
     });
   const views = deployments.filter(({ id }) => parties.some(({ deployment }) => deployment === id));
   for (const view of views) refuseParty(view, request);
@@ -69,7 +69,7 @@ export async function planMove(
   const epochs = shared.map(async (volume) => {
     const home = await ports.volumeHomes.of(volume);
     if (home?.node === self) return { volume, epoch: home.epoch + 1 };
-    throw new ProblemError({ code: "conflict", message: `${volume} on ${here} is not the copy that counts` });
+    throw new ProblemError({ code: "conflict", message: `${volume} on ${here} is not the current copy` });
   });
   return { cargo: { volumes, parties, epochs: await Promise.all(epochs) }, views };
 }
@@ -135,7 +135,7 @@ function refuseParty(view: DeploymentView, { isConfined }: Confinement): void {
   if (isEverywhere(view.spec.place))
     throw new ProblemError({
       code: "invalid-request",
-      message: `${deployment} has one replica on each machine, and its data belongs to that machine`,
+      message: `${deployment} has one replica on each node, so its data cannot move to another node`,
     });
   const barred = isConfined === true ? viewProblem(view) : undefined;
   if (barred !== undefined) throw new ProblemError(barred);

@@ -82,7 +82,7 @@ export class NameAnswers {
   #logHidden(name: string, namespace: string): void {
     if (this.#logged.has(name) || this.#logged.size >= loggedMax) return;
     this.#logged.add(name);
-    this.#ports.logger.info("no deployment has a name in a namespace of the fleet; it is not asked outside", {
+    this.#ports.logger.info("name not found in a fleet namespace; not forwarding the query upstream", {
       name,
       namespace,
     });

@@ -58,7 +58,7 @@ export class NameService {
    * keeps this setting for its lifetime.
    */
   async address(): Promise<string | undefined> {
-    const late = (): Error => new Error("not decided yet");
+    const late = (): Error => new Error("timed out waiting for the DNS server");
     await within(this.#ports.clock, decisionMs, this.#decision.promise, late).catch(() => {});
     return this.#hasBegun ? replicaGateway.ipv4 : undefined;
   }

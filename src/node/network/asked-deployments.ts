@@ -35,7 +35,7 @@ export class AskedDeployments {
     this.#record = new Remembered(ports, {
       key: "asked-deployments",
       schema: v.array(idSchema),
-      subject: "the deployments that its replicas asked for",
+      subject: "the deployments resolved by this node's replicas",
     });
   }
 

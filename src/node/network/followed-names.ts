@@ -92,7 +92,7 @@ export class FollowedNames implements NameDirectory {
   async #follow(deployment: DeploymentId, title: string): Promise<NamedDeployment | undefined> {
     const { following, asked, told, clock } = this.#ports;
     asked.ask(deployment);
-    const late = (): Error => new Error(`nobody says where ${title} is`);
+    const late = (): Error => new Error(`timed out looking up ${title}`);
     const beginning = this.#ports.beginning();
     if (beginning !== undefined) await within(clock, findTimeoutMs, beginning, late);
     const isKnown = (): boolean => {

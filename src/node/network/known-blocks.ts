@@ -30,7 +30,7 @@ export class KnownBlocks {
     this.#record = new Remembered(ports, {
       key: "known-blocks",
       schema: recordSchema,
-      subject: "the blocks of other nodes",
+      subject: "the address blocks of other nodes",
       pauseMs: writePauseMs,
     });
   }

@@ -48,7 +48,7 @@ export class KnownReach {
     this.#record = new Remembered(ports, {
       key: "known-reach",
       schema: recordSchema,
-      subject: "how deployments are reached",
+      subject: "the aliases and privacy settings of deployments",
       pauseMs: writePauseMs,
     });
   }

@@ -97,7 +97,10 @@ export class ListenedFamilies {
           held.length === 1 ? held : familiesOf(await fabric.listeners(watched.endpoint), watched.ports);
         this.#take(promise, watched, families);
       } catch (error) {
-        this.#ports.logger.debug("what a replica listens on is not seen", { promise, error: String(error) });
+        this.#ports.logger.debug("failed to list a replica's listening sockets", {
+          promise,
+          error: String(error),
+        });
       }
     }
     this.#wake();

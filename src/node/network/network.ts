@@ -137,7 +137,7 @@ export class Network {
    */
   #lookAt: Instant = Infinity;
   #failure = "";
-  #problem = "it has not met its fleet yet";
+  #problem = "it has not contacted its fleet yet";
 
   constructor(ports: NetworkPorts, options: NetworkOptions) {
     const { clock, overlay, machineNetwork } = ports;
@@ -389,7 +389,7 @@ export class Network {
       if (failure === "") await attempt(() => this.#settle());
     }
     if (failure !== "" && failure !== this.#failure)
-      logger.warn("the network between machines is not as it should be", { error: failure });
+      logger.warn("failed to configure the overlay network; retrying", { error: failure });
     this.#failure = failure;
     return failure === "" ? this.#deadline() : clock.now() + retryMs;
   }
@@ -430,7 +430,7 @@ export class Network {
     this.#otherBlocks = otherBlocks;
     if (hasMet) {
       gossip.blockIs(this.#own.block);
-      this.#problem = "the fleet has no block of addresses left";
+      this.#problem = "the fleet has no free address block left";
     }
     if (this.#own.block === undefined) {
       if (hasMet) this.#nameService.refrain();

@@ -24,7 +24,7 @@ export class OwnBlock {
     this.#record = new Remembered(ports, {
       key: "block",
       schema: recordSchema,
-      subject: "its block of addresses",
+      subject: "this node's address block",
     });
     this.#self = self;
     this.#claim = new BlockClaim(self, undefined, ports.clock.now());
@@ -71,12 +71,12 @@ export class OwnBlock {
     if (before !== undefined)
       logger.warn(
         fits(before, around.room)
-          ? "another node has this node's block of addresses too, and keeps it"
-          : "this node's block of addresses overlaps a machine's network or is outside its range, and is given up",
+          ? "another node claims the same address block; giving it up"
+          : "this node's address block overlaps a host network or is outside the configured range; giving it up",
         { block: blockText(before) },
       );
-    if (block === undefined) logger.error("no block of addresses is left for this node's replicas");
-    else logger.info("claimed a block of addresses for this node's replicas", { block: blockText(block) });
+    if (block === undefined) logger.error("no free address block is left for this node's replicas");
+    else logger.info("claimed an address block for this node's replicas", { block: blockText(block) });
     this.#write();
   }
 

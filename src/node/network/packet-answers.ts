@@ -21,13 +21,15 @@ export function answerPackets(ports: PacketAnswersPorts): void {
   ports.peers.handle(methods.packet, async (_from, asked) => {
     const { network } = ports;
     if (network === undefined || network.problem !== undefined)
-      return [stop(network?.problem ?? "this machine connects its own replicas only")];
+      return [stop(network?.problem ?? "this node is not part of the overlay network")];
     const endpoints = await ports.fabric.list();
     const at = (ipv6: string): Endpoint | undefined => endpoints.find((one) => one.ipv6 === ipv6);
     const own = asked.part === "arriving" ? asked.to : asked.part === "tunnel" ? undefined : asked.from;
-    if (own !== undefined && at(own) === undefined) return [stop("it does not have that replica any more")];
+    if (own !== undefined && at(own) === undefined) return [stop("the replica is no longer on this node")];
     const question = await questionOf(asked, at, network);
-    return question === undefined ? [stop("nobody says where that deployment is")] : network.trace(question);
+    return question === undefined
+      ? [stop("the deployment's endpoints are unknown")]
+      : network.trace(question);
   });
 }
 
@@ -36,7 +38,7 @@ function stop(detail: string): PacketStep {
     at: "fabric",
     passes: false,
     detail,
-    ...stepAdvice(advise`${{ kind: "look-at-network" }} shows how each machine stands`),
+    ...stepAdvice(advise`${{ kind: "look-at-network" }} shows the network status of each node`),
   };
 }
 

@@ -115,7 +115,7 @@ export class Surroundings {
       const network = range && this.#networkAt(range);
       if (range === undefined || network === undefined) return [];
       const what = `the addresses of ${whose}, ${formatIpv4Range(range)}, overlap its network ${formatIpv4Range(network)}`;
-      return [advise`${what}, so replicas do not reach all of that; ${next}`];
+      return [advise`${what}, so replicas cannot reach part of that network; ${next}`];
     };
     return [
       ...claims.flatMap(({ id, block }) => {
@@ -123,10 +123,14 @@ export class Surroundings {
         return overlap(
           rangeOf(block),
           `${name}'s replicas`,
-          advise`${{ kind: "set-replica-range", nodeName: name }} on ${name} sets others`,
+          advise`run ${{ kind: "set-replica-range", nodeName: name }} on ${name} to choose another range`,
         );
       }),
-      ...overlap(this.#services(), "its services", advise`${{ kind: "set-service-range" }} sets others`),
+      ...overlap(
+        this.#services(),
+        "its services",
+        advise`run ${{ kind: "set-service-range" }} to choose another range`,
+      ),
     ];
   }
 

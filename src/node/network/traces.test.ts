@@ -17,7 +17,7 @@ test("a packet blocked by namespace rules is distinguished from one dropped by a
   const placeOf = (...sides: Sides): string => explained(...sides).at;
   expect(explained(refused, web, deployment("data", "db"))).toMatchObject({
     at: "rules",
-    advice: expect.stringContaining("put shop/web into the list allow of data/db"),
+    advice: expect.stringContaining("add shop/web to the allow list of data/db"),
   });
   expect(placeOf(refused, web, deployment("data", "db", ["shop/*"]))).toBe("way");
   expect(placeOf(refused, web, deployment("shop", "db"))).toBe("way");
@@ -26,7 +26,7 @@ test("a packet blocked by namespace rules is distinguished from one dropped by a
   const hidden = deployment("shop", "db", ["shop/proxy"], true);
   expect(explained(refused, web, hidden, ["shop"])).toMatchObject({
     at: "rules",
-    detail: "shop/db is private, and shop/web is not among those that it allows",
+    detail: "shop/db is private, and shop/web is not in its allow list",
   });
   expect(placeOf(refused, deployment("shop", "proxy"), hidden)).toBe("way");
   expect(placeOf(refused, hidden, hidden)).toBe("way");

@@ -57,7 +57,7 @@ interface Ends {
 type Asked = Parameters<typeof ask>[2];
 
 const pathsMax = 8;
-const whenDead = advise`${{ kind: "list-nodes" }} shows the machines that are there`;
+const whenDead = advise`${{ kind: "list-nodes" }} shows which nodes are up`;
 /** A probe of an unresponsive peer takes two seconds. */
 const timeoutMs = 4_000;
 /** The first lookup of a name can take another two seconds. */
@@ -81,10 +81,11 @@ export class Traces {
     if (port !== undefined && receivers.value.deployment === undefined)
       return refused({
         code: "invalid-request",
-        message: `${to} is a machine, and only ports of replicas are looked at`,
-        next: "name a deployment or a replica, or leave the port out",
+        message: `${to} is a node, and only ports of replicas can be traced`,
+        next: "name a deployment or a replica, or omit the port",
       });
-    if (first === undefined) return refused({ code: "internal", message: `${from} is nobody` });
+    if (first === undefined)
+      return refused({ code: "internal", message: `${from} matches no replica or node` });
     const paths = await Promise.all(
       ends.slice(0, pathsMax).map(async (end) => {
         const found = await this.#follow(first, end, receivers.value, port);
@@ -104,7 +105,7 @@ export class Traces {
     if (name === "" || inNamespace === "" || rest.length > 0)
       return refused({
         code: "invalid-request",
-        message: `${JSON.stringify(text)} names no replica, deployment or node`,
+        message: `${JSON.stringify(text)} is not a valid replica, deployment or node name`,
         next: "use web/1, shop/web/1, web, or the name of a node",
       });
     const found = await this.#ports.inspect({ namespace: labelOf(inNamespace), name: labelOf(name) });
@@ -116,7 +117,7 @@ export class Traces {
         : refused({
             code: "not-found",
             message: `there is no deployment ${inNamespace}/${name}, and no node ${name}`,
-            ...advise`${{ kind: "list-deployments" }} lists the deployments, ${{ kind: "list-nodes" }} the machines`,
+            ...advise`${{ kind: "list-deployments" }} lists the deployments, ${{ kind: "list-nodes" }} the nodes`,
           });
     return ok({ ends: [{ name: node.name, node: node.id, replica: undefined }], isSingle: true });
   }
@@ -170,12 +171,12 @@ export class Traces {
       this.#ask(sender.node, leaving),
     ]);
     if (there?.at !== "tunnel") {
-      const unknown = `whether anything arrives ${this.#nameOf(receiver.node)} does not say`;
+      const unknown = `${this.#nameOf(receiver.node)} did not report whether packets arrive`;
       return [{ ...silence, detail: `${silence.detail}; ${unknown}` }];
     }
     const { nodeName, advice } = there;
     if (!there.passes) return [{ ...silence, detail: `${silence.detail}, and nothing arrives there` }];
-    const back = `its answers do not arrive at ${silence.nodeName}`;
+    const back = `its replies do not arrive at ${silence.nodeName}`;
     return [
       { nodeName: silence.nodeName, at: "tunnel", passes: true, detail: `packets arrive at ${nodeName}` },
       { nodeName, at: "tunnel", passes: false, detail: back, ...(advice === undefined ? {} : { advice }) },
@@ -188,13 +189,13 @@ export class Traces {
     const lost = (detail: string, advised: Advised): readonly TraceStepView[] => [
       { nodeName, at: "agent", passes: false, detail, ...stepAdvice(advised) },
     ];
-    if (this.#isDead(node)) return lost("the machine is dead", whenDead);
+    if (this.#isDead(node)) return lost("the node is dead", whenDead);
     try {
       return (await ask(this.#ports.peers, node, asked)).map((step) => ({ nodeName, ...step }));
     } catch (error) {
       return lost(
-        `its agent does not say: ${errorMessage(error)}`,
-        advise`${{ kind: "list-nodes" }} shows whether the machine is there`,
+        `its agent did not respond: ${errorMessage(error)}`,
+        advise`${{ kind: "list-nodes" }} shows whether the node is up`,
       );
     }
   }
@@ -265,20 +266,20 @@ export function explained(
   const [from, to] = [deploymentName(sender), deploymentName(receiver)];
   const { private: isPrivate } = receiver.spec;
   if (isCaller(callersOf(receiver.spec) ?? [], from) || from === to) return step;
-  const advice = `put ${from} into the list allow of ${to}`;
+  const advice = `add ${from} to the allow list of ${to}`;
   if (isPrivate === true)
     return {
       ...step,
       at: "rules",
-      detail: `${to} is private, and ${from} is not among those that it allows`,
+      detail: `${to} is private, and ${from} is not in its allow list`,
       advice,
     };
   if (areTogether(sender.namespace, receiver.namespace, open)) return step;
   return {
     ...step,
     at: "rules",
-    detail: `${to} lets in only its own namespace and whom it allows, and ${from} is neither`,
-    advice: `${advice}, or open both namespaces by ${commandName("open-namespace")}`,
+    detail: `${to} accepts only its own namespace and its allow list, and ${from} is in neither`,
+    advice: `${advice}, or open both namespaces with ${commandName("open-namespace")}`,
     helps: [sender, receiver].map(({ namespace }) => ({ kind: "open-namespace", namespace })),
   };
 }

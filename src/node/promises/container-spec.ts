@@ -132,7 +132,7 @@ function environmentOf(given: ContainerTemplate, { config }: Image, hostname: st
   const lines = new Map<string, string>();
   for (const line of [defaultPath, `HOSTNAME=${hostname}`, ...config.env]) lines.set(nameOf(line), line);
   for (const [key, value] of Object.entries(given.env)) {
-    assert(typeof value === "string", "variables from configs are opened before");
+    assert(typeof value === "string", "config variables must be resolved before this point");
     lines.set(key, `${key}=${value}`);
   }
   return [...lines.values()];

@@ -74,7 +74,7 @@ export class InstanceLeases {
         this.#leased(terms.id, askedAt);
       }
     } catch (error) {
-      logger.warn("leases not renewed", { group: cohort.group, error: String(error) });
+      logger.warn("failed to renew leases", { group: cohort.group, error: String(error) });
     }
   }
 }

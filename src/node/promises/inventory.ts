@@ -38,7 +38,7 @@ export class Inventory {
     const { fabric, logger, runtime } = this.#ports;
     const [listed, endpoints] = await Promise.all([runtime.list(), fabric.list()]);
     for (const { id } of listed.filter(isNameless)) {
-      logger.info("removing a container that lost its record", { id });
+      logger.info("removing a container without labels", { id });
       await runtime.remove(id).catch((error: unknown) => {
         logger.warn("sweep failed", { what: "container", id, message: String(error) });
       });
@@ -62,7 +62,7 @@ export class Inventory {
       const [containers, endpoints] = await Promise.all([runtime.list(), fabric.list()]);
       this.#feed({ kind: "observed", observation, containers, endpoints });
     } catch (error) {
-      logger.warn("the runtime does not list its containers", { error: String(error) });
+      logger.warn("failed to list containers and endpoints; retrying", { error: String(error) });
       clock.at(clock.now() + listRetryMs, () => void this.observe(observation));
     }
   }

@@ -11,7 +11,7 @@ export function logKeeper(logger: Logger, event: KeeperEvent): void {
     }
     case "container-ended": {
       const { name: _, ...fields } = event;
-      logger.info("container ended", fields);
+      logger.info("container exited", fields);
       return;
     }
     case "readiness": {
@@ -21,13 +21,16 @@ export function logKeeper(logger: Logger, event: KeeperEvent): void {
     }
     case "ending": {
       const { name: _, ...fields } = event;
-      logger.warn("ending a container", fields);
+      logger.warn("stopping a container", fields);
       return;
     }
     case "run-failed":
       return;
     case "gave-up":
-      logger.warn("promise given back", { promise: event.promise, reason: event.reason });
+      logger.warn("cannot run the replica; returning it to its cohort", {
+        promise: event.promise,
+        reason: event.reason,
+      });
       return;
     case "releasing":
       logger.info("releasing", { promise: event.promise, reason: event.reason });
@@ -43,7 +46,10 @@ export function logKeeper(logger: Logger, event: KeeperEvent): void {
       });
       return;
     case "sweeping":
-      logger.info("removing what nobody promised", { what: event.target.what, id: event.target.id });
+      logger.info("removing an orphaned container or endpoint", {
+        what: event.target.what,
+        id: event.target.id,
+      });
       return;
     default:
       logger.info(event.name, { promise: event.promise });

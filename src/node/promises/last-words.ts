@@ -165,7 +165,7 @@ export class LastWords {
         if (line.atMs >= sinceMs)
           lines.push({ ...line, text: line.text.slice(0, lineLengthMax).toWellFormed() });
     } catch (error) {
-      logger.debug("last lines are not read", { containerId, error: String(error) });
+      logger.debug("failed to read crash output", { containerId, error: String(error) });
     }
     cancel();
     let length = 0;
@@ -193,7 +193,7 @@ export class LastWords {
     const writes = store.hasRoom() ? all : all.filter(({ kind }) => kind === "delete");
     store
       .commit(writes)
-      .catch((error: unknown) => logger.debug("last lines are not stored", { error: String(error) }));
+      .catch((error: unknown) => logger.debug("failed to store crash output", { error: String(error) }));
   }
 
   #sweepLater(): void {

@@ -61,7 +61,11 @@ export class LimitWatch {
           continue;
         const { promise } = report;
         this.#told.set(id, clock.now() + toldPauseMs);
-        logger.warn("a container is at a limit", { promise, container: name, cause: limitWords(counts) });
+        logger.warn("a container hit a resource limit", {
+          promise,
+          container: name,
+          cause: limitWords(counts),
+        });
         feed({ kind: "limits-counted", promise, containerId: id, counts });
       }
     this.#cancel = undefined;

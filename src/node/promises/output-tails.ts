@@ -39,7 +39,10 @@ export async function withOutput(
     }))
       text = `${text}${line.text}\n`.slice(-outputBytesKept);
   } catch (error) {
-    logger.debug("the output of a try is not read", { promise: report.promise, error: String(error) });
+    logger.debug("failed to read the output of a job attempt", {
+      promise: report.promise,
+      error: String(error),
+    });
   }
   cancel();
   const tail = Buffer.from(text)

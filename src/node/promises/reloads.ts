@@ -73,7 +73,7 @@ export class Reloads {
       let isDone = true;
       for (const view of this.#ports.entries().filter((one) => one.terms.group === group)) {
         const isReloaded = await this.#reload(view, copies).catch((error: unknown) => {
-          this.#ports.logger.warn("a file was not reloaded", {
+          this.#ports.logger.warn("failed to reload a config file", {
             promise: view.terms.id,
             error: String(error),
           });

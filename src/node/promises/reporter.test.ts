@@ -132,16 +132,19 @@ const charter: Charter = {
 };
 
 test.each([
-  ["unknown to the guardians too", undefined, 0, 0],
-  ["with the same voters", charter, 0, 0],
-  ["with other voters", { ...charter, voters: [b, c] }, 0, 1],
-  ["deleted", { ...charter, deleted: true }, 1, 0],
-  ["deleted in an earlier epoch", { ...charter, epoch: 0, deleted: true }, 0, 0],
-  ["founded anew", { ...charter, epoch: 2, group: `${hex("d")}.2.0000000b` }, 1, 0],
-] as const)("a cohort unknown to its voters and %s", async (_what, known, releases, changes) => {
-  const rig = new Rig(() => ({ kind: "unknown-group" }));
-  rig.charter = known;
-  rig.reporter.submit(report(1), cohort);
-  await rig.settled();
-  expect([rig.released.length, rig.changed.length]).toEqual([releases, changes]);
-});
+  ["is missing", undefined, 0, 0],
+  ["has the same voters", charter, 0, 0],
+  ["has other voters", { ...charter, voters: [b, c] }, 0, 1],
+  ["is deleted", { ...charter, deleted: true }, 1, 0],
+  ["was deleted in an earlier epoch", { ...charter, epoch: 0, deleted: true }, 0, 0],
+  ["names a newer lineage", { ...charter, epoch: 2, group: `${hex("d")}.2.0000000b` }, 1, 0],
+] as const)(
+  "handles a cohort unknown to its voters whose directory record %s",
+  async (_what, known, releases, changes) => {
+    const rig = new Rig(() => ({ kind: "unknown-group" }));
+    rig.charter = known;
+    rig.reporter.submit(report(1), cohort);
+    await rig.settled();
+    expect([rig.released.length, rig.changed.length]).toEqual([releases, changes]);
+  },
+);

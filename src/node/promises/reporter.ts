@@ -101,7 +101,7 @@ export class Reporter {
     this.#stewards.delete(group);
     if (strangers > 0)
       await this.#lookUp(cohort).catch((error: unknown) =>
-        this.#ports.logger.debug("charter not looked up", { group, error: String(error) }),
+        this.#ports.logger.debug("failed to look up the directory record", { group, error: String(error) }),
       );
     return false;
   }

@@ -77,7 +77,7 @@ export class RunOutputs {
       await this.drop([...beyond(this.all(), allBytesMax), ...this.all().slice(0, -outputsMax)]);
       this.#onKept(output);
     } catch (error) {
-      logger.debug("the output of a try is not kept", { containerId, error: String(error) });
+      logger.debug("failed to save the output of a job attempt", { containerId, error: String(error) });
     }
   }
 

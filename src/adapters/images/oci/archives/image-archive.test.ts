@@ -129,7 +129,7 @@ test("archives are unpacked, or the message names what packed them", async () =>
   expect(await refusal(load(tar))).toContain("packed by lz4");
   const rng = createRng(runSeed);
   await writeFile(tar, Buffer.from(Array.from({ length: 2000 }, () => rng.int(256))).fill(1, 0, 6));
-  expect(await refusal(load(tar))).toBe(`${tar} is no image archive: it does not begin as a tar file`);
+  expect(await refusal(load(tar))).toBe(`${tar} is no image archive: not a tar archive`);
   expect((await readdir(directory)).filter((name) => /^[0-9a-f-]{36}/.test(name))).toEqual([]);
 });
 
