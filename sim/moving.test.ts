@@ -280,7 +280,7 @@ test("a target that does not fit, a slow pass, a user and a deletion end a move 
   expect(await refusal({ to: from.name })).toContain("already");
   expect(await refusal({ to: "n9" })).toBe("no node is named n9");
   to.volumes.roomBytes = 21_000;
-  expect(await refusal({ to: to.name })).toContain("free on its disk");
+  expect(await refusal({ to: to.name })).toContain("of free disk space");
   await fleet.declare({ ...db, place: { on: [`node!=${to.name}`] } });
   expect(await refusal({ to: to.name })).toContain(`with node=${to.name}`);
   expect(await fleet.move({ withinMs: 1 })).toMatchObject({ stage: "given-up", toName: third.name });

@@ -67,6 +67,18 @@ const cause: Table = {
   "waits for its lease: no majority of its deployment's voters has answered":
     "waits for its lease: a quorum of the deployment's voters is unreachable",
   "restart {count}: {exit}": "restart {count}: {exit}",
+  // Failed steps and probes.
+  "its lease is over": "its lease has expired",
+  "no answer in {timeout} ms": "no response within {timeout} ms",
+  "the hook before the stop failed: {cause}": "the preStop hook failed: {cause}",
+  "{*path} was sealed by another fleet: declare its content anew":
+    "{*path} was encrypted by another fleet: apply its content again",
+  "the {kind} {name} was sealed by another fleet: set it anew":
+    "the {kind} {name} was encrypted by another fleet: set it again",
+  "its deployment has no copy of {name}: declare it anew":
+    "its deployment has no copy of {name}: apply the deployment again",
+  "the registry no longer has the {image} of this version ({digest}); {*command} takes what the tag means now":
+    "the registry no longer has the {image} of this version ({digest}); {*command} uses the tag's current image",
   // Jobs.
   "the job is deleted": "the job was deleted",
   "it is no job any more": "the deployment is no longer a job",
@@ -145,6 +157,9 @@ const reasons: Table = {
   "{*who} data on {node}, which refuses: {reasons}": "{*who} data on {node}, which refuses: {reasons}",
   "{count} node: {reasons}": "{count} node: {reasons}",
   "{count} nodes: {reasons}": "{count} nodes: {reasons}",
+  "promise {id} was released here or is another one, or the node leaves":
+    "promise {id} was already released or conflicts with another, or the node is leaving",
+  "where its data is could not be found out: {*error}": "cannot determine where its data is: {*error}",
   // Dependencies.
   "waits for {name} to {reasons}": "waits for {name} to {reasons}",
   "end well": "complete",

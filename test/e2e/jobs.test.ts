@@ -92,7 +92,7 @@ describe.skipIf(missing.length > 0)("jobs", () => {
       code: 0,
     });
     await untilLogs("many", (out) => out.match(/(?<=piece )\d/g)?.join("") === "01234");
-    expect((await muster("logs", "many/3")).errors).toContain("no output of a replica 3");
+    expect((await muster("logs", "many/3")).errors).toContain("no output from replica 3");
   });
 
   test("a try is stopped at its time limit, and a failed one is followed by the next", async () => {

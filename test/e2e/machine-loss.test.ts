@@ -38,7 +38,7 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     });
     expect(await fleet.on("n1", "logs", "far", "--run", "1")).toMatchObject({
       out: "far/0 | run 1\n",
-      errors: expect.stringContaining("no answer from n3"),
+      errors: expect.stringContaining("no response from n3"),
     });
   });
 

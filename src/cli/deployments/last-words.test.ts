@@ -18,7 +18,7 @@ afterEach(() => node.close());
 const manifest = (more: string): string => `{name: web, image: web, place: {on: [node=n2]}, ${more}}`;
 
 test("the crash output is shown wherever the failure is reported, and is deleted with the deployment", async () => {
-  expect((await node.muster("logs web --previous")).errors).toContain("no lines are kept of a failed run");
+  expect((await node.muster("logs web --previous")).errors).toContain("no saved logs from a failed run");
   const words = `last output of version 2 of default/web:\n${[146, 147, 148, 149, 150].map((at) => `  FATAL ${at}\n`).join("")}`;
   const applied = await withoutReadiness(node.agent, () =>
     node.muster("apply -f - --wait", manifest("entrypoint: [fatal, '150']")),
@@ -35,7 +35,7 @@ test("the crash output is shown wherever the failure is reported, and is deleted
   expect((await node.muster("logs web -p -f")).code).toBe(2);
   await node.muster("delete web --wait");
   await node.muster("apply -f - --wait", manifest(""));
-  expect((await node.muster("logs web --previous")).errors).toContain("no lines are kept");
+  expect((await node.muster("logs web --previous")).errors).toContain("no saved logs");
 });
 
 test("the last output of a version that never became ready is shown", async () => {

@@ -39,7 +39,9 @@ test("ps suggests a move after a placement change, drain suggests --move-data, a
     );
     expect((await muster("volume move db --to n2")).out).toBe("default/db: the data is already on n2\n");
     expect((await muster("volume move db --from n1")).errors).toContain("has data on n2, and none on n1");
-    expect((await muster("volume move files --shared")).errors).toContain("default shares no volume files");
+    expect((await muster("volume move files --shared")).errors).toContain(
+      "namespace default has no shared volume files",
+    );
     await apply("node!=n1");
     expect((await muster("volume move db --to=")).errors).toContain("It must be a machine name");
     expect((await muster("node drain n2 --move-data --within 0s")).code).toBe(2);

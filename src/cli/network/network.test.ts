@@ -36,7 +36,7 @@ test("net prints one line per problem", async () => {
     nodes: view.nodes.map((one) => ({
       ...one,
       silent: [{ node: "3", nodeName: "n3", address: "10.0.0.3", port: 7_441, isHeard: true }],
-      problems: ["the fleet has no block of addresses left"],
+      problems: ["the fleet has no free address block left"],
       repairs: [{ atMs: Date.now() - 5_000, what: "a route" }],
       heldPorts: [{ ...port, holder: "a program of this machine" }],
     })),
@@ -47,7 +47,7 @@ test("net prints one line per problem", async () => {
   expect(out).toMatch(/1, last 5s ago: a route\n/);
   expect(out.split("\n").slice(2)).toEqual([
     expect.stringMatching(/^no way to n3 from n1: packets to its UDP port 7441 do not arrive/),
-    "n1: the fleet has no block of addresses left",
+    "n1: the fleet has no free address block left",
     "n1: port 8080/tcp is not forwarded to shop/web: it is in use by a program of this machine",
     "not answering: n2",
     "",
@@ -122,8 +122,8 @@ test("trace rejects unknown targets", async () => {
   for (const [words, refusal] of [
     ["net trace n1 nobody", "there is no deployment default/nobody, and no node nobody"],
     ["net trace n1 shop/web/7", "shop/web has no running replica 7"],
-    ["net trace a/b/c/d n1", '"a/b/c/d" names no replica, deployment or node'],
-    ["net trace n1 n2 --port 80", "n2 is a machine, and only ports of replicas are looked at"],
+    ["net trace a/b/c/d n1", '"a/b/c/d" is not a valid replica, deployment or node name'],
+    ["net trace n1 n2 --port 80", "n2 is a node, and only ports of replicas can be traced"],
   ] as const) {
     const { code, errors } = await node.muster(words);
     expect([words, code, errors]).toEqual([words, 1, expect.stringContaining(refusal)]);
