@@ -3,9 +3,9 @@ import type { StoredState } from "./entry-log.ts";
 import { emptyConfState, type MemberId } from "./entry.ts";
 
 /**
- * The stored state that every founding voter of a new group starts from: a snapshot at index 1, term 1.
- * Founding thus needs no log entries, and all founders agree on it by construction.
- * With `lead` it also holds their votes, so that this voter leads the founding term without an election.
+ * Returns the initial stored state of each voter in a new group: a snapshot at index 1, term 1. Bootstrapping
+ * therefore needs no log entries, and all initial voters agree by construction. If `lead` is given, the state
+ * also records a vote for that member, so it leads the first term without an election.
  */
 export function bootstrapState(voters: readonly MemberId[], data: Uint8Array, lead?: MemberId): StoredState {
   const sorted = [...new Set(voters)].sort();
@@ -18,7 +18,9 @@ export function bootstrapState(voters: readonly MemberId[], data: Uint8Array, le
   };
 }
 
-/** The stored state of a member that joins an existing group: it waits for the leader's word. */
+/**
+ * Returns the empty stored state of a member that joins an existing group and waits to hear from the leader.
+ */
 export function joiningState(): StoredState {
   return { hardState: { term: 0, vote: undefined, commit: 0 }, snapshot: undefined, entries: [], applied: 0 };
 }

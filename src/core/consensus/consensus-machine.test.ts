@@ -12,7 +12,7 @@ const { tickMs, electionTicks, heartbeatTicks } = defaultConsensusOptions;
 const text = (data: Uint8Array): string => new TextDecoder().decode(data);
 const bytes = (data: string): Uint8Array => new TextEncoder().encode(data);
 
-/** A member with a disk that is done at once. Messages wait until the test delivers them. */
+/** A member whose disk writes complete immediately. Messages are queued until the test delivers them. */
 class TestMember {
   readonly id: MemberId;
   machine: ConsensusMachine;
@@ -58,7 +58,7 @@ function group(ids: readonly MemberId[]): TestMember[] {
   return ids.map((id) => new TestMember(id, bootstrapState(ids, bytes("founded"))));
 }
 
-/** Delivers until nothing is under way, except to and from members that are down. */
+/** Delivers messages until none is in flight, except those to and from members that are down. */
 function deliver(members: readonly TestMember[], now: number, down: readonly MemberId[] = []): void {
   for (let isBusy = true; isBusy;) {
     isBusy = false;
@@ -104,7 +104,7 @@ test("a single voter elects itself, commits without a message, and then needs no
   expect(only.machine.deadline()).toBeUndefined();
 });
 
-test("a voter that has its founders' votes leads at once, in the founding term", () => {
+test("a voter that holds the bootstrap votes leads the first term without an election", () => {
   const ids = ["a", "b", "c"];
   const members = ids.map((id) => new TestMember(id, bootstrapState(ids, bytes("founded"), "a")));
   const [a, b] = members;
@@ -119,13 +119,13 @@ test("a voter that has its founders' votes leads at once, in the founding term",
     ["", "x"],
   ]);
 
-  // Not its votes: it has to ask for them.
+  // The bootstrap votes are for another member, so this one has to campaign.
   const late = new TestMember("b", bootstrapState(ids, bytes("founded"), "a"));
   late.step({ kind: "founded" }, 0);
   expect(late.machine.status()).toMatchObject({ role: "pre-candidate", term: 1 });
 });
 
-test("the founders' votes do not help when another has been elected since", () => {
+test("the bootstrap votes are void once another leader has been elected", () => {
   const ids = ["a", "b", "c"];
   const members = ids.map((id) => new TestMember(id, bootstrapState(ids, bytes("founded"), "a")));
   const [a, b] = members;
@@ -138,7 +138,7 @@ test("the founders' votes do not help when another has been elected since", () =
   expect(leaderOf(members)).toEqual(["b"]);
 });
 
-test("a leader's appends stand before its own persist, a follower's answer after", () => {
+test("a leader sends appends before it persists; a follower responds after it persists", () => {
   const [a, b] = electFirst(["a", "b", "c"]);
   a.step({ kind: "propose", data: bytes("x") }, 1);
   expect(a.kinds()).toEqual(["send", "persist"]);
@@ -154,14 +154,14 @@ test("a follower drops proposals and names the leader", () => {
   expect(b.effects).toMatchObject([{ kind: "proposal-dropped", reason: "not-leader", leader: "a" }]);
 });
 
-test("deadlines are heartbeats for a leader, elections for a follower, and none for one who may not campaign", () => {
+test("the deadline is the next heartbeat for a leader, the election timeout for a follower, and unset for a non-voter", () => {
   const [a, b] = electFirst(["a", "b", "c"]);
   expect(a.machine.deadline()).toBe(heartbeatTicks * tickMs);
   expect(b.machine.deadline()).toBeGreaterThanOrEqual(electionTicks * tickMs);
   expect(new TestMember("d", joiningState()).machine.deadline()).toBeUndefined();
 });
 
-test("after a pause a waiting heartbeat is heard before the silence is acted upon", () => {
+test("after a pause, a queued heartbeat is processed before the election timeout fires", () => {
   const [a, b, , members] = electFirst(["a", "b", "c"]);
   const pause = 60_000;
   a.step({ kind: "timeout" }, heartbeatTicks * tickMs);
@@ -175,7 +175,7 @@ test("after a pause a waiting heartbeat is heard before the silence is acted upo
   expect(b.machine.status()).toMatchObject({ role: "follower", leader: "a" });
 });
 
-test("a long pause makes one election due, not many", () => {
+test("a long pause triggers only one election", () => {
   const [, b] = electFirst(["a", "b", "c"]);
   b.step({ kind: "timeout" }, 3_600_000);
   const campaigns = b.effects.filter(
@@ -185,7 +185,7 @@ test("a long pause makes one election due, not many", () => {
   expect(b.machine.deadline()).toBeGreaterThan(3_600_000);
 });
 
-test("the lease protects a leader from a voter that only one member was told about", () => {
+test("the leader lease blocks a campaign when only one voter suspects the leader", () => {
   const [a, b, c, members] = electFirst(["a", "b", "c"]);
   b.step({ kind: "campaign", leaderDead: true }, 1);
   deliver(members, 1, ["a"]);
@@ -193,7 +193,7 @@ test("the lease protects a leader from a voter that only one member was told abo
   expect(c.machine.status()).toMatchObject({ leader: "a", term: a.machine.status().term });
 });
 
-test("members told that the leader is dead replace it at once, all campaigning together", () => {
+test("members that learn of the leader's death simultaneously elect a new leader without a timeout", () => {
   for (const order of [
     ["b", "c"],
     ["c", "b"],
@@ -205,7 +205,7 @@ test("members told that the leader is dead replace it at once, all campaigning t
   }
 });
 
-test("told one after the other, the survivors of three and five still elect without waiting", () => {
+test("members that learn of the leader's death one by one elect without a timeout, in groups of three and five", () => {
   for (const ids of [
     ["a", "b", "c"],
     ["a", "b", "c", "d", "e"],
@@ -220,7 +220,7 @@ test("told one after the other, the survivors of three and five still elect with
   }
 });
 
-test("leadership moves to the member asked for", () => {
+test("leadership is transferred to the requested member", () => {
   const [a, , c, members] = electFirst(["a", "b", "c"]);
   a.step({ kind: "transfer-leadership", to: "c" }, 1);
   deliver(members, 1);
@@ -271,7 +271,7 @@ test("a leader that removes itself steps down and needs no timer", () => {
   expect(a.machine.deadline()).toBeUndefined();
 });
 
-test("a restart resumes from what is stored, applied entries are not handed out again", () => {
+test("a restart resumes from the stored state and does not apply entries twice", () => {
   const [a, , , members] = electFirst(["a", "b", "c"]);
   const add = {
     transition: "auto",
@@ -289,7 +289,7 @@ test("a restart resumes from what is stored, applied entries are not handed out 
   expect(again.machine.status()).toMatchObject({ applied, conf, term, role: "follower" });
 });
 
-test("C10: who has less than it acknowledged gives no vote, and the leader learns that it forgot", () => {
+test("C10: a voter that lost acknowledged entries refuses to vote, and the leader detects the loss", () => {
   const [a, b, c, members] = electFirst(["a", "b", "c"]);
   const old = b.stored;
   a.step({ kind: "propose", data: bytes("x") }, 1);
@@ -310,7 +310,7 @@ test("C10: who has less than it acknowledged gives no vote, and the leader learn
   const request = { from: "c", to: "b", lastIndex: 9, lastTerm: term, reason: "transfer" } as const;
   again.step({ kind: "message", from: "c", message: { kind: "vote", term: term + 1, ...request } }, 3_000);
   expect(again.outgoing).toMatchObject([{ kind: "vote-response", to: "c", rejected: true }]);
-  // As a learner it is fed again.
+  // Replication to the member resumes once it is a learner.
   const change = {
     transition: "auto",
     changes: [{ kind: "add-learner", member: "b" }],
@@ -328,7 +328,7 @@ test("C10: who has less than it acknowledged gives no vote, and the leader learn
   expect(blank.machine.status()).toMatchObject({ commit: 4, conf: { voters: ["a", "c"], learners: ["b"] } });
 });
 
-test("C11: a voter that has just started again gives no vote before a leader had time to speak", () => {
+test("C11: a restarted voter does not vote during its first election timeout", () => {
   const [, b] = electFirst(["a", "b", "c"]);
   const machine = new ConsensusMachine(
     { ...defaultConsensusOptions, id: "b", isResumed: true },
@@ -345,7 +345,7 @@ test("C11: a voter that has just started again gives no vote before a leader had
   expect(answersAt(electionTicks * tickMs)).toMatchObject([{ kind: "pre-vote-response", rejected: false }]);
 });
 
-test("C11: a voter that takes the leader for dead, and campaigns all the time, gives its vote all the same", () => {
+test("C11: a restarted voter that suspects the leader and keeps campaigning still votes after that timeout", () => {
   const [, b] = electFirst(["a", "b", "c"]);
   const options = { ...defaultConsensusOptions, id: "b", isResumed: true };
   const machine = new ConsensusMachine(options, b.stored, createRng(1), 0);
@@ -359,7 +359,7 @@ test("C11: a voter that takes the leader for dead, and campaigns all the time, g
   expect(answers).toMatchObject([{ kind: "pre-vote-response", rejected: false }]);
 });
 
-test("bad messages are events and change nothing", () => {
+test("invalid messages emit events and change no state", () => {
   const [, b] = electFirst(["a", "b", "c"]);
   const before = b.machine.status();
   const broken: Message[] = [
@@ -383,7 +383,7 @@ test("bad messages are events and change nothing", () => {
   expect(b.machine.status()).toEqual(before);
 });
 
-test("C13: a leader that is told of entries which it does not have leads on in a later term", () => {
+test("C13: a leader that receives an acknowledgement beyond its log campaigns in the next term", () => {
   const [a] = electFirst(["a", "b", "c"]);
   const { term } = a.machine.status();
   const message: Message = {
@@ -394,7 +394,7 @@ test("C13: a leader that is told of entries which it does not have leads on in a
   expect(a.machine.status()).toMatchObject({ role: "candidate", term: term + 1 });
 });
 
-test("C14: of two leaders of one term a member follows the second when the first is silent", () => {
+test("C14: with two leaders in one term, a member follows the second once the first is unresponsive", () => {
   const heartbeat = { kind: "heartbeat", from: "c", to: "b", commit: 0, readSequence: 0 } as const;
   const hears = (member: TestMember, now: number): readonly string[] => {
     const { term } = member.machine.status();
@@ -409,12 +409,12 @@ test("C14: of two leaders of one term a member follows the second when the first
   expect(hears(joining, tickMs)).toEqual(["bad-message"]);
   expect(hears(joining, silenceMs)).toEqual(["bad-message"]);
   expect(joining.machine.status()).toMatchObject({ leader: "c", term: 4 });
-  // What it has of this term the other leader does not have.
+  // This member has entries of this term that the second leader does not have.
   const [, b] = electFirst(["a", "b", "c"]);
   expect(hears(b, electionTicks * tickMs)).toEqual(["bad-message", "self-overruled"]);
 });
 
-test("a group that has nothing to do needs no timer, and takes up its work when it is asked", () => {
+test("an idle group quiesces without a timer, and wakes on a proposal", () => {
   const [a, b, c, members] = electFirst(["a", "b", "c"]);
   const watched = new Set(["a", "b", "c"]);
   for (const member of members) member.step({ kind: "watched", members: watched }, 0);
@@ -434,14 +434,14 @@ test("a group that has nothing to do needs no timer, and takes up its work when 
   deliver(members, muchLater + tickMs);
   expect(members.map(({ machine }) => machine.isResting)).toEqual([true, true, true]);
 
-  // Nothing tells of the leader any more: an election timeout is counted from now on.
+  // The leader's node is not watched any more, so the election timer starts.
   c.step({ kind: "watched", members: new Set(["b", "c"]) }, 2 * muchLater);
   const deadline = c.machine.deadline() ?? 0;
   expect(deadline).toBeGreaterThanOrEqual(2 * muchLater + electionTicks * tickMs);
   expect(deadline).toBeLessThan(2 * muchLater + 2 * electionTicks * tickMs);
 });
 
-test("a member that ends while the others rest lets them know", () => {
+test("a member that shuts down wakes its quiesced peers", () => {
   const [a, b, c, members] = electFirst(["a", "b", "c"]);
   expect(a.machine.lastWords()).toEqual([]);
   for (const member of members) member.step({ kind: "watched", members: new Set(["a", "b", "c"]) }, 0);

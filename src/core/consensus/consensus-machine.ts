@@ -9,38 +9,53 @@ import type { Message } from "./message.ts";
 import { type RaftStatus, RawNode, type Ready } from "./raw-node.ts";
 import { TickClock } from "./tick-clock.ts";
 
-/** Everything that a member has; `term` and `index` are those of its last entry. */
+/** A member's whole log, including uncommitted entries. `term` and `index` identify the last entry. */
 export interface Newest {
   readonly term: number;
   readonly index: number;
-  /** The last one that it knows to be committed. */
+  /** The member's commit index. */
   readonly decided: number;
   readonly entries: readonly Entry[];
 }
 
-/** How a group behaves. Every member of a group should run with the same times. */
+/** Options of a Raft group. All members should use the same timing values. */
 export interface ConsensusOptions {
   readonly id: MemberId;
   readonly tickMs: number;
-  /** The stored state is from an earlier life: a leader is given an election timeout to say how much of it was lost. */
+  /**
+   * The stored state is from an earlier agent run. The member withholds its vote for one election timeout, so
+   * that a leader can detect lost entries first.
+   */
   readonly isResumed: boolean;
-  /** Nobody is made a voter before it has learned: a voter that has nothing has begun anew, and has to learn first. */
+  /**
+   * Members are promoted to voter only after they catch up as learners. A voter with an empty log has
+   * therefore been reset, and must become a learner again.
+   */
   readonly votersLearnFirst: boolean;
-  /** A follower campaigns after between this and twice this many ticks without a leader's word. */
+  /**
+   * A follower campaigns after a random time between `electionTicks` and twice as many ticks without a
+   * message from the leader.
+   */
   readonly electionTicks: number;
   readonly heartbeatTicks: number;
-  /** Soft limit of one append message: it may hold one entry that is larger. */
+  /** Soft size limit of an append message. A single larger entry is still sent. */
   readonly appendBytesMax: number;
-  /** Appends in flight to one follower, by number and by payload. */
+  /** Limits on appends in flight to one follower, by count and by payload size. */
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
-  /** Payload a leader takes in before it is committed; proposals beyond it are dropped. */
+  /** Limit on a leader's uncommitted payload. Proposals beyond it are dropped. */
   readonly uncommittedBytesMax: number;
-  /** Applied entries kept behind a snapshot, so that a follower a little behind needs no snapshot. */
+  /**
+   * Number of applied entries kept before a snapshot's index, so that a slightly lagging follower needs no
+   * snapshot.
+   */
   readonly tailEntries: number;
 }
 
-/** Times for a local network: a leader is missed after 1 to 2 s, or at once when membership says that it is dead. */
+/**
+ * Defaults for a local network. A leader failure is detected after 1 to 2 s, or immediately when membership
+ * reports the node dead.
+ */
 export const defaultConsensusOptions: Omit<ConsensusOptions, "id"> = {
   tickMs: 100,
   isResumed: false,
@@ -55,8 +70,9 @@ export const defaultConsensusOptions: Omit<ConsensusOptions, "id"> = {
 };
 
 /**
- * One member of a group as a state machine over time. It applies committed membership changes itself,
- * asks for storage and never waits for it, and needs no timer while it leads a group of one.
+ * One member of a Raft group, as a timer-driven state machine. The machine applies committed membership
+ * changes itself, emits storage effects without blocking on them, and needs no timer while it leads a
+ * single-member group.
  */
 export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect> {
   readonly #options: ConsensusOptions;
@@ -64,7 +80,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   readonly #clock: TickClock;
   #effects: ConsensusEffect[] = [];
   #sequence = 0;
-  /** Acknowledgements that this member owes itself once storage up to a sequence is durable. */
+  /** Ready batches to acknowledge once the writes up to their sequence number are durable. */
   #owed: { sequence: number; ready: Ready }[] = [];
   /** The configuration at the last few applied indexes, for snapshots taken there. */
   #confs: { index: number; conf: ConfState }[];
@@ -77,7 +93,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
       { ...options, preVote: true, checkQuorum: true, stepDownOnRemoval: true, yieldsToBetter: true, rng },
       stored,
     );
-    // All groups of a node tick at the same instants: one wake-up serves them all.
+    // Ticks are aligned across all groups of a node, so that one timer wake-up serves them all.
     this.#clock = new TickClock(options.tickMs, Math.floor(now / options.tickMs) * options.tickMs);
     this.#confs = [{ index: this.#raw.log.applied, conf: this.#raw.confState }];
   }
@@ -97,12 +113,15 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
     return ticks === undefined ? undefined : this.#clock.after(ticks);
   }
 
-  /** Its group has nothing to do: it sends nothing, and whoever led last leads. */
+  /** Whether the group is quiesced: it is idle, sends no messages, and keeps its current leader. */
   get isResting(): boolean {
     return this.#raw.isResting;
   }
 
-  /** To be sent when this member ends for good or for long: others whose clocks stand still would count on it. */
+  /**
+   * Returns the messages to send before this member shuts down. They wake quiesced peers, whose timers are
+   * stopped and which would not notice otherwise.
+   */
   lastWords(): readonly Message[] {
     return this.#raw.lastWords();
   }
@@ -112,8 +131,8 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   }
 
   /**
-   * All that this member has, committed or not: when most voters are lost nobody can say any more what was. By term and index members tell
-   * whose is the newest, as voters do.
+   * Returns this member's whole log, committed or not, because after quorum loss the true commit index is
+   * unknown. Members compare last term and index to find the most up-to-date log, as in an election.
    */
   newest(): Newest {
     const { log } = this.#raw;
@@ -126,9 +145,9 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   }
 
   /**
-   * Only a timeout lets something fall due: after a pause, the messages that wait in the driver's inbox are
-   * heard before this member concludes anything from silence. And however long the pause was, one thing
-   * falls due, once.
+   * Advances the Raft clock. Only a "timeout" input can fire a timer, so after a pause the messages queued in
+   * the driver are processed before this member concludes that a peer is gone. However long the pause was,
+   * only one timer fires, once.
    */
   #passTime(now: Instant, isTimeout: boolean): void {
     const pending = this.#clock.pending(now);
@@ -140,7 +159,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
     this.#clock.take(isHeldBack ? Math.min(pending, limit) : pending);
   }
 
-  /** What was about to fall due has been put off by the input: the time it was held back for is over. */
+  /** Discards the ticks that were held back, if the input postponed the timer that was about to fire. */
   #dropBacklog(now: Instant): void {
     if (this.#raw.ticksUntilDue !== 1) this.#clock.take(this.#clock.pending(now));
   }
@@ -207,9 +226,9 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
 
   #carryOut(ready: Ready): void {
     const isLeader = this.#raw.role === "leader";
-    // Raft thesis 10.2.1: a leader may send its entries while it writes them itself.
-    // It counts itself only when done.
-    // And it leads already: what it proposes by then may follow in the next write.
+    // Raft dissertation 10.2.1: a leader may send entries while it writes them to its own disk, and counts
+    // itself only when the write is done. The role is reported before the write, so that proposals made in
+    // the meantime can join the next write.
     if (isLeader) {
       this.#send(ready.messages);
       this.#tellRole(ready);
@@ -239,8 +258,9 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   }
 
   /**
-   * True when something has to be stored. A commit index alone is not stored: it is a lower bound that the
-   * next leader brings up to date, and what the state machine holds tells as much.
+   * Emits a persist effect if one is needed, and returns whether it did. A change to the commit index alone
+   * is not written: the index is a lower bound that the next leader updates, and the applied index gives the
+   * same information.
    */
   #persist(ready: Ready): boolean {
     const { entries, snapshot } = ready;
@@ -274,7 +294,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
     for (const { ready } of durable) this.#raw.persisted(ready);
   }
 
-  /** An image older than the one at hand is of no use. */
+  /** Stores a snapshot and compacts the log. Ignores a snapshot that is not newer than the current one. */
   #keepSnapshot(index: number, data: Uint8Array): void {
     const { log } = this.#raw;
     if (index <= log.snapshot.index) return;

@@ -3,48 +3,60 @@ import type { Entry, HardState, MemberId, Snapshot } from "./entry.ts";
 import type { ConsensusEvent, Refusal, Role } from "./event.ts";
 import type { Message } from "./message.ts";
 
-/** What a driver tells a member. */
+/** Inputs from the driver to a member. */
 export type ConsensusInput =
   /** The deadline has passed. */
   | { readonly kind: "timeout" }
   | { readonly kind: "message"; readonly from: MemberId; readonly message: Message }
-  /** Append `data`, if this member leads. Correlate by what is inside `data`. */
+  /**
+   * Appends `data` if this member is the leader. The caller identifies its proposal by the contents of
+   * `data`.
+   */
   | { readonly kind: "propose"; readonly data: Uint8Array }
   | { readonly kind: "propose-conf-change"; readonly change: ConfChange }
   /** Every persist effect with a sequence up to this one is durable. */
   | { readonly kind: "persisted"; readonly upTo: number }
-  /** Campaign now. `leaderDead` also takes the leader for dead, as "leader-suspected" does. */
+  /** Starts a campaign. `leaderDead` also marks the leader as dead, like "leader-suspected". */
   | { readonly kind: "campaign"; readonly leaderDead?: boolean }
   /**
-   * A majority of the founding voters has its state on disk, with the vote for this member: it leads at once.
-   * At most once, and never after a restart: a leader that has forgotten what it sent must not lead the same term
-   * again.
+   * A majority of the initial voters has persisted its vote for this member, which becomes leader without an
+   * election. Send this input at most once and never after a restart: a leader that has lost track of the
+   * entries it sent must not lead the same term again.
    */
   | { readonly kind: "founded" }
-  /** Membership says that the leader's node is dead. It holds until a leader is heard from. */
+  /**
+   * Membership reports the leader's node as dead. The suspicion lasts until a message from a leader arrives.
+   */
   | { readonly kind: "leader-suspected" }
   /**
-   * The driver watches over the nodes of these members from now on, all of which know how to rest: it feeds another such set as soon as one of them
-   * is in doubt, has started anew, or has not been heard from for less than an election timeout.
+   * The members whose nodes the driver monitors, all of which support quiescence. The driver sends a new set
+   * as soon as one of the nodes is suspect, restarts or stops responding, which it detects in less than an
+   * election timeout.
    */
   | { readonly kind: "watched"; readonly members: ReadonlySet<MemberId> }
   | { readonly kind: "transfer-leadership"; readonly to: MemberId }
-  /** `context` comes back in "read-ready" or "read-dropped"; unique among the reads that wait. */
+  /**
+   * Requests a linearizable read. `context` is returned in "read-ready" or "read-dropped", and must be unique
+   * among pending reads.
+   */
   | { readonly kind: "read-index"; readonly context: string }
-  /** The state machine's image after applying `index`, an index handed out by "apply" or "restore". */
+  /**
+   * A snapshot of the state machine after applying `index`, which must come from an "apply" or "restore"
+   * effect.
+   */
   | { readonly kind: "snapshot-taken"; readonly index: number; readonly data: Uint8Array }
-  /** The transport lost something on its way to `peer`. */
+  /** The transport failed to deliver a message to `peer`. */
   | { readonly kind: "unreachable"; readonly peer: MemberId }
   /**
-   * The transport is done with a snapshot to `peer`.
-   * Without this word a lost one is sent again only after ten election timeouts.
+   * The transport finished or failed sending a snapshot to `peer`. Without this input, a lost snapshot is
+   * resent only after ten election timeouts.
    */
   | { readonly kind: "snapshot-sent"; readonly peer: MemberId; readonly ok: boolean };
 
-/** One atomic change to the stored state of a member. It is carried out in the order of its fields. */
+/** One atomic change to a member's stored state. The fields are applied in the order listed. */
 export interface PersistEffect {
   readonly kind: "persist";
-  /** Counts up; the driver answers with "persisted". */
+  /** Increasing sequence number, which the driver returns in "persisted". */
   readonly sequence: number;
   /** Replaces the stored hard state. */
   readonly hardState: HardState;
@@ -54,22 +66,25 @@ export interface PersistEffect {
   readonly discardTo: number | undefined;
   /** Stored entries at or above this index are deleted. */
   readonly truncateFrom: number | undefined;
-  /** Added to the stored entries. */
+  /** Entries to append. */
   readonly entries: readonly Entry[];
 }
 
 /**
- * What a member wants done. The order is a contract, across steps too: a driver keeps one queue per
- * member and starts nothing that stands after a "persist" until that is durable. It may step the member
- * again meanwhile.
+ * Effects that a member asks its driver to perform. Their order must be preserved, also across steps: the
+ * driver keeps one queue per member, and starts no effect that follows a "persist" until that write is
+ * durable. The driver may step the member again in the meantime.
  */
 export type ConsensusEffect =
-  /** Messages may be lost, doubled or reordered, but not forged. */
+  /** Messages may be lost, duplicated or reordered, but not forged. */
   | { readonly kind: "send"; readonly messages: readonly Message[] }
   | PersistEffect
-  /** Replace the state machine; its `applied` index is the snapshot's. */
+  /** Replaces the state machine with the snapshot, and sets its `applied` index to the snapshot's index. */
   | { readonly kind: "restore"; readonly snapshot: Snapshot }
-  /** Apply in order; every committed entry comes once, conf changes (in force already) and empty ones included. */
+  /**
+   * Entries to apply in order. Each committed entry is delivered once, including empty entries and
+   * configuration changes (which Raft has already applied).
+   */
   | { readonly kind: "apply"; readonly entries: readonly Entry[] }
   | {
       readonly kind: "soft-state";
@@ -77,7 +92,7 @@ export type ConsensusEffect =
       readonly leader: MemberId | undefined;
       readonly term: number;
     }
-  /** The state machine, as it stands at this place in the queue, answers the read. */
+  /** The read can be served from the state machine at this point in the effect queue. */
   | { readonly kind: "read-ready"; readonly context: string; readonly index: number }
   | {
       readonly kind: "read-dropped";
@@ -93,6 +108,6 @@ export type ConsensusEffect =
       readonly reason: Refusal;
       readonly leader: MemberId | undefined;
     }
-  /** A follower needs a snapshot newer than any taken: answer with "snapshot-taken" at the applied index. */
+  /** A follower needs a newer snapshot. The driver responds with "snapshot-taken" at the applied index. */
   | { readonly kind: "snapshot-wanted" }
   | { readonly kind: "event"; readonly event: ConsensusEvent };

@@ -5,7 +5,10 @@ import type { CampaignReason, Message, VoteRequest, VoteResponse } from "./messa
 import type { RaftState } from "./raft-state.ts";
 import { broadcastAppend } from "./replication.ts";
 
-/** Starts a campaign, unless this member leads, may not lead, or has yet to apply a membership change. */
+/**
+ * Starts a campaign, unless this member is the leader, is not promotable, or has an unapplied membership
+ * change.
+ */
 export function campaign(raft: RaftState, reason: CampaignReason): void {
   if (raft.role === "leader") {
     raft.events.push({ kind: "campaign-refused", why: "leader" });
@@ -20,12 +23,15 @@ export function campaign(raft: RaftState, reason: CampaignReason): void {
     return;
   }
   raft.campaignReason = reason;
-  // A transfer skips the pre-vote: the leader itself gave up its lease.
+  // A leadership transfer skips the pre-vote, because the leader has given up its lease.
   if (raft.options.preVote && reason !== "transfer") requestVotes(raft, "pre-vote");
   else requestVotes(raft, "vote");
 }
 
-/** The votes of the founding term are in the founders' stored state: for this member. Too late for that, it campaigns. */
+/**
+ * Becomes leader of the first term, using the votes in the initial voters' stored state. Campaigns instead if
+ * the group has moved past that state.
+ */
 export function leadAsFounded(raft: RaftState): void {
   const { snapshot, lastIndex } = raft.log;
   const isAsFounded = raft.term === snapshot.term && lastIndex === snapshot.index;
@@ -58,7 +64,7 @@ function sendVoteRequest(raft: RaftState, kind: VoteRequest["kind"], to: MemberI
   raft.send({ kind, from: raft.id, to, term, lastIndex, lastTerm, reason: raft.campaignReason });
 }
 
-/** The receiver's half of an election, the same in every role (Raft paper 5.2, 5.4.1). */
+/** Handles a vote or pre-vote request, in any role (Raft paper 5.2, 5.4.1). */
 export function answerVoteRequest(raft: RaftState, request: VoteRequest): void {
   const isPreVote = request.kind === "pre-vote";
   if (isPreVote && settleRivalry(raft, request)) return;
@@ -69,7 +75,7 @@ export function answerVoteRequest(raft: RaftState, request: VoteRequest): void {
     !raft.hasForgotten &&
     raft.awakeningTicks === 0 &&
     raft.log.isUpToDate(request.lastIndex, request.lastTerm);
-  // A grant bears the term asked for, which a pre-vote has not brought about.
+  // A grant carries the requested term, which for a pre-vote is ahead of the local term.
   raft.respondToVote(`${request.kind}-response`, request.from, isGranted ? request.term : undefined);
   raft.events.push({
     kind: "vote-answered",
@@ -85,10 +91,13 @@ export function answerVoteRequest(raft: RaftState, request: VoteRequest): void {
 }
 
 /**
- * Departure: members that learn of their leader's death at the same moment, or miss it at the same tick, would campaign at the same
- * moment and split the vote. Between two such pre-candidates the one with the better log, then the
- * lower id, goes on; the other gives up and grants. The better one repeats its request, because the
- * first may have met a voter that had not been told yet.
+ * Breaks the tie between two pre-candidates, and returns true if this member wins. This differs from
+ * etcd/raft.
+ *
+ * Members that learn of the leader's death at the same moment, or time out on the same tick, would split the
+ * vote. The pre-candidate with the more up-to-date log, or else the lower ID, continues. The other steps down
+ * and grants. The winner repeats its request, because the first may have reached a voter that still trusted
+ * the old leader.
  */
 function settleRivalry(raft: RaftState, request: VoteRequest): boolean {
   if (raft.role !== "pre-candidate" || request.reason !== raft.campaignReason) return false;
@@ -133,17 +142,19 @@ export function stepCandidate(raft: RaftState, message: Message): void {
 }
 
 /**
- * Departure, as in TiKV's raft-rs: a refusal tells what is committed. Without it, a leader that steps down
- * on its own removal can lock the group: it has entries that the others lack, so it refuses them, and
- * the others still need its vote, because they have not learned that its removal is committed.
- * That an entry is committed is a fact of no term, and holds for whoever has that entry.
+ * Advances the commit index from a vote rejection, as TiKV's raft-rs does and etcd/raft does not.
+ *
+ * Without this, a leader that steps down on its own removal can deadlock the group. It rejects the other
+ * members because it has entries that they lack, and they still need its vote because they do not know that
+ * its removal is committed. The update is safe, because a committed entry is committed in every term and on
+ * every member that has it.
  */
 export function learnCommit(raft: RaftState, response: VoteResponse): void {
   const { commit, commitTerm } = response;
   const before = raft.log.committed;
   if (!response.rejected || commit <= before || !raft.log.matches(commit, commitTerm)) return;
   raft.log.commitTo(commit);
-  // The votes were counted in a configuration that may be out of force.
+  // The votes so far were counted in a configuration that may be outdated.
   const isConfChanged = raft.log.slice(before + 1, commit).some((entry) => entry.kind === "conf-change");
   const isCandidate = raft.role === "candidate" || raft.role === "pre-candidate";
   if (isCandidate && isConfChanged) raft.becomeFollower(raft.term, undefined);
@@ -152,7 +163,7 @@ export function learnCommit(raft: RaftState, response: VoteResponse): void {
 function takeVote(raft: RaftState, response: VoteResponse): void {
   const awaited = raft.role === "pre-candidate" ? "pre-vote-response" : "vote-response";
   if (response.kind !== awaited) return;
-  // A grant from an earlier pre-vote may bear the present term: it was for another campaign.
+  // A grant from an earlier pre-vote may carry the current term. It belongs to another campaign.
   if (raft.role === "pre-candidate" && !response.rejected && response.term !== raft.term + 1) return;
   const verdict = raft.tracker.recordVote(response.from, !response.rejected);
   if (verdict === "pending") return;

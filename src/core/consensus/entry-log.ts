@@ -1,14 +1,16 @@
 import { assert, defined } from "../../model/assert.ts";
 import { emptyConfState, type Entry, entryBytes, type HardState, type Snapshot } from "./entry.ts";
 
-/** What a member finds on disk when it starts. */
+/** The state that a member loads from disk at startup. */
 export interface StoredState {
   readonly hardState: HardState;
   /** Undefined for a member that has yet to hear from its group. */
   readonly snapshot: Snapshot | undefined;
-  /** Without gaps, up to the last; may begin before the snapshot's end, never after it by more than one. */
+  /**
+   * Contiguous entries up to the last index. The first has an index of at most the snapshot's index plus one.
+   */
   readonly entries: readonly Entry[];
-  /** The last index the state machine holds; at least the snapshot's. */
+  /** The last index applied to the state machine; at least the snapshot's index. */
   readonly applied: number;
 }
 
@@ -18,10 +20,13 @@ interface Position {
 }
 
 /**
- * The log in memory: everything after the last compaction, whether durable or not.
+ * The in-memory Raft log: all entries after the last compaction, durable or not.
  *
- * L1: compacted <= applied <= committed <= lastIndex. L2: entry indexes have no gaps. L3: terms never
- * fall. L4: an entry at or below `committed` is never replaced.
+ * Invariants:
+ * - L1: compacted <= applied <= committed <= lastIndex.
+ * - L2: entry indexes have no gaps.
+ * - L3: terms never decrease.
+ * - L4: an entry at or below `committed` is never replaced.
  */
 export class EntryLog {
   #compacted: Position = { index: 0, term: 0 };
@@ -70,7 +75,7 @@ export class EntryLog {
     return this.#applied;
   }
 
-  /** The newest snapshot of the state machine, with which followers that are too far behind start over. */
+  /** The latest snapshot of the state machine, sent to followers that are too far behind. */
   get snapshot(): Snapshot {
     return this.#snapshot;
   }
@@ -87,7 +92,7 @@ export class EntryLog {
     return this.#applied < this.#committed && this.#received === undefined;
   }
 
-  /** The term at `index`; undefined where the log does not reach, below or above. */
+  /** Returns the term at `index`, or undefined if the index is compacted or beyond the log. */
   term(index: number): number | undefined {
     if (index === this.#compacted.index) return this.#compacted.term;
     return this.#entries[index - this.firstIndex]?.term;
@@ -97,7 +102,7 @@ export class EntryLog {
     return this.term(index) === term;
   }
 
-  /** A candidate's log is at least as complete as this one (Raft paper 5.4.1). */
+  /** Returns whether a candidate's log is at least as up-to-date as this one (Raft paper 5.4.1). */
   isUpToDate(lastIndex: number, lastTerm: number): boolean {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.lastIndex);
   }
@@ -108,7 +113,7 @@ export class EntryLog {
     return this.#entries.slice(from - this.firstIndex, Math.max(to + 1, from) - this.firstIndex);
   }
 
-  /** Entries from `from` on, as many as fit `bytesMax` but at least one if there is one. */
+  /** Returns as many entries starting at `from` as fit in `bytesMax`, but at least one if any exists. */
   batch(from: number, bytesMax: number): Entry[] {
     assert(from >= this.firstIndex, "entries are read after the compaction");
     const result: Entry[] = [];
@@ -122,7 +127,7 @@ export class EntryLog {
     return result;
   }
 
-  /** A leader's append: the entries follow the last one. */
+  /** Appends entries at the end of the log, as a leader does. */
   append(entries: readonly Entry[]): void {
     for (const entry of entries) {
       assert(entry.index === this.lastIndex + 1, "L2: entries have no gaps");
@@ -132,9 +137,9 @@ export class EntryLog {
   }
 
   /**
-   * A follower's append (Raft paper 5.3). Undefined when `prev` does not match; else the index up to which
-   * this log now equals the leader's. Entries that are already here stay, so that a late message
-   * never shortens the log.
+   * Appends entries as a follower (Raft paper 5.3). Returns the index up to which this log matches the
+   * leader's, or undefined if the previous entry does not match. Matching entries are kept, so that a delayed
+   * message never shortens the log.
    */
   appendAfter(
     prevIndex: number,
@@ -157,8 +162,8 @@ export class EntryLog {
   }
 
   /**
-   * The greatest index at or below `index` where this log's term is not above `term`: the logs cannot
-   * agree anywhere above it. The term is 0 where this log no longer reaches.
+   * Returns the greatest index at or below `index` whose term is at most `term`. The two logs cannot match
+   * above it. The returned term is 0 if that index is outside this log.
    */
   findConflict(index: number, term: number): Position {
     for (let at = index; at > 0; at--) {
@@ -175,14 +180,16 @@ export class EntryLog {
     this.#committed = index;
   }
 
-  /** Commits what a quorum holds, if it is of the leader's own term (Raft paper 5.4.2). */
+  /**
+   * Commits `index`, which a quorum has stored, if its entry is from the leader's term (Raft paper 5.4.2).
+   */
   maybeCommit(index: number, term: number): boolean {
     if (index <= this.#committed || !this.matches(index, term)) return false;
     this.commitTo(index);
     return true;
   }
 
-  /** Committed entries that nobody has applied. */
+  /** Returns the committed entries that are not applied yet. */
   unapplied(): Entry[] {
     return this.hasUnapplied ? this.slice(this.#applied + 1, this.#committed) : [];
   }
@@ -193,14 +200,14 @@ export class EntryLog {
     this.#applied = index;
   }
 
-  /** Entries the driver has not been asked to store yet; asking counts as done. */
+  /** Returns the entries not yet passed to the driver for storage, and marks them as passed. */
   takeUnpersisted(): Entry[] {
     const entries = this.slice(Math.max(this.#persistFrom, this.firstIndex), this.lastIndex);
     this.#persistFrom = this.lastIndex + 1;
     return entries;
   }
 
-  /** Starts over from a leader's snapshot. */
+  /** Replaces the log with a snapshot from the leader. */
   restore(snapshot: Snapshot): void {
     assert(snapshot.index > this.#committed, "L4: a snapshot never takes back what was committed");
     this.#compacted = { index: snapshot.index, term: snapshot.term };
@@ -211,7 +218,7 @@ export class EntryLog {
     this.#persistFrom = snapshot.index + 1;
   }
 
-  /** The snapshot that `restore` brought, once; from then on it counts as applied. */
+  /** Returns the snapshot from `restore` once, and marks it as applied. */
   takeReceivedSnapshot(): Snapshot | undefined {
     const snapshot = this.#received;
     this.#received = undefined;
@@ -219,14 +226,14 @@ export class EntryLog {
     return snapshot;
   }
 
-  /** Keeps the state machine's own snapshot for followers; it must not be older than the one at hand. */
+  /** Stores a local snapshot to send to followers. The snapshot must not be older than the current one. */
   keepSnapshot(snapshot: Snapshot): void {
     assert(snapshot.index <= this.#applied, "a snapshot holds applied entries only");
     assert(snapshot.index >= this.#snapshot.index, "snapshots get newer");
     this.#snapshot = snapshot;
   }
 
-  /** Forgets entries up to and including `index`. */
+  /** Discards entries up to and including `index`. */
   compact(index: number): void {
     if (index <= this.#compacted.index) return;
     assert(index <= this.#applied, "L1: only applied entries are compacted");

@@ -1,9 +1,12 @@
 import type { ConfChange } from "./confchange/conf-change.ts";
 
-/** A member of the group. Compared as plain strings wherever an order is needed. */
+/** The ID of a group member. IDs are ordered as plain strings. */
 export type MemberId = string;
 
-/** A slot of the replicated log. `index` counts from 1 without gaps; `term` never falls along the log. */
+/**
+ * An entry of the replicated log. `index` counts from 1 without gaps, and `term` never decreases along the
+ * log.
+ */
 export type Entry =
   | { readonly kind: "normal"; readonly term: number; readonly index: number; readonly data: Uint8Array }
   | {
@@ -13,15 +16,15 @@ export type Entry =
       readonly change: ConfChange;
     };
 
-/** What a leader is asked to append, before it has a place in the log. */
+/** A proposed entry, before the leader assigns it a term and index. */
 export type Proposal =
   | { readonly kind: "normal"; readonly data: Uint8Array }
   | { readonly kind: "conf-change"; readonly change: ConfChange };
 
-/** The membership in force at some index. All lists are sorted and free of duplicates. */
+/** The configuration in effect at some index. All lists are sorted and free of duplicates. */
 export interface ConfState {
   readonly voters: readonly MemberId[];
-  /** Voters of the configuration being left; not empty only while the change is joint (Raft paper 6). */
+  /** Voters of the old configuration. Empty unless the configuration is joint (Raft paper 6). */
   readonly votersOutgoing: readonly MemberId[];
   readonly learners: readonly MemberId[];
   /** Outgoing voters that turn into learners when the joint configuration is left. */
@@ -56,12 +59,12 @@ export const emptyConfState: ConfState = {
 
 const noData = new Uint8Array(0);
 
-/** The entry a new leader appends to commit what its predecessors left (Raft paper 8). */
+/** The no-op entry that a new leader appends to commit entries from earlier terms (Raft paper 8). */
 export const emptyProposal: Proposal = { kind: "normal", data: noData };
 
 const bytesPerEntryHeader = 24;
 
-/** Bytes of user payload, the quantity that uncommitted and in-flight limits are stated in. */
+/** Returns the payload size in bytes, which counts against the uncommitted and in-flight limits. */
 export function payloadBytes(proposal: Proposal | Entry): number {
   if (proposal.kind === "normal") return proposal.data.byteLength;
   return proposal.change.changes.reduce(
@@ -70,7 +73,7 @@ export function payloadBytes(proposal: Proposal | Entry): number {
   );
 }
 
-/** Approximate bytes on the wire, the quantity that the size of a message is limited in. */
+/** Returns the approximate encoded size in bytes, which counts against the message size limit. */
 export function entryBytes(entry: Entry): number {
   return bytesPerEntryHeader + payloadBytes(entry);
 }

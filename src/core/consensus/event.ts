@@ -5,30 +5,30 @@ import type { CampaignReason, Message } from "./message.ts";
 
 export type Role = "follower" | "pre-candidate" | "candidate" | "leader";
 
-/** What may be lost in a crash, and what others want to know first. */
+/** Volatile state that is not persisted: the role and the known leader. */
 export interface SoftState {
   readonly role: Role;
   readonly leader: MemberId | undefined;
 }
 
-/** Why something that was asked of a member did not happen. */
+/** The reason why a member refused a proposal or read. */
 export type Refusal =
   | "no-leader"
   | "not-leader"
-  /** Leadership is being handed over. */
+  /** A leadership transfer is in progress. */
   | "transferring"
   /** Too many uncommitted bytes; try again when some are committed. */
   | "too-many"
-  /** This member leads but is not a member any more. */
+  /** This member is the leader but has been removed from the group. */
   | "removed"
   /** Another membership change is not applied yet. */
   | "change-pending"
-  /** The present joint configuration must be left first. */
+  /** The current joint configuration must be left first. */
   | "change-joint"
   /** There is no joint configuration to leave. */
   | "change-not-joint";
 
-/** Things worth a log line, a metric or a checker's attention; nothing depends on them. */
+/** Events for logs, metrics and the simulation's checkers. */
 export type ConsensusEvent =
   | {
       readonly kind: "campaign-started";
@@ -44,9 +44,9 @@ export type ConsensusEvent =
       readonly isGranted: boolean;
       readonly isPreVote: boolean;
     }
-  /** A vote was not even answered, because the leader was heard from a moment ago. */
+  /** A vote request was ignored, because the leader lease has not expired. */
   | { readonly kind: "vote-ignored"; readonly candidate: MemberId; readonly term: number }
-  /** The leader stepped down because it could not hear a quorum. */
+  /** The leader stepped down because it lost contact with a quorum. */
   | { readonly kind: "quorum-lost"; readonly term: number }
   | { readonly kind: "transfer-started"; readonly target: MemberId }
   | {
@@ -66,11 +66,20 @@ export type ConsensusEvent =
       readonly change: ConfChange;
       readonly error: ChangeError;
     }
-  /** The stored log ends before what this member has acknowledged. It gives no vote from now on: it has to begin anew. */
+  /**
+   * The stored log ends before an index that this member acknowledged. The member stops voting and must be
+   * reset.
+   */
   | { readonly kind: "self-forgot"; readonly acknowledged: number; readonly lastIndex: number }
-  /** Most voters have forgotten entries from here on and gone on without them. This member has to begin anew. */
+  /**
+   * A majority of voters lost the entries starting at `from` and continued without them. This member must be
+   * reset.
+   */
   | { readonly kind: "self-overruled"; readonly from: number; readonly committed: number }
-  /** To the leader: a voter has less than it has acknowledged, or nothing at all. It is fed again once it is a learner. */
+  /**
+   * Emitted by the leader: a voter lost entries that it acknowledged, or its whole log. Replication to it
+   * resumes once it is a learner.
+   */
   | { readonly kind: "voter-forgot"; readonly member: MemberId }
   | { readonly kind: "snapshot-sent"; readonly to: MemberId; readonly index: number }
   | {
@@ -79,7 +88,9 @@ export type ConsensusEvent =
       readonly index: number;
       readonly why: "old" | "known";
     }
-  /** A message that no correct peer sends, or that is not meant for this member. It had no effect. */
+  /**
+   * A message that no correct peer sends, or that is addressed to another member. The message was ignored.
+   */
   | {
       readonly kind: "bad-message";
       readonly from: MemberId;

@@ -3,7 +3,7 @@ import type { Append, AppendResponse, Heartbeat, InstallSnapshot } from "./messa
 import type { RaftState } from "./raft-state.ts";
 import { restIfTold } from "./rest.ts";
 
-/** Takes note of a leader's word: it leads this term, and its lease starts over. */
+/** Accepts the sender as the leader of this term, and renews the leader lease. */
 export function beFollower(raft: RaftState, message: Append | Heartbeat | InstallSnapshot): void {
   if (raft.role !== "follower") raft.becomeFollower(message.term, message.from);
   raft.electionElapsed = 0;
@@ -13,7 +13,7 @@ export function beFollower(raft: RaftState, message: Append | Heartbeat | Instal
   raft.resetElectionTimeout();
 }
 
-/** Appends a leader's entries, or says from where on they would fit (Raft paper 5.3). */
+/** Appends the leader's entries, or rejects them with a hint of where the logs may match (Raft paper 5.3). */
 export function takeAppend(raft: RaftState, message: Append): void {
   if (message.prevIndex < raft.log.committed) {
     const overruled = firstOverruled(raft, message);
@@ -34,8 +34,9 @@ export function takeAppend(raft: RaftState, message: Append): void {
 }
 
 /**
- * C12: the first committed entry here that the leader has another one for. A leader has all that is committed, unless the disks of most
- * voters were set back: then what the others have more is lost to the group.
+ * C12: returns the first locally committed index at which the leader has a different entry. A leader has all
+ * committed entries, unless the disks of a majority were rolled back. In that case the group has lost the
+ * entries that only the minority has.
  */
 function firstOverruled({ log }: RaftState, { entries, prevIndex, prevTerm }: Append): number | undefined {
   if (isOfAnotherLog(log, { index: prevIndex, term: prevTerm })) return prevIndex;
@@ -57,8 +58,9 @@ export function takeHeartbeat(raft: RaftState, message: Heartbeat): void {
 }
 
 /**
- * C10: a leader commits by heartbeat only what this member has acknowledged, and that is durable before it is acknowledged. So the disk is an
- * older one, and votes may be forgotten too. Whoever has nothing at all has begun anew already.
+ * C10: handles a heartbeat whose commit index is beyond this log. A heartbeat only commits entries that this
+ * member acknowledged, and entries are durable before they are acknowledged. The disk must therefore have
+ * been rolled back, and votes may be lost too. A member with an empty log has already been reset.
  */
 function forget(raft: RaftState, { from, commit }: Heartbeat): void {
   const { lastIndex } = raft.log;
@@ -84,7 +86,10 @@ function rejectAppend(
   });
 }
 
-/** C12 once more: terms never fall along a log, so a later term at an earlier index was not in this one. */
+/**
+ * C12: returns whether the given position conflicts with the committed log. Terms never decrease along a log,
+ * so a later term at an earlier index cannot be from this log.
+ */
 function isOfAnotherLog(
   log: RaftState["log"],
   { index, term }: { readonly index: number; readonly term: number },
@@ -92,7 +97,7 @@ function isOfAnotherLog(
   return (log.term(index) ?? term) !== term || term > (log.term(log.committed) ?? term);
 }
 
-/** Installs a snapshot (Raft paper 7) unless the log already says as much. */
+/** Installs a snapshot (Raft paper 7), unless the log already covers it. */
 export function takeSnapshot(raft: RaftState, message: InstallSnapshot): void {
   const { snapshot, from } = message;
   if (snapshot.index <= raft.log.committed) {

@@ -15,18 +15,21 @@ describe.skipIf(files.length === 0)("interaction scenarios of etcd-io/raft", () 
     });
   }
 
-  test("all files are there", () => {
+  test("all scenario files are present", () => {
     const directives = files.reduce((sum, { cases }) => sum + cases.length, 0);
     expect([files.length, directives]).toEqual([12, 246]);
   });
 });
 
-/** A replay that agrees with everything would pass as well: it has to notice what is not so. */
-describe.skipIf(files.length === 0)("the replay notices", () => {
+/**
+ * Checks that the replay detects differences. A replay that accepts everything would also pass the tests
+ * above.
+ */
+describe.skipIf(files.length === 0)("the replay detects", () => {
   const scenario = (name: string): (typeof files)[number]["cases"] =>
     files.find((file) => file.name === name)?.cases ?? [];
 
-  test("another state where the scenario looks", () => {
+  test("a different state at an inspection command", () => {
     const cases = scenario("prevote.txt").map((one) =>
       one.command === "raft-log" || one.command === "raft-state" || one.command === "status"
         ? { ...one, expected: [...one.expected, "and more"] }
@@ -37,7 +40,7 @@ describe.skipIf(files.length === 0)("the replay notices", () => {
     expect(sent).toBeUndefined();
   });
 
-  test("another leader at the end", () => {
+  test("a different final leader", () => {
     const cases = scenario("campaign.txt").map((one) => ({
       ...one,
       expected: one.expected.map((line) =>
@@ -49,7 +52,7 @@ describe.skipIf(files.length === 0)("the replay notices", () => {
     expect(sent).toBeUndefined();
   });
 
-  test("a message too few", () => {
+  test("a different number of messages", () => {
     const cases = scenario("campaign.txt").map((one) => ({
       ...one,
       expected: one.expected.filter((line) => !line.includes("MsgVoteResp")),
@@ -57,7 +60,7 @@ describe.skipIf(files.length === 0)("the replay notices", () => {
     expect(replayScenario(cases)).toMatchObject({ states: undefined, sent: { command: "stabilize" } });
   });
 
-  test("a directive that the core does not have", () => {
+  test("an unsupported directive", () => {
     const cases = [{ line: 1, command: "forget-leader", args: [], input: [], expected: ["ok"] }];
     expect(replayScenario(cases).states?.got.join()).toContain("unknown directive forget-leader");
   });

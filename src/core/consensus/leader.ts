@@ -16,10 +16,10 @@ import { restAfterAll } from "./rest.ts";
 import type { Progress } from "./tracker/progress.ts";
 import { finishTransferIfReady, endTransfer } from "./transfer.ts";
 
-/** Election timeouts after which a snapshot without an answer counts as lost. */
+/** Number of election timeouts after which an unacknowledged snapshot counts as lost. */
 const snapshotAgeMax = 10;
 
-/** Appends a proposal and sends it out; undefined when it was taken in, else why it was not. */
+/** Appends and replicates a proposal. Returns the reason for a refusal, or undefined on success. */
 export function proposeAsLeader(raft: RaftState, proposal: Proposal): Refusal | undefined {
   if (!raft.tracker.progress.has(raft.id)) return "removed";
   if (raft.transferTarget !== undefined) return "transferring";
@@ -34,8 +34,8 @@ export function proposeAsLeader(raft: RaftState, proposal: Proposal): Refusal | 
 }
 
 /**
- * One membership change at a time, counted from when it is in the log until it is applied (thesis 4.1).
- * Departure: etcd appends an empty entry in place of a refused change; here the proposer is told.
+ * Allows only one membership change at a time, from its append until it is applied (Raft dissertation 4.1).
+ * etcd/raft replaces a refused change with an empty entry; this code reports the refusal to the proposer.
  */
 function checkConfChange(raft: RaftState, wantsToLeave: boolean): Refusal | undefined {
   if (raft.pendingConfIndex > raft.log.applied) return "change-pending";
@@ -44,7 +44,7 @@ function checkConfChange(raft: RaftState, wantsToLeave: boolean): Refusal | unde
   return undefined;
 }
 
-/** Proposes to leave a joint configuration that is meant to be left, once the way into it is applied. */
+/** Proposes to leave an auto-leave joint configuration, once the entry that entered it is applied. */
 export function leaveJointIfDue(raft: RaftState): void {
   if (raft.role !== "leader" || !raft.tracker.config.autoLeave) return;
   if (raft.log.applied < raft.pendingConfIndex) return;
@@ -73,20 +73,20 @@ function takeAppendResponse(raft: RaftState, progress: Progress, response: Appen
   } else if (progress.mode === "replicate") {
     progress.inflights.freeUpTo(response.index);
   } else if (progress.match + 1 >= raft.log.firstIndex) {
-    // The follower meets the log again, whether or not this very snapshot brought it there.
+    // The follower can be served from the log again, whether or not this particular snapshot caught it up.
     progress.becomeReplicate();
   }
   if (maybeCommit(raft)) broadcastAppend(raft);
   else if (from !== raft.id && progress.canBumpCommit(raft.log.committed)) maybeSendAppend(raft, from, true);
   if (from === raft.id) return;
-  // The answer may have opened the window for several messages.
+  // The response may have freed room for several messages in the in-flight window.
   while (maybeSendAppend(raft, from, false)) continue;
   finishTransferIfReady(raft, from);
 }
 
 /**
- * Finds out where to go on. The follower's hint rules out everything above it; where its term there is
- * below ours at the same index, ours rules out more, as in etcd-io/raft.
+ * Picks the next index to probe after a rejection. The follower's hint rules out all higher indexes. If the
+ * follower's term at the hint is lower than the leader's, the leader's log rules out more, as in etcd/raft.
  */
 function takeRejection(raft: RaftState, progress: Progress, response: AppendResponse): void {
   const { from, index, hintIndex, hintTerm } = response;
@@ -100,15 +100,18 @@ function takeRejection(raft: RaftState, progress: Progress, response: AppendResp
   maybeSendAppend(raft, from, true);
 }
 
-/** The follower has less than it has acknowledged. */
+/**
+ * Returns whether the rejection shows that the follower lost entries that it had acknowledged (a "denial").
+ */
 function isDenial(raft: RaftState, progress: Progress, { index, hintIndex }: AppendResponse): boolean {
   if (raft.options.votersLearnFirst && !progress.isLearner && hintIndex === 0) return true;
   return index <= progress.match && hintIndex < progress.match;
 }
 
 /**
- * What a voter has acknowledged counts, and it may have forgotten votes as well: it gets nothing before it is a learner. It is asked again
- * with each heartbeat, because the message may be a late one.
+ * Handles a follower that lost acknowledged entries. A voter's acknowledgements count toward commits, and it
+ * may have lost votes too, so it receives no entries until it is a learner. The leader probes again with each
+ * heartbeat, because the rejection may be a delayed message.
  */
 function takeDenial(raft: RaftState, progress: Progress, from: MemberId): void {
   if (progress.isLearner) {
@@ -133,7 +136,9 @@ function takeHeartbeatResponse(raft: RaftState, progress: Progress, response: He
   finishReads(raft);
 }
 
-/** A tick of the leader's clock: heartbeats, and once per election timeout a look at the quorum. */
+/**
+ * Advances the leader's clock by one tick. Sends heartbeats, and checks the quorum once per election timeout.
+ */
 export function tickLeader(raft: RaftState): void {
   raft.heartbeatElapsed++;
   raft.electionElapsed++;
@@ -164,8 +169,8 @@ function checkQuorum(raft: RaftState): void {
 }
 
 /**
- * Departure: etcd waits for ever for word of a snapshot. A transport that crashes with the receiver
- * may never send it, and the follower would be lost to the group.
+ * Treats snapshots that stay unacknowledged as failed. etcd/raft waits forever for the transport's report,
+ * but a transport that crashes with the receiver may never send one, and the follower would never catch up.
  */
 function retryLostSnapshots(raft: RaftState): void {
   for (const [peer, progress] of raft.tracker.progress) {
@@ -175,13 +180,18 @@ function retryLostSnapshots(raft: RaftState): void {
   }
 }
 
-/** The transport could not deliver to `peer`: what was pipelined to it is probably lost. */
+/**
+ * Handles a delivery failure to `peer`. Pipelined appends are probably lost, so the leader goes back to
+ * probing.
+ */
 export function reportUnreachable(raft: RaftState, peer: MemberId): void {
   const progress = raft.role === "leader" ? raft.tracker.progress.get(peer) : undefined;
   if (progress?.mode === "replicate") progress.becomeProbe();
 }
 
-/** The transport is done with a snapshot. After a failure, the next heartbeat's answer starts over. */
+/**
+ * Handles the result of sending a snapshot. After a failure, the next heartbeat response triggers a retry.
+ */
 export function reportSnapshot(raft: RaftState, peer: MemberId, isDelivered: boolean): void {
   const progress = raft.role === "leader" ? raft.tracker.progress.get(peer) : undefined;
   if (progress?.mode !== "snapshot") return;
@@ -190,7 +200,7 @@ export function reportSnapshot(raft: RaftState, peer: MemberId, isDelivered: boo
   progress.isFlowPaused = true;
 }
 
-/** Followers that waited for a snapshot newer than the log had are served. */
+/** Resumes replication to the followers that were waiting for a newer snapshot. */
 export function serveSnapshotWaiters(raft: RaftState): void {
   if (raft.role !== "leader") return;
   const waiting = [...raft.snapshotWanted].sort();

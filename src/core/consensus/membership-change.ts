@@ -5,8 +5,8 @@ import { broadcastAppend, finishReads, maybeCommit, maybeSendAppend } from "./re
 import { endTransfer } from "./transfer.ts";
 
 /**
- * Puts a committed membership change into force. A change that does not fit the present configuration
- * does nothing, on every replica alike.
+ * Applies a committed membership change. A change that is invalid for the current configuration is a no-op on
+ * every member.
  */
 export function applyConfChange(raft: RaftState, change: ConfChange, index: number): void {
   const context = { lastIndex: raft.log.lastIndex, flow: raft.options };
@@ -27,7 +27,7 @@ function actOnChange(raft: RaftState): void {
     return;
   }
   if (maybeCommit(raft)) {
-    // A smaller quorum may hold more than the larger one did.
+    // A smaller quorum may have committed more entries.
     broadcastAppend(raft);
   } else {
     for (const member of raft.tracker.members) {

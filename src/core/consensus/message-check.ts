@@ -1,7 +1,7 @@
 import type { Append, Message } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
 
-/** What is wrong with a message that no correct peer sends; undefined when nothing is. */
+/** Validates a message. Returns the reason why no correct peer would send it, or undefined if it is valid. */
 export function findFault(raft: RaftState, message: Message): string | undefined {
   if (message.to !== raft.id) return "it is meant for another member";
   switch (message.kind) {
@@ -20,13 +20,19 @@ export function findFault(raft: RaftState, message: Message): string | undefined
   }
 }
 
-/** C13: a follower has entries that this leader, and the majority that elected it, must have forgotten. */
+/**
+ * C13: returns whether a follower acknowledges entries that this leader, and the majority that elected it,
+ * must have lost.
+ */
 export function knowsMore(raft: RaftState, message: Message): boolean {
   if (message.kind !== "append-response" || message.rejected || raft.role !== "leader") return false;
   return message.term === raft.term && message.index > raft.log.lastIndex;
 }
 
-/** C14: votes were forgotten, so that two were elected in one term, and the one that this member followed is silent. */
+/**
+ * C14: returns whether the message is from a second leader of this term while the first is unresponsive. Two
+ * leaders are possible only after voters lost their votes.
+ */
 function isOfRemainingLeader(raft: RaftState, { kind, term, from }: Message): boolean {
   const isOfLeader = kind === "append" || kind === "heartbeat" || kind === "snapshot";
   const isRival = raft.leader !== undefined && raft.leader !== from && term === raft.term;
@@ -34,7 +40,10 @@ function isOfRemainingLeader(raft: RaftState, { kind, term, from }: Message): bo
   return isOfLeader && isRival && isSilent;
 }
 
-/** C14: it has entries that the remaining leader has others for, under the same numbers. */
+/**
+ * C14: returns whether this member has entries from the first leader that conflict with the second leader's
+ * at the same index and term.
+ */
 export function followedAnother(raft: RaftState, message: Message): boolean {
   return raft.log.lastTerm === raft.term && isOfRemainingLeader(raft, message);
 }

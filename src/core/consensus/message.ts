@@ -1,9 +1,10 @@
 import type { Entry, MemberId, Snapshot } from "./entry.ts";
 
 /**
- * Why a member campaigns. "transfer": the leader asked it to, so leases do not protect that leader.
- * "leader-dead": its driver was told that the leader's node is dead; only voters that were told the
- * same let go of their lease.
+ * The reason for a campaign.
+ * - "transfer": the leader requested it, so voters ignore the leader lease.
+ * - "leader-dead": membership reported the leader's node as dead. Only voters with the same report ignore the
+ *   lease.
  */
 export type CampaignReason = "timeout" | "transfer" | "leader-dead";
 
@@ -14,7 +15,10 @@ interface Envelope {
   readonly term: number;
 }
 
-/** Asks for a vote. A pre-vote asks whether a vote would be granted and changes nothing (thesis 9.6). */
+/**
+ * Requests a vote. A pre-vote asks whether a vote would be granted, and changes no state (Raft dissertation
+ * 9.6).
+ */
 export interface VoteRequest extends Envelope {
   readonly kind: "vote" | "pre-vote";
   readonly lastIndex: number;
@@ -25,7 +29,7 @@ export interface VoteRequest extends Envelope {
 export interface VoteResponse extends Envelope {
   readonly kind: "vote-response" | "pre-vote-response";
   readonly rejected: boolean;
-  /** Rejected: the last entry that the voter knows to be committed. The candidate may not know it yet. */
+  /** In a rejection: the voter's commit index, which may be ahead of the candidate's. */
   readonly commit: number;
   readonly commitTerm: number;
 }
@@ -50,18 +54,21 @@ export interface AppendResponse extends Envelope {
 
 export interface Heartbeat extends Envelope {
   readonly kind: "heartbeat";
-  /** Never beyond what the receiver is known to hold. */
+  /** The commit index, capped at the receiver's match index. */
   readonly commit: number;
-  /** Sequence of the newest read waiting for a quorum; 0 when none is. */
+  /** Sequence number of the latest read that waits for a quorum, or 0 if there is none. */
   readonly readSequence: number;
-  /** The group has nothing to do: whoever has all of its log may rest. Only to members that know the word. */
+  /**
+   * The group is idle, and a follower that has the whole log may quiesce. Sent only to members that support
+   * quiescence.
+   */
   readonly rests?: true;
 }
 
 export interface HeartbeatResponse extends Envelope {
   readonly kind: "heartbeat-response";
   readonly readSequence: number;
-  /** The sender rests from now on. Without it, one that nobody asked for wakes a leader that rests. */
+  /** The sender has quiesced. An unsolicited response without this flag wakes a quiesced leader. */
   readonly rests?: true;
 }
 
@@ -70,7 +77,7 @@ export interface InstallSnapshot extends Envelope {
   readonly snapshot: Snapshot;
 }
 
-/** The leader's request that the receiver campaigns at once (thesis 3.10). */
+/** The leader's request that the receiver campaign immediately (Raft dissertation 3.10). */
 export interface TimeoutNow extends Envelope {
   readonly kind: "timeout-now";
 }
@@ -85,7 +92,7 @@ export type Message =
   | InstallSnapshot
   | TimeoutNow;
 
-/** Whether only a leader sends this. */
+/** Returns whether only a leader sends this kind of message. */
 export function isFromLeader({ kind }: Message): boolean {
   return kind === "append" || kind === "snapshot" || kind === "heartbeat";
 }

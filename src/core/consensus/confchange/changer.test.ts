@@ -1,10 +1,11 @@
 /**
- * How a configuration becomes another one.
- * `simple` changes one voter at most, `joint` any number (`joint auto` is left by itself), `leave` ends it,
- * `nobody` begins anew.
- * `+a` makes a voter, `~a` a learner, `-a` removes, `=a` is only news of a.
- * Behind the configuration stands from which entry on each member is sent the log,
- * which is one entry longer at each line.
+ * Transcript tests of configuration changes.
+ *
+ * `simple` changes at most one voter and `joint` any number (`joint auto` is left automatically). `leave`
+ * leaves the joint configuration, and `nobody` resets to an empty one. `+a` adds a voter, `~a` adds a
+ * learner, `-a` removes a member, and `=a` is an update that changes no role.
+ *
+ * The output shows the configuration, then each member's next index. The log grows by one entry per line.
  */
 import { expect } from "bun:test";
 import { join } from "node:path";
@@ -36,7 +37,7 @@ function describe({ config, progress }: Membership): string {
     learnersNext: [...config.learnersNext].toSorted(),
     autoLeave: config.autoLeave,
   };
-  // What is written down is restored as it was.
+  // The configuration must survive a round trip through its stored form.
   expect(restoreMembership(conf, { lastIndex: 1, flow }).config).toEqual(config);
   const from = [...progress].toSorted().map(([member, { next }]) => `${member}:${next}`);
   return `${writeConf(conf)} (${from.join(" ")})`;

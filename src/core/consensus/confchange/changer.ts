@@ -4,7 +4,7 @@ import { Progress, type FlowLimits } from "../tracker/progress.ts";
 import type { GroupConfig } from "../tracker/tracker.ts";
 import { type ConfChange, type MemberChange, procedureOf } from "./conf-change.ts";
 
-/** A configuration together with what is known of each of its members. */
+/** A configuration and the replication progress of each of its members. */
 export interface Membership {
   readonly config: GroupConfig;
   readonly progress: ReadonlyMap<MemberId, Progress>;
@@ -20,15 +20,15 @@ export type ChangeError =
 
 export type ChangeResult = { ok: true; membership: Membership } | { ok: false; error: ChangeError };
 
-/** Where new members' progress starts. */
+/** Initial progress values for new members. */
 export interface ChangeContext {
   readonly lastIndex: number;
   readonly flow: FlowLimits;
 }
 
 /**
- * Computes the membership after a change. Nothing is changed in place: an error leaves the caller with
- * what it had. Replicas agree because the result depends on the membership and the change alone.
+ * Returns the membership after a change. The input is not modified, so an error leaves the caller's state
+ * intact. All members compute the same result, because it depends only on the membership and the change.
  */
 export function applyChange(before: Membership, change: ConfChange, context: ChangeContext): ChangeResult {
   const procedure = procedureOf(change);
@@ -57,7 +57,7 @@ export function changeSimply(
   return { ok: true, membership: draft.finish(false) };
 }
 
-/** Applies any steps, keeping the old majority as the outgoing half. */
+/** Enters a joint configuration with any number of steps. The current voters become the outgoing half. */
 export function enterJoint(
   before: Membership,
   changes: readonly MemberChange[],
@@ -73,7 +73,7 @@ export function enterJoint(
   return { ok: true, membership: draft.finish(autoLeave) };
 }
 
-/** Drops the outgoing half. */
+/** Leaves the joint configuration by dropping the outgoing voters. */
 export function leaveJoint(before: Membership, context: ChangeContext): ChangeResult {
   if (before.config.outgoing.size === 0) return { ok: false, error: "not-joint" };
   const draft = new Draft(before, context);
@@ -99,7 +99,7 @@ class Draft {
       this.#progress.set(member, progress.clone(context.flow));
   }
 
-  /** A step that names nobody is void. */
+  /** Ignores a step with an empty member ID. */
   apply(change: MemberChange): void {
     if (change.member === "") return;
     switch (change.kind) {
@@ -177,12 +177,16 @@ class Draft {
     const known = this.#progress.get(member);
     if (known === undefined) return false;
     known.isLearner = isLearner;
-    // Who forgot is a learner from now on: what it had acknowledged is not to make it a voter again.
+    // A voter that lost data is being demoted. Reset its progress, so that its old acknowledgements cannot
+    // get it promoted again.
     if (isLearner && known.denials > 0) known.forget();
     return true;
   }
 
-  /** New members count as active, so that a quorum check right after the change does not unseat the leader. */
+  /**
+   * Adds progress for a new member. The member starts as active, so that a quorum check right after the
+   * change does not make the leader step down.
+   */
   #introduce(member: MemberId, isLearner: boolean): void {
     const next = Math.max(this.#context.lastIndex, 1);
     this.#progress.set(

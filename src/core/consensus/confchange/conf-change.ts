@@ -1,16 +1,19 @@
 import type { MemberId } from "../entry.ts";
 
-/** One step of a membership change. "update" changes nothing here: it carries news about a member. */
+/**
+ * One step of a membership change. "update" does not change the configuration; it only carries new
+ * information about a member.
+ */
 export interface MemberChange {
   readonly kind: "add-voter" | "add-learner" | "remove" | "update";
   readonly member: MemberId;
 }
 
 /**
- * A membership change as it stands in the log. One step with "auto" takes effect at once (thesis 4.1);
- * anything more goes through a joint configuration (Raft paper 6), which "auto" and "implicit" leave by
- * themselves and "explicit" keeps until an empty change is proposed. No steps: leave the joint
- * configuration.
+ * A membership change as stored in the log. A single step with "auto" takes effect directly (Raft
+ * dissertation 4.1). Any other change goes through a joint configuration (Raft paper 6). "auto" and
+ * "implicit" leave the joint configuration automatically, and "explicit" keeps it until an empty change is
+ * proposed. A change without steps leaves the joint configuration.
  */
 export interface ConfChange {
   readonly transition: "auto" | "implicit" | "explicit";

@@ -70,7 +70,7 @@ function run(before: Membership, one: TranscriptCase, lastIndex: number): Change
   return enterJoint(before, changes, argValues(one, "autoleave")[0] === "true", context);
 }
 
-/** A configuration survives being written down and restored. */
+/** Checks that a configuration survives a round trip through its stored form. */
 function expectRestorable({ config }: Membership): void {
   if (config.incoming.size === 0) return;
   const conf = {
@@ -86,7 +86,7 @@ function expectRestorable({ config }: Membership): void {
 
 const files = await readEtcdFolder("confchange");
 
-test.skipIf(files.length === 0)("every configuration change case of etcd-io/raft", () => {
+test.skipIf(files.length === 0)("passes every configuration change case of etcd-io/raft", () => {
   let ran = 0;
   for (const file of files) {
     let membership: Membership = { config: emptyGroupConfig, progress: new Map() };

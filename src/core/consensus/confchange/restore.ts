@@ -11,8 +11,8 @@ import {
 import type { MemberChange } from "./conf-change.ts";
 
 /**
- * The membership that a snapshot's configuration describes. A joint configuration is rebuilt as it came
- * about: the outgoing voters first, then the step from them into the joint configuration.
+ * Rebuilds the membership from a snapshot's configuration. A joint configuration is replayed in its original
+ * order: first the outgoing voters, then the change that entered the joint configuration.
  */
 export function restoreMembership(conf: ConfState, context: ChangeContext): Membership {
   const first = conf.votersOutgoing.length > 0 ? [...conf.votersOutgoing] : [...conf.voters];

@@ -4,8 +4,8 @@ import type { MemberId } from "../entry.ts";
 export type VoteResult = "pending" | "lost" | "won";
 
 /**
- * The greatest index that a majority of `voters` holds, where `acked` gives the index each voter is
- * known to hold. No voters: infinity, so that an empty half of a joint quorum never holds back the other.
+ * Returns the greatest index that a majority of `voters` has stored, where `acked` gives each voter's match
+ * index. Returns infinity for no voters, so that an empty half of a joint quorum never holds back the other.
  */
 export function majorityCommitted(
   voters: ReadonlySet<MemberId>,
@@ -16,7 +16,10 @@ export function majorityCommitted(
   return indexes[Math.floor(voters.size / 2)] ?? 0;
 }
 
-/** The outcome of an election among `voters`. No voters: won, for the same reason as above. */
+/**
+ * Returns the outcome of an election among `voters`. An empty set counts as won, so that an empty half of a
+ * joint quorum never holds back the other.
+ */
 export function majorityVote(
   voters: ReadonlySet<MemberId>,
   votes: ReadonlyMap<MemberId, boolean>,

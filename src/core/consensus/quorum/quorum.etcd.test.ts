@@ -12,7 +12,7 @@ function parseVoters(one: TranscriptCase): JointVoters {
   return { incoming: ids("cfg"), outgoing: ids("cfgj") };
 }
 
-/** Values stand in the order in which voters are first named, "_" for a voter without one. */
+/** Assigns the values to voters in order of first mention. "_" means no value. */
 function assign(voters: JointVoters, values: readonly string[]): Map<MemberId, string> {
   const result = new Map<MemberId, string>();
   [...voters.incoming.union(voters.outgoing)].forEach((voter, i) => {
@@ -42,7 +42,7 @@ function evaluate(one: TranscriptCase): string {
 
 const files = await readEtcdFolder("quorum");
 
-test.skipIf(files.length === 0)("every quorum case of etcd-io/raft", () => {
+test.skipIf(files.length === 0)("passes every quorum case of etcd-io/raft", () => {
   let ran = 0;
   for (const file of files) {
     for (const one of file.cases) {

@@ -20,7 +20,7 @@ function draw(seed: number): { voters: JointVoters; acked: Map<string, number>; 
   return { voters, acked, rng };
 }
 
-/** The definition, slowly: some majority of each half holds the index. */
+/** Slow reference implementation: returns whether a majority of each half has the index. */
 function isHeld(
   { incoming, outgoing }: JointVoters,
   acked: ReadonlyMap<string, number>,

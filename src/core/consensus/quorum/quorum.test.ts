@@ -1,6 +1,6 @@
 /**
- * What a majority says. A line is `committed` or `vote`, then the voters with what each one has or says; after `leaving`
- * those of the configuration that is being left. A voter without a value has not answered.
+ * Evaluates one transcript line. A line has `committed` or `vote`, then the voters with their indexes or
+ * votes. The outgoing voters follow `leaving`. A voter without a value has not responded.
  */
 import { expect } from "bun:test";
 import { join } from "node:path";
@@ -25,7 +25,7 @@ function answer(line: string): string {
   const turned: JointVoters = { incoming: voters.outgoing, outgoing: voters.incoming };
   if (command === "vote") {
     const votes = new Map([...said].map(([voter, value]) => [voter, value === "yes"]));
-    // Both halves weigh the same.
+    // Swapping the two halves must not change the result.
     expect(jointVote(turned, votes)).toBe(jointVote(voters, votes));
     return jointVote(voters, votes);
   }
