@@ -17,41 +17,52 @@ import { ReadQueue, type ReadyRead } from "./read-queue.ts";
 import { Progress } from "./tracker/progress.ts";
 import { Tracker } from "./tracker/tracker.ts";
 
-/** How a member behaves. Times are in ticks, sizes in bytes. */
+/** Options of a Raft member. Times are in ticks, sizes in bytes. */
 export interface RaftOptions {
   readonly id: MemberId;
-  /** A follower campaigns after between this and twice this many ticks without a leader's word. */
+  /**
+   * A follower campaigns after a random time between `electionTicks` and twice as many ticks without a
+   * message from the leader.
+   */
   readonly electionTicks: number;
   readonly heartbeatTicks: number;
-  /** Soft limit of one append message: it may hold one entry that is larger. */
+  /** Soft size limit of an append message. A single larger entry is still sent. */
   readonly appendBytesMax: number;
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
-  /** Payload a leader takes in before it is committed; proposals beyond it are dropped. */
+  /** Limit on a leader's uncommitted payload. Proposals beyond it are dropped. */
   readonly uncommittedBytesMax: number;
-  /** The stored state is from an earlier life of this member. */
+  /** The stored state is from an earlier agent run. */
   readonly isResumed: boolean;
-  /** Members are made voters only when they have learned: a voter that has nothing has begun anew, and has to learn first. */
+  /**
+   * Members are promoted to voter only after they catch up as learners. A voter with an empty log has
+   * therefore been reset, and must become a learner again.
+   */
   readonly votersLearnFirst: boolean;
   readonly preVote: boolean;
   /**
-   * A leader that has not heard from a quorum for an election timeout steps down;
-   * a voter that has heard from a leader within one grants no votes.
+   * A leader steps down if it has not heard from a quorum for an election timeout. A voter grants no votes if
+   * it has heard from a leader within that time (the leader lease).
    */
   readonly checkQuorum: boolean;
-  /** A leader that is no voter any more steps down instead of leading until it is replaced. */
+  /** A leader that is removed or demoted steps down, instead of leading until it is replaced. */
   readonly stepDownOnRemoval: boolean;
-  /** Of two that campaign at the same moment the worse one gives up, also where nobody knows the leader to be dead. */
+  /**
+   * Enables the tie-break between simultaneous pre-candidates for ordinary election timeouts too, not only
+   * when the leader is reported dead.
+   */
   readonly yieldsToBetter: boolean;
   readonly rng: Rng;
 }
 
 /**
- * The state of one member and the transitions between roles. What each role does with messages stands
- * in its own file (follower.ts, election.ts, leader.ts); they share this record.
+ * The state of one Raft member and its role transitions. The message handlers for each role (follower.ts,
+ * election.ts, leader.ts) share this object.
  *
- * R1: `term` never falls. R2: within a term `vote` is set once. R3: what leaves in `afterPersist` rests
- * on state that is not durable yet, what leaves in `outbox` does not.
+ * Invariants:
+ * - R1: `term` never decreases.
+ * - R2: `vote` is set at most once per term.
+ * - R3: messages in `afterPersist` depend on state that is not durable yet; messages in `outbox` do not.
  */
 export class RaftState {
   readonly options: RaftOptions;
@@ -68,20 +79,23 @@ export class RaftState {
   heartbeatElapsed = 0;
   electionTimeout: number;
 
-  /** This member's driver was told that the last leader's node is dead, and no leader was heard from since. */
+  /** Membership reported the last leader's node as dead, and no leader has been heard from since. */
   isLeaderSuspected = false;
-  /** C10: this member's disk is older than what it has acknowledged. */
+  /** C10: this member's disk lacks entries that it has acknowledged. */
   hasForgotten = false;
-  /** C11: started from a disk that may be an older one, and not heard from a leader since: so long it gives no vote. */
+  /**
+   * C11: remaining ticks after a restart during which this member withholds its vote. Its disk may have been
+   * rolled back, and a leader needs time to detect that.
+   */
   awakeningTicks: number;
-  /** Its clock stands still until something happens (rest.ts). */
+  /** The member is quiesced: its clock is stopped until an input wakes it (see `hasNothingToDo`). */
   isResting = false;
-  /** Members whose nodes the driver watches: it says so when one of them is in doubt. */
+  /** Members whose nodes the driver monitors. The driver reports when one of them becomes suspect. */
   watched: ReadonlySet<MemberId> = new Set();
-  /** Why the running campaign was started. */
+  /** The reason for the current campaign. */
   campaignReason: CampaignReason = "timeout";
   transferTarget: MemberId | undefined;
-  /** Index of the last conf change in the log that may not be applied. */
+  /** Index of the last configuration change in the log that may still be unapplied. */
   pendingConfIndex = 0;
   uncommittedBytes = 0;
 
@@ -117,14 +131,18 @@ export class RaftState {
     return { role: this.role, leader: this.leader };
   }
 
-  /** This member may campaign: it is a voter and its state machine is not about to be replaced. */
+  /**
+   * Whether this member may campaign: it is a voter, has no snapshot waiting to be installed, and has lost no
+   * entries.
+   */
   get isPromotable(): boolean {
     const own = this.tracker.progress.get(this.id);
     return own !== undefined && !own.isLearner && !this.log.hasReceivedSnapshot && !this.hasForgotten;
   }
 
   /**
-   * The leader was heard from recently enough that its followers must not help to unseat it; or there was no time yet to hear from it.
+   * Whether the leader lease holds, so that this member must not vote to replace the leader. True if the
+   * leader was heard from recently, or if this member has only just restarted.
    */
   get isLeaseHeld(): boolean {
     const isLed = this.leader !== undefined && this.electionElapsed < this.options.electionTicks;
@@ -152,7 +170,7 @@ export class RaftState {
     });
   }
 
-  /** Answers a candidate; a refusal bears this member's own term and what it knows to be committed. */
+  /** Responds to a candidate. A rejection carries this member's own term and commit index. */
   respondToVote(kind: VoteResponse["kind"], to: MemberId, grantedTerm: number | undefined): void {
     const rejected = grantedTerm === undefined;
     const term = grantedTerm ?? this.term;
@@ -167,7 +185,7 @@ export class RaftState {
     this.leader = leader;
   }
 
-  /** Changes neither term nor vote: a pre-candidate has not campaigned yet. */
+  /** Changes neither the term nor the vote, because a pre-vote is not an election. */
   becomePreCandidate(): void {
     assert(this.role !== "leader", "a leader does not campaign");
     this.role = "pre-candidate";
@@ -195,7 +213,7 @@ export class RaftState {
     this.pendingConfIndex = this.log.lastIndex;
   }
 
-  /** Appends to the leader's own log; false when too much is uncommitted already. */
+  /** Appends to the leader's own log. Returns false if the uncommitted size limit would be exceeded. */
   appendProposals(proposals: readonly Proposal[]): boolean {
     const bytes = proposals.reduce((sum, proposal) => sum + payloadBytes(proposal), 0);
     const isOverLimit = this.uncommittedBytes + bytes > this.options.uncommittedBytesMax;
@@ -209,13 +227,13 @@ export class RaftState {
     return true;
   }
 
-  /** Installs a leader's snapshot in place of log and membership. */
+  /** Replaces the log and the membership with a snapshot from the leader. */
   restoreFrom(snapshot: Snapshot): void {
     this.log.restore(snapshot);
     this.#restoreConfig(snapshot);
   }
 
-  /** Draws a new election timeout, a short one while the leader is known to be dead. */
+  /** Picks a new random election timeout, which is shorter while the leader is reported dead. */
   resetElectionTimeout(): void {
     this.electionTimeout = this.#drawElectionTimeout();
   }
@@ -267,7 +285,10 @@ export class RaftState {
     if (own !== undefined) own.maybeUpdate(own.next - 1);
   }
 
-  /** A state machine that outlives the snapshot has already seen the changes between the two. */
+  /**
+   * Replays the configuration changes between the snapshot and the applied index. They are not delivered
+   * again, because the state machine has already applied them.
+   */
   #replayConfChanges(from: number, to: number): void {
     for (const entry of this.log.slice(from, to)) {
       if (entry.kind !== "conf-change") continue;

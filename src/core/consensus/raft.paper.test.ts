@@ -6,7 +6,7 @@ import { emptyConfState, type Entry, type MemberId } from "./entry.ts";
 import type { Message } from "./message.ts";
 import { RawNode } from "./raw-node.ts";
 
-/** One test per statement of the Raft paper (extended version) or of Ongaro's thesis. */
+/** One test per statement of the Raft paper (extended version) or of Ongaro's dissertation. */
 
 const electionTicks = 10;
 
@@ -49,7 +49,7 @@ function member(
   return new RawNode(options, state);
 }
 
-/** Carries out what the member wants, with storage that is done at once; returns what it sends. */
+/** Processes all of the member's Ready batches with instant storage, and returns the messages sent. */
 function settle(node: RawNode): Message[] {
   const sent: Message[] = [];
   while (node.hasReady) {
@@ -155,7 +155,7 @@ test("5.2: a leader sends heartbeats to all followers every heartbeat interval",
   expect(settle(node).map(({ kind, to }) => `${kind} ${to}`)).toEqual(["heartbeat b", "heartbeat c"]);
 });
 
-test("5.2: a follower that hears nothing begins an election: next term, own vote, requests to all", () => {
+test("5.2: a follower that times out starts an election: it increments the term, votes for itself and requests votes", () => {
   const node = member("a", stored([]));
   for (let i = 0; i < 2 * electionTicks; i++) node.tick();
   expect(settle(node).map(({ kind, to, term }) => `${kind} ${to} ${term}`)).toEqual(["vote b 2", "vote c 2"]);
@@ -224,7 +224,7 @@ test("5.2: a server votes for at most one candidate per term, first come first s
   expect(settle(restarted)).toMatchObject([{ to: "c", rejected: true }]);
 });
 
-test("5.2: a vote leaves only with the state to be stored first", () => {
+test("5.2: a vote is sent only after it is persisted", () => {
   const node = member("a", stored([]));
   node.step(vote("b", 2, 1, 1));
   const ready = node.ready();
@@ -272,7 +272,7 @@ test("5.3: a leader counts itself only when its own entry is stored", () => {
   expect(node.status().commit).toBe(3);
 });
 
-test("5.3: a follower refuses entries that do not follow on its log", () => {
+test("5.3: a follower rejects entries that do not extend its log", () => {
   const node = member("a", stored([1, 2]));
   node.step(append(3, [3, 3], [3]));
   node.step(append(3, [5, 3], [3]));
@@ -289,7 +289,7 @@ test("5.3: a follower's conflicting entries and all that follow them are replace
   expect(termsOf(node)).toEqual([1, 3]);
 });
 
-test("5.3: entries that are there already stay, and only what was sent is acknowledged", () => {
+test("5.3: a follower keeps matching entries and acknowledges only those that were sent", () => {
   const node = member("a", stored([1, 2, 2, 2]));
   node.step(append(3, [1, 1], [1, 2], 9));
   expect(termsOf(node)).toEqual([1, 2, 2, 2]);
@@ -297,7 +297,7 @@ test("5.3: entries that are there already stay, and only what was sent is acknow
   expect(settle(node)).toMatchObject([{ kind: "append-response", index: 3, rejected: false }]);
 });
 
-test("5.3: after a refusal the leader goes back until the logs meet", () => {
+test("5.3: after a rejection the leader backs up until the logs match", () => {
   const { node, term } = elect("a", stored([1, 1, 1]));
   node.step(refused("b", term, 4, 2));
   expect(settle(node)).toMatchObject([
@@ -396,7 +396,7 @@ test("8: a read waits until a majority has answered a heartbeat sent after it", 
   expect(node.ready().reads).toEqual([{ context: "early", index: 2 }]);
 });
 
-test("thesis 3.10: a transfer brings the target up to date, stops proposals, and lets it campaign at once", () => {
+test("dissertation 3.10: a transfer stops proposals, catches the target up, and makes it campaign immediately", () => {
   const { node, term } = elect("a", stored([]));
   node.step(accepted("c", term, 2));
   settle(node);
@@ -413,14 +413,14 @@ test("thesis 3.10: a transfer brings the target up to date, stops proposals, and
   ]);
 });
 
-test("thesis 3.10: an unfinished transfer is given up after an election timeout", () => {
+test("dissertation 3.10: an unfinished transfer is aborted after an election timeout", () => {
   const { node } = elect("a", stored([]));
   node.transferLeader("b");
   for (let i = 0; i < electionTicks; i++) node.tick();
   expect(node.status().transferTarget).toBeUndefined();
 });
 
-test("thesis 4.1: one membership change at a time", () => {
+test("dissertation 4.1: only one membership change is pending at a time", () => {
   const { node, term } = elect("a", stored([]));
   for (const from of ["b", "c"]) node.step(accepted(from, term, 2));
   settle(node);
@@ -433,7 +433,7 @@ test("thesis 4.1: one membership change at a time", () => {
   expect(node.propose({ kind: "conf-change", change })).toBe("change-pending");
 });
 
-test("thesis 6.2: a leader that hears no majority for an election timeout steps down", () => {
+test("dissertation 6.2: a leader that cannot reach a majority for an election timeout steps down", () => {
   const node = member("a", stored([]), { checkQuorum: true });
   node.campaign("timeout");
   settle(node);
@@ -450,7 +450,7 @@ test("thesis 6.2: a leader that hears no majority for an election timeout steps 
   expect(node.role).toBe("follower");
 });
 
-test("thesis 9.6: a pre-vote changes neither term nor vote, of the candidate or of the voter", () => {
+test("dissertation 9.6: a pre-vote changes no term or vote on the candidate or the voter", () => {
   const node = member("a", stored([]), { preVote: true });
   node.campaign("timeout");
   expect(settle(node)).toMatchObject([

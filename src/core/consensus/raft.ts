@@ -1,10 +1,10 @@
 /**
  * Raft for one group (Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", 2014;
- * Ongaro's thesis for pre-vote, leadership transfer and reads). Behaviour is modelled on
- * etcd-io/raft 3.6.
+ * Ongaro's dissertation for pre-vote, leadership transfer and reads). Behaviour is modelled on etcd-io/raft
+ * 3.6.
  *
- * One voter at a time is elected leader of a term; it alone appends to the log and its followers copy
- * it; what a majority holds is committed and never lost. The numbered invariants are in
+ * Each term has at most one elected leader. Only the leader appends to the log, and the followers replicate
+ * it. An entry stored on a majority is committed and is never lost. The numbered invariants are in
  * docs/internals/protocols/consensus.md.
  */
 import { findFault, followedAnother, knowsMore } from "./message-check.ts";
@@ -15,7 +15,7 @@ import type { Message, VoteRequest } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
 import { callLeader, callsSilentLeader, rouseBy } from "./rest.ts";
 
-/** Moves a member's clock on by one tick. */
+/** Advances a member's clock by one tick. */
 export function tick(raft: RaftState): void {
   if (raft.isResting) return;
   if (raft.role === "leader") {
@@ -27,7 +27,8 @@ export function tick(raft: RaftState): void {
   const isPromotable = raft.isPromotable;
   if (raft.electionElapsed < raft.electionTimeout || (!isPromotable && !callsSilentLeader(raft))) return;
   if (!isPromotable) {
-    // It believes in its leader no longer than a voter does: somebody may need its vote before it knows that it has one.
+    // A learner's leader lease expires like a voter's, because a candidate may need its vote before it learns
+    // of its own promotion.
     raft.electionElapsed = raft.options.electionTicks;
     raft.electionTimeout = 2 * raft.options.electionTicks;
     return callLeader(raft);
@@ -36,13 +37,13 @@ export function tick(raft: RaftState): void {
   campaign(raft, raft.isLeaderSuspected ? "leader-dead" : "timeout");
 }
 
-/** C13: in a later term, by which the others can tell this log from the one that was forgotten. */
+/** C13: campaigns for a later term, so that followers can distinguish this log from the one that was lost. */
 function leadAnew(raft: RaftState): void {
   raft.becomeFollower(raft.term, undefined);
   campaign(raft, "transfer");
 }
 
-/** Takes in one message, from a peer or from this member to itself. */
+/** Processes one message, from a peer or from this member to itself. */
 export function receive(raft: RaftState, message: Message): void {
   const fault = findFault(raft, message);
   if (fault !== undefined) {
@@ -78,7 +79,7 @@ export function receive(raft: RaftState, message: Message): void {
   }
 }
 
-/** Adopts a higher term (Raft paper 5.1); false when the message must not be looked at further. */
+/** Adopts a higher term (Raft paper 5.1). Returns false if the message must be ignored. */
 function meetHigherTerm(raft: RaftState, message: Message): boolean {
   switch (message.kind) {
     case "vote":
@@ -90,7 +91,8 @@ function meetHigherTerm(raft: RaftState, message: Message): boolean {
       if (message.kind === "vote") raft.becomeFollower(message.term, undefined);
       return true;
     case "pre-vote-response":
-      // A grant bears the term that this member asked for; only a refusal tells of a term that exists.
+      // A grant carries the term that this member requested. Only a rejection shows that a higher term
+      // exists.
       if (message.rejected) raft.becomeFollower(message.term, undefined);
       return true;
     case "append":
@@ -105,9 +107,9 @@ function meetHigherTerm(raft: RaftState, message: Message): boolean {
 }
 
 /**
- * Departure: a voter also lets go of its lease when both the candidate and its own driver say that the
- * leader's node is dead, so that a death known from elsewhere need not wait out the lease. A leader
- * never takes itself for dead.
+ * Returns whether a vote request overrides the leader lease. Unlike in etcd/raft, it also does when both the
+ * candidate and the local driver report the leader's node as dead, so that failover need not wait for the
+ * lease to expire. A leader never considers itself dead.
  */
 function overridesLease(raft: RaftState, request: VoteRequest): boolean {
   if (request.reason === "transfer") return true;
@@ -115,9 +117,9 @@ function overridesLease(raft: RaftState, request: VoteRequest): boolean {
 }
 
 /**
- * A sender behind in term is told so where it could not find out by itself: a leader whose heartbeats
- * a member with a higher term would otherwise ignore for ever, and a pre-candidate, which
- * never raises its term on its own.
+ * Responds to a message with a stale term if the sender could not learn the current term otherwise. This
+ * applies to a leader, whose heartbeats this member would ignore forever, and to a pre-candidate, which never
+ * raises its own term.
  */
 function answerLowerTerm(raft: RaftState, message: Message): void {
   const isFromLeader = message.kind === "heartbeat" || message.kind === "append";

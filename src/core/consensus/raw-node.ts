@@ -29,30 +29,33 @@ import { callsSilentLeader, lastWords, rouse, watch } from "./rest.ts";
 import type { Progress } from "./tracker/progress.ts";
 import { startTransfer } from "./transfer.ts";
 
-/** Everything that a member wants done since the last time it was asked. */
+/** The work that a member has accumulated since the last call to `ready()`. */
 export interface Ready {
-  /** Present when it differs from the last one. */
+  /** Set only if it changed. */
   readonly softState: SoftState | undefined;
   readonly hardState: HardState | undefined;
-  /** The hard state differs in more than the commit index, which may be lost. */
+  /**
+   * The term or vote changed, so the hard state must be persisted. A change to the commit index alone may be
+   * lost.
+   */
   readonly isHardStateVital: boolean;
   /** Replaces the whole stored log, and the state machine. */
   readonly snapshot: Snapshot | undefined;
-  /** To be stored; they replace what is stored from the first one's index on. */
+  /** Entries to store. They overwrite the stored log from the first entry's index on. */
   readonly entries: readonly Entry[];
-  /** To be applied, in order, once the above is stored. */
+  /** Entries to apply in order, after the fields above are stored. */
   readonly committed: readonly Entry[];
-  /** A leader's may leave before anything is stored. */
+  /** Messages that a leader may send before anything is stored. */
   readonly messages: readonly Message[];
-  /** May leave only when the above is stored. */
+  /** Messages that may be sent only after the fields above are stored. */
   readonly messagesAfterPersist: readonly Message[];
-  /** This member's own acknowledgements; `persisted` takes them in. */
+  /** This member's acknowledgements to itself, which `persisted` processes. */
   readonly ownMessages: readonly Message[];
   readonly reads: readonly ReadyRead[];
   readonly droppedReads: readonly string[];
 }
 
-/** A member's state at a glance. */
+/** A summary of a member's state. */
 export interface RaftStatus {
   readonly id: MemberId;
   readonly role: Role;
@@ -65,13 +68,14 @@ export interface RaftStatus {
   readonly lastIndex: number;
   readonly conf: ConfState;
   readonly transferTarget: MemberId | undefined;
-  /** What a leader knows of the members; empty elsewhere. */
+  /** Replication progress of each member. Empty unless this member is the leader. */
   readonly progress: ReadonlyMap<MemberId, Readonly<Progress>>;
 }
 
 /**
- * One member, driven by hand: verbs go in, `ready()` says what to do, `persisted` and `applied` report
- * back. It counts ticks and knows no time. ConsensusMachine wraps it for a driver.
+ * A manually driven Raft member, like RawNode in etcd/raft. The caller feeds it inputs, takes work from
+ * `ready()`, and reports completion with `persisted` and `applied`. Time is measured only in ticks.
+ * ConsensusMachine wraps this class for a driver.
  */
 export class RawNode {
   readonly #raft: RaftState;
@@ -101,8 +105,8 @@ export class RawNode {
   }
 
   /**
-   * Ticks until the next one that does something; undefined while none will: a member that may not
-   * campaign, or a leader of nobody but itself.
+   * The number of ticks until the next timer fires. Undefined if no timer runs: the member is quiesced, may
+   * not campaign, or leads a single-member group.
    */
   get ticksUntilDue(): number | undefined {
     const raft = this.#raft;
@@ -122,7 +126,7 @@ export class RawNode {
     this.#raft.electionTimeout = ticks;
   }
 
-  /** It and the others of its group have nothing to do, and no clock of theirs runs. */
+  /** Whether the member is quiesced: the group is idle and its timers are stopped. */
   get isResting(): boolean {
     return this.#raft.isResting;
   }
@@ -131,7 +135,10 @@ export class RawNode {
     return lastWords(this.#raft);
   }
 
-  /** Q1, Q2: it rests only while these hold all that it needs to hear of. */
+  /**
+   * Q1, Q2: sets the monitored members. This member quiesces only while they include every peer that it
+   * depends on.
+   */
   watch(members: ReadonlySet<MemberId>): void {
     watch(this.#raft, members);
   }
@@ -146,7 +153,7 @@ export class RawNode {
     leadAsFounded(this.#raft);
   }
 
-  /** Takes the last leader for dead until a leader is heard from. */
+  /** Treats the last leader as dead until a message from a leader arrives. */
   suspectLeader(): void {
     const raft = this.#raft;
     if (raft.role === "leader" || raft.isLeaderSuspected) return;
@@ -178,7 +185,7 @@ export class RawNode {
     startTransfer(this.#raft, target);
   }
 
-  /** Asks for the index that a linearizable read has to wait for; it comes in `Ready.reads`. */
+  /** Requests the index that a linearizable read must wait for. The result arrives in `Ready.reads`. */
   readIndex(context: string): Refusal | undefined {
     const { role, leader } = this.#raft;
     if (role !== "leader") return leader === undefined ? "no-leader" : "not-leader";
@@ -196,7 +203,7 @@ export class RawNode {
     reportSnapshot(this.#raft, peer, isDelivered);
   }
 
-  /** Keeps the state machine's snapshot for followers and forgets entries up to `compactTo`. */
+  /** Stores the state machine's snapshot for followers, and compacts the log up to `compactTo`. */
   keepSnapshot(data: Uint8Array, index: number, conf: ConfState, compactTo: number): Snapshot {
     const term = this.#raft.log.term(index);
     assert(term !== undefined, "a snapshot is taken inside the log");
@@ -211,7 +218,7 @@ export class RawNode {
     return this.#raft.hardState;
   }
 
-  /** Followers that cannot go on until a newer snapshot is kept, sorted. */
+  /** Followers that are blocked until a newer snapshot is taken, sorted. */
   get snapshotWanted(): readonly MemberId[] {
     return [...this.#raft.snapshotWanted].sort();
   }
@@ -235,7 +242,9 @@ export class RawNode {
     );
   }
 
-  /** Takes out what is to be done. It is handed out once; the caller sees to it. */
+  /**
+   * Returns the pending work and clears it. The caller must carry it out, because it is returned only once.
+   */
   ready(): Ready {
     const raft = this.#raft;
     const { softState, hardState } = raft;
@@ -263,19 +272,22 @@ export class RawNode {
     return ready;
   }
 
-  /** What happened since the last call; nothing waits on it. */
+  /** Returns and clears the events since the last call. They need no acknowledgement. */
   takeEvents(): readonly ConsensusEvent[] {
     const { events } = this.#raft;
     this.#raft.events = [];
     return events;
   }
 
-  /** What `ready` asked to store is durable. */
+  /** Reports that the writes in `ready` are durable. */
   persisted(ready: Ready): void {
     for (const message of ready.ownMessages) receive(this.#raft, message);
   }
 
-  /** What `ready` asked to apply is applied, conf changes by `applyConfChange`. */
+  /**
+   * Reports that the committed entries in `ready` are applied. Configuration changes must have gone through
+   * `applyConfChange`.
+   */
   applied(ready: Ready): void {
     const last = ready.committed.at(-1);
     if (last === undefined) return;

@@ -11,8 +11,9 @@ interface PendingRead extends ReadyRead {
 }
 
 /**
- * Reads that wait for proof that their leader still leads (thesis 6.4). Reads are numbered; heartbeats carry the newest
- * number and answers echo it, so an answer vouches for every read up to that number.
+ * Reads that wait for a quorum to confirm leadership (ReadIndex, Raft dissertation 6.4). Each read has a
+ * sequence number. Heartbeats carry the latest number and responses echo it, so one response confirms all
+ * reads up to that number.
  */
 export class ReadQueue {
   #sequence = 0;
@@ -20,7 +21,7 @@ export class ReadQueue {
   #pending: PendingRead[] = [];
   readonly #acked = new Map<MemberId, number>();
 
-  /** The newest number still waiting; 0 when nothing waits. */
+  /** The latest pending sequence number, or 0 if no read is pending. */
   get newest(): number {
     return this.#pending.at(-1)?.sequence ?? 0;
   }
@@ -29,7 +30,7 @@ export class ReadQueue {
     return this.#pending.length + this.#early.length > 0;
   }
 
-  /** Keeps a read that came before the leader has committed an entry of its own term. */
+  /** Defers a read that arrived before the leader committed an entry in its own term. */
   postpone(context: string): void {
     this.#early.push(context);
   }
@@ -53,14 +54,14 @@ export class ReadQueue {
     return this.#acked.get(member) ?? 0;
   }
 
-  /** Takes the reads that a quorum has vouched for, in the order they came. */
+  /** Removes and returns the reads up to `sequence`, which a quorum has confirmed, in arrival order. */
   takeUpTo(sequence: number): ReadyRead[] {
     const ready = this.#pending.filter((read) => read.sequence <= sequence);
     this.#pending = this.#pending.filter((read) => read.sequence > sequence);
     return ready.map(({ context, index }) => ({ context, index }));
   }
 
-  /** Forgets everything and returns the contexts of the reads that will not be answered. */
+  /** Clears the queue and returns the contexts of the dropped reads. */
   clear(): string[] {
     const dropped = [...this.#pending.map((read) => read.context), ...this.#early];
     this.#early = [];

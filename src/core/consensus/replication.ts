@@ -5,12 +5,15 @@ import { jointCommitted } from "./quorum/joint.ts";
 import { hasNothingToDo } from "./rest.ts";
 import type { Progress } from "./tracker/progress.ts";
 
-/** So often in a row a voter denies what it has acknowledged before it counts as one that forgot. */
+/**
+ * Number of consecutive rejections of acknowledged entries after which a voter is considered to have lost
+ * data.
+ */
 export const denialsMax = 5;
 
 /**
- * Sends `to` the entries it lacks, or a snapshot when the log no longer has them. False when nothing
- * was sent: flow control holds back, or there is nothing to say and `sendIfEmpty` is not set.
+ * Sends `to` the entries that it lacks, or a snapshot if they are compacted. Returns false if nothing was
+ * sent, because of flow control or because there are no entries and `sendIfEmpty` is false.
  */
 export function maybeSendAppend(raft: RaftState, to: MemberId, sendIfEmpty: boolean): boolean {
   const progress = raft.tracker.progress.get(to);
@@ -32,7 +35,10 @@ export function maybeSendAppend(raft: RaftState, to: MemberId, sendIfEmpty: bool
   return true;
 }
 
-/** C10: a voter that has forgotten what it acknowledged can neither vote nor count for a commit: a leader that most voters deny leads nobody. */
+/**
+ * C10: marks a voter that lost acknowledged entries as inactive. Such a voter can neither vote nor count
+ * toward a commit, so the leader steps down if a majority is in this state.
+ */
 export function countOut(raft: RaftState, member: MemberId, progress: Progress): void {
   progress.isRecentlyActive = false;
   if (progress.denials > denialsMax) return;
@@ -42,11 +48,12 @@ export function countOut(raft: RaftState, member: MemberId, progress: Progress):
 
 function maybeSendSnapshot(raft: RaftState, to: MemberId, progress: Progress): boolean {
   if (progress.denials > 0 && !progress.isLearner) {
-    // The log does not reach back so far that it could be asked again, and with a snapshot it would vote as if it knew all.
+    // The log is compacted too far to probe this voter again, and a snapshot would let it vote as if it had
+    // lost nothing.
     countOut(raft, to, progress);
     return false;
   }
-  // A member that does not answer would only pin the snapshot in some queue.
+  // A snapshot for an unresponsive member would only take up space in a send queue.
   if (!progress.isRecentlyActive) return false;
   const snapshot = raft.log.snapshot;
   const { voters, votersOutgoing, learners } = snapshot.conf;
@@ -61,7 +68,7 @@ function maybeSendSnapshot(raft: RaftState, to: MemberId, progress: Progress): b
   return true;
 }
 
-/** Sends every other member what it lacks, or the new commit index. */
+/** Sends every other member its missing entries, or the new commit index. */
 export function broadcastAppend(raft: RaftState): void {
   for (const member of raft.tracker.members) {
     if (member !== raft.id) maybeSendAppend(raft, member, true);
@@ -73,7 +80,7 @@ export function broadcastHeartbeat(raft: RaftState): void {
   for (const to of raft.tracker.members) {
     if (to === raft.id) continue;
     const progress = defined(raft.tracker.progress.get(to), "a member's progress");
-    // Beyond `match` the follower's entries may not be this leader's.
+    // Beyond `match`, the follower's entries may differ from the leader's.
     const commit = Math.min(progress.match, raft.log.committed);
     raft.send({
       kind: "heartbeat",
@@ -92,16 +99,20 @@ export function broadcastHeartbeat(raft: RaftState): void {
   }
 }
 
-/** Commits what a quorum holds; true when the commit index moved. */
+/** Commits the entries that a quorum has stored. Returns true if the commit index advanced. */
 export function maybeCommit(raft: RaftState): boolean {
   const isAdvanced = raft.log.maybeCommit(raft.tracker.committed(), raft.term);
   if (isAdvanced) startPostponedReads(raft);
   return isAdvanced;
 }
 
-/** Asks a quorum whether this leader still leads; the read is ready when it says yes (thesis 6.4). */
+/**
+ * Starts a linearizable read, which is ready once a quorum confirms this member's leadership (Raft
+ * dissertation 6.4).
+ */
 export function startRead(raft: RaftState, context: string): void {
-  // Until then an earlier leader's commits may be unknown here, even to a group of one after a restart.
+  // Until the leader commits an entry in its own term, its commit index may be stale, even in a single-member
+  // group after a restart.
   if (raft.log.term(raft.log.committed) !== raft.term) {
     raft.reads.postpone(context);
     return;
@@ -111,7 +122,7 @@ export function startRead(raft: RaftState, context: string): void {
   if (!finishReads(raft)) broadcastHeartbeat(raft);
 }
 
-/** Hands out the reads that a quorum has vouched for; true if the newest was among them. */
+/** Releases the reads that a quorum has confirmed. Returns true if no read is left pending. */
 export function finishReads(raft: RaftState): boolean {
   const confirmed = jointCommitted(raft.tracker.config, (voter) => raft.reads.acknowledged(voter));
   raft.readyReads.push(...raft.reads.takeUpTo(confirmed));

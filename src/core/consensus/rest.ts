@@ -1,14 +1,19 @@
 /**
- * A group that has nothing to do rests: nobody sends, and nobody's clock runs. Whoever leads it goes on leading, because drivers
- * watch over the nodes of a group and say so as soon as one of them is in doubt. The idea is that of CockroachDB's quiescent ranges.
+ * Quiescence of idle groups, modelled on CockroachDB's quiescent ranges. A quiesced group sends no messages
+ * and runs no timers. The leader stays in place, because the drivers monitor the group's nodes and report as
+ * soon as one becomes suspect.
  *
- * Nothing that is safe hangs on it: votes, commits and reads need what they need otherwise. A member that rests wrongly is woken, or is only late.
+ * Safety does not depend on quiescence: votes, commits and reads need the same quorums as always. A member
+ * that quiesces by mistake is either woken or only reacts late.
  */
 import type { MemberId } from "./entry.ts";
 import type { Heartbeat, Message } from "./message.ts";
 import type { RaftState } from "./raft-state.ts";
 
-/** Q1: a leader lets its group rest only when every member has all there is, knows it to be committed, and is watched. */
+/**
+ * Q1: returns whether the leader may quiesce the group. Every member must have the whole log and be
+ * monitored, and the whole log must be committed.
+ */
 export function hasNothingToDo(raft: RaftState): boolean {
   const { log, tracker, reads, watched } = raft;
   const last = log.lastIndex;
@@ -21,22 +26,25 @@ export function hasNothingToDo(raft: RaftState): boolean {
   return true;
 }
 
-/** Q2: a follower rests only at its leader's word, with the whole log, and while its own driver watches the leader. */
+/**
+ * Q2: a follower quiesces only if the leader requests it, it has the whole log, and its own driver monitors
+ * the leader.
+ */
 export function restIfTold(raft: RaftState, { rests, commit, from }: Heartbeat): void {
   const { lastIndex, committed } = raft.log;
   raft.isResting =
     rests === true && commit === lastIndex && committed === lastIndex && raft.watched.has(from);
-  // C11: the leader knows of nothing that is not here.
+  // C11: this member has the leader's whole log, so it has lost nothing and may vote.
   if (raft.isResting) raft.awakeningTicks = 0;
 }
 
-/** Q3: a leader rests when all others have said that they do. */
+/** Q3: the leader quiesces once all other members have confirmed that they did. */
 export function restAfterAll(raft: RaftState): void {
   const others = [...raft.tracker.progress].filter(([member]) => member !== raft.id);
   raft.isResting = others.every(([, progress]) => progress.isResting) && hasNothingToDo(raft);
 }
 
-/** The driver watches over these from now on, and over nobody else. */
+/** Replaces the set of monitored members, and wakes this member if a peer that it depends on is missing. */
 export function watch(raft: RaftState, members: ReadonlySet<MemberId>): void {
   raft.watched = members;
   if (!raft.isResting) return;
@@ -45,21 +53,22 @@ export function watch(raft: RaftState, members: ReadonlySet<MemberId>): void {
     rouse(raft);
 }
 
-/** Q4: whatever else a member says than that the group rests ends the rest. */
+/** Q4: wakes this member on any message from a member, except a quiescing heartbeat or its response. */
 export function rouseBy(raft: RaftState, message: Message): void {
   const isOfRest = message.kind === "heartbeat" || message.kind === "heartbeat-response";
   if (!raft.isResting || !raft.tracker.progress.has(message.from)) return;
   if (isOfRest && message.rests === true && message.term === raft.term) return;
   const isLeaders = message.from === raft.leader;
   rouse(raft, isLeaders);
-  // Who asks for votes does not lead: it has started anew.
+  // A leader that requests votes has restarted, so its lease is void.
   if (isLeaders && (message.kind === "vote" || message.kind === "pre-vote"))
     raft.electionElapsed = raft.options.electionTicks;
 }
 
 /**
- * Time goes on. A leader has an election timeout to hear a quorum, from which nothing that it heard before counts; a follower calls its leader,
- * which may rest, and misses it after an election timeout.
+ * Wakes a quiesced member and restarts its clock. A leader has one election timeout to hear from a quorum;
+ * earlier contact does not count. A follower wakes its leader, which may still be quiesced, and times out
+ * after one election timeout.
  */
 export function rouse(raft: RaftState, isByLeader = false): void {
   if (!raft.isResting) return;
@@ -73,7 +82,10 @@ export function rouse(raft: RaftState, isByLeader = false): void {
   if (raft.role !== "leader" && !isByLeader) callLeader(raft);
 }
 
-/** Q6: a learner that does not rest has a clock for this alone; a leader may rest because it took an old answer for its last one. */
+/**
+ * Q6: returns whether this is a learner that needs a timer only to wake its leader. The leader may have
+ * quiesced because it mistook a delayed response for the learner's latest.
+ */
 export function callsSilentLeader({ tracker, id, leader, watched }: RaftState): boolean {
   return tracker.progress.get(id)?.isLearner === true && leader !== undefined && watched.has(leader);
 }
@@ -82,13 +94,13 @@ export function callLeader(raft: RaftState): void {
   if (raft.leader !== undefined) raft.send(callTo(raft, raft.leader));
 }
 
-/** Q5: to all others, when this member ends while their clocks stand still. */
+/** Q5: returns the messages that wake all other members when this member shuts down while quiesced. */
 export function lastWords(raft: RaftState): readonly Message[] {
   if (!raft.isResting) return [];
   return raft.tracker.members.filter((member) => member !== raft.id).map((member) => callTo(raft, member));
 }
 
-/** An answer that nobody asked for: it means nothing but that its sender does not rest. */
+/** Builds an unsolicited heartbeat response, which only signals that the sender is awake. */
 function callTo({ id, term }: RaftState, to: MemberId): Message {
   return { kind: "heartbeat-response", from: id, to, term, readSequence: 0 };
 }

@@ -35,6 +35,6 @@ test("groups stay safe under faults and recover from them", () => {
   for (const count of Object.values(totals)) expect(count).toBeGreaterThan(all.length / 2);
 });
 
-test("a seed gives the same run twice", () => {
+test("the same seed produces the same run", () => {
   expect(runSeed(7).trace).toBe(runSeed(7).trace);
 });

@@ -3,7 +3,7 @@ import { createRng } from "../rng.ts";
 import { TickClock } from "./tick-clock.ts";
 
 describe("tick clock", () => {
-  test("a tick promised for an instant is over at that instant, whatever the fractions", () => {
+  test("ticks have elapsed at the instant that after() returns, despite floating-point rounding", () => {
     const rng = createRng(2);
     for (let i = 0; i < 100_000; i++) {
       const clock = new TickClock(100, rng.next() * 20_000);

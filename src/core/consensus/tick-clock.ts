@@ -1,6 +1,6 @@
 import type { Instant } from "../machine.ts";
 
-/** Turns time into whole ticks; what is left of a tick counts towards the next one. */
+/** Converts time into whole ticks. The remainder carries over to the next tick. */
 export class TickClock {
   readonly #tickMs: number;
   #last: Instant;
@@ -10,10 +10,10 @@ export class TickClock {
     this.#last = now;
   }
 
-  /** Whole ticks not yet taken. A clock that steps back has none. */
+  /** Returns the number of elapsed ticks not yet taken, or 0 if time went backwards. */
   pending(now: Instant): number {
     const ticks = Math.max(0, Math.floor((now - this.#last) / this.#tickMs));
-    // The quotient may fall a hair short of a whole number; what `after` promised for now must be over now.
+    // The quotient may be rounded to just below a whole number. The result must stay consistent with `after`.
     return this.after(ticks + 1) <= now ? ticks + 1 : ticks;
   }
 
@@ -21,7 +21,7 @@ export class TickClock {
     this.#last += ticks * this.#tickMs;
   }
 
-  /** When `ticks` ticks from the last one taken are over. */
+  /** Returns the instant that is `ticks` ticks after the last tick taken. */
   after(ticks: number): Instant {
     return this.#last + ticks * this.#tickMs;
   }

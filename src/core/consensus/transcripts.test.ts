@@ -1,4 +1,4 @@
-/** What a group does, step by step. The commands are in testing/scripted-group.ts. */
+/** Transcript tests of a Raft group. The commands are documented in testing/scripted-group.ts. */
 import { join } from "node:path";
 import { testTranscripts } from "../../../test/datadriven/rewritten.ts";
 import { ScriptedGroup } from "./testing/scripted-group.ts";

@@ -3,8 +3,8 @@ import type { RaftState } from "./raft-state.ts";
 import { maybeSendAppend } from "./replication.ts";
 
 /**
- * Hands leadership to `target` (thesis 3.10): bring it up to date, then tell it to campaign at once. While
- * this runs no proposals are taken; it is given up after an election timeout.
+ * Transfers leadership to `target` (Raft dissertation 3.10): catches it up, then tells it to campaign
+ * immediately. Proposals are refused during the transfer, which is aborted after an election timeout.
  */
 export function startTransfer(raft: RaftState, target: MemberId): void {
   if (raft.role !== "leader") {
@@ -29,7 +29,7 @@ export function startTransfer(raft: RaftState, target: MemberId): void {
   else maybeSendAppend(raft, target, true);
 }
 
-/** Ends a running transfer without effect. */
+/** Aborts the transfer in progress, if any. */
 export function endTransfer(raft: RaftState, why: "timeout" | "removed" | "superseded"): void {
   if (raft.transferTarget === undefined) return;
   raft.events.push({ kind: "transfer-ended", target: raft.transferTarget, why });

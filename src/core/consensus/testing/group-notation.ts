@@ -1,4 +1,7 @@
-/** How transcripts write a group's values: `7@2` is the entry at index 7 of term 2, `a>b` a message from a to b. */
+/**
+ * Notation of the Raft transcripts: `7@2` is the entry at index 7 of term 2, and `a>b` is a message from a to
+ * b.
+ */
 import type { ConfChange, MemberChange } from "../confchange/conf-change.ts";
 import type { ConfState, Entry, MemberId, Snapshot } from "../entry.ts";
 import type { ConsensusEvent } from "../event.ts";
@@ -17,8 +20,8 @@ const signs: Readonly<Record<MemberChange["kind"], string>> = {
 };
 
 /**
- * `+d` makes d a voter, `~d` a learner, `-d` removes it, `=d` changes nothing.
- * A word names the way through a joint configuration.
+ * Parses a configuration change. `+d` makes d a voter, `~d` makes it a learner, `-d` removes it, and `=d`
+ * changes nothing. `implicit` or `explicit` selects the joint transition.
  */
 export function parseChange(words: readonly string[]): ConfChange {
   const changes: MemberChange[] = [];
@@ -86,7 +89,7 @@ function detailsOf(message: Message): string {
   }
 }
 
-/** Undefined for events that the messages tell as well. */
+/** Formats an event. Returns undefined for events that are evident from the messages. */
 export function writeEvent(event: ConsensusEvent): string | undefined {
   switch (event.kind) {
     case "campaign-started":

@@ -39,7 +39,10 @@ const changeLetters: Readonly<Record<MemberChange["kind"], string>> = {
   update: "u",
 };
 
-/** The context of a change that was proposed in etcd's older form; its type has its own name there. */
+/**
+ * Sentinel context for a change proposed as etcd's v1 ConfChange, which etcd's transcripts print under a
+ * different type name.
+ */
 export const firstVersionMark = new Uint8Array(0);
 
 export function messageName(message: Message): string {

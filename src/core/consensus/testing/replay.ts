@@ -29,9 +29,9 @@ const electionTicks = 3;
 const heartbeatTicks = 1;
 
 /**
- * Replays the interaction scenarios of etcd-io/raft against RawNode: members numbered from 1, one shared
- * queue of messages, everything done by the directives alone. Test code: it prints what the
- * directives print there, apart from log lines.
+ * Replays the interaction scenarios of etcd-io/raft against RawNode. Members are numbered from 1 and share
+ * one message queue, and only the directives drive them. The output matches etcd's, except for log lines.
+ * Test code.
  */
 export class Replay {
   readonly #nodes: ReplayNode[] = [];
@@ -39,7 +39,7 @@ export class Replay {
   #output: string[] = [];
   #isQuiet = false;
 
-  /** Carries out one directive and returns its output; "ok" stands for none. */
+  /** Runs one directive and returns its output, or "ok" if there is none. */
   run(one: TranscriptCase): string[] {
     this.#output = [];
     if (one.command === "log-level") this.#isQuiet = one.args[0]?.key === "none";
@@ -115,7 +115,7 @@ export class Replay {
     }
   }
 
-  /** etcd appends an empty entry in place of a change that does not fit. */
+  /** etcd replaces a refused change with an empty entry. */
   #proposeConfChange(node: ReplayNode, change: ConfChange): void {
     const refusal = node.raw.propose({ kind: "conf-change", change });
     const isReplaced = refusal?.startsWith("change-") === true;

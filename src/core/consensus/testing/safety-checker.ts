@@ -37,7 +37,7 @@ export class SafetyChecker {
     this.#leaders.set(status.term, status.id);
   }
 
-  /** Log matching: an index and a term name one entry, with one predecessor. */
+  /** Log matching: an index and a term identify one entry, with one predecessor. */
   observeStored(member: MemberId, stored: PersistEffect): void {
     const term = this.#terms.get(member) ?? 0;
     assert(stored.hardState.term >= term, `C6: the term of ${member} falls`);
@@ -58,14 +58,15 @@ export class SafetyChecker {
     this.#appliedTerms.set(entry.index, entry.term);
   }
 
-  /** A read's index covers everything that was committed when it was asked for. */
+  /** Checks that a read's index covers all entries that were committed when the read started. */
   checkRead(committedBefore: number, index: number): void {
     assert(index >= committedBefore, `C8: a read at ${index} misses commits up to ${committedBefore}`);
   }
 
   /**
-   * Leader completeness, as far as applied entries show it: a new leader's log reaches past all those of
-   * lower terms. A leader of a lower term may be elected late, by votes that were under way.
+   * Leader completeness, checked against applied entries: a new leader's log must extend past all applied
+   * entries of lower terms. Later terms are excluded, because delayed votes can elect a leader of a lower
+   * term late.
    */
   #checkCompleteness(status: RaftStatus): void {
     const earlier = [...this.#appliedTerms].filter(([, term]) => term < status.term);

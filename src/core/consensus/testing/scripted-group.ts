@@ -1,25 +1,30 @@
 /**
- * A group that does what a script says, one command a line, and writes down what comes of it.
- * Members behave as in the product: with pre-vote and check-quorum, and a leader that is removed steps down.
- * No clock runs: time is what `tick` and `pass` make of it.
+ * A Raft group driven by a script, one command per line, that prints the results. Members behave as in the
+ * product: pre-vote and check-quorum are on, and a removed leader steps down. Time advances only with `tick`
+ * and `pass`.
  *
- * | command | what it does |
- * |---|---|
- * | `group a b c ~d` | a new group in place of the last: voters, and learners with a tilde |
- * | `group a b window=2 batch=1` | the same, with at most 2 appends in flight and 1 entry in each |
- * | `elect a` | a campaigns and leads, and all have heard of it; nothing is written down |
- * | `join d` | a member that has yet to hear from the group |
- * | `campaign a`, `tick 3 a b`, `dead a b` | a campaigns; clocks go on by 3; b is told that its leader a is dead |
- * | `watch a b c` | from now on everybody's driver watches over these, and over nobody else |
- * | `propose a x y`, `change a +d -b`, `read a r`, `transfer a b` | what users ask of a member |
- * | `settle`, `quietly` | exchanges messages until there are none; `quietly` writes down only what comes of them |
- * | `pass 20` | so many times: everybody's clock goes on by one, then `quietly` |
- * | `work a`, `deliver a vote` | one member does what it has to; one gets its messages, or those of one kind |
- * | `cut c`, `cut a b`, `heal` | nothing reaches c, or b from a and back; everything reaches everybody |
- * | `double` | the network delivers what is under way a second time, later |
- * | `unreachable a b` | a's transport says that b did not get what was sent |
- * | `compact a 5`, `restart a` | a forgets entries up to 5; a stops, and begins with what it stored |
- * | `look`, `progress a` | what the members are and have; what a leader knows of them |
+ * Commands:
+ * - `group a b c ~d`: replaces the group with a new one. A tilde marks a learner.
+ * - `group a b window=2 batch=1`: the same, with at most 2 appends in flight and 1 entry in each.
+ * - `elect a`: elects a and informs all members, without output.
+ * - `join d`: adds a member with empty state.
+ * - `campaign a`: a campaigns.
+ * - `tick 3 a b`: advances the clocks of a and b by 3 ticks.
+ * - `dead a b`: reports to b that its leader a is dead.
+ * - `watch a b c`: sets the members that every driver monitors.
+ * - `propose a x y`, `change a +d -b`, `read a r`, `transfer a b`: client requests to a.
+ * - `settle`: delivers messages until none is left.
+ * - `quietly`: like `settle`, but prints only the results, not the messages.
+ * - `pass 20`: 20 times, ticks every member and runs `quietly`.
+ * - `work a`: processes a's Ready batches.
+ * - `deliver a vote`: delivers a's messages, or only those of one kind.
+ * - `cut c`, `cut a b`, `heal`: isolates c; partitions a from b; removes all partitions.
+ * - `double`: duplicates the messages in flight.
+ * - `unreachable a b`: a's transport reports a failed delivery to b.
+ * - `compact a 5`: a compacts its log up to index 5.
+ * - `restart a`: a restarts from its stored state.
+ * - `look`: prints each member's role and log.
+ * - `progress a`: prints leader a's replication progress.
  */
 import { assert, defined } from "../../../model/assert.ts";
 import { bootstrapState, joiningState } from "../bootstrap.ts";
@@ -48,7 +53,7 @@ interface Member {
 }
 
 const electionTicks = 10;
-/** More than any entry of a script weighs on the wire, and less than two. */
+/** Larger than the encoded size of one entry of a script, and smaller than that of two. */
 const bytesPerEntry = 40;
 
 export class ScriptedGroup {
@@ -150,7 +155,7 @@ export class ScriptedGroup {
   }
 
   #start(id: MemberId, stored: StoredState, state: string): void {
-    // Who comes first in the alphabet loses patience first: after 10 ticks, the next one after 12.
+    // Election timeouts follow the alphabet: a times out after 10 ticks, b after 12, and so on.
     const patience = 2 * (id.charCodeAt(0) - "a".charCodeAt(0));
     const options: RaftOptions = {
       id,
@@ -179,7 +184,7 @@ export class ScriptedGroup {
     }
   }
 
-  /** Stores, applies and sends what a member has to, until it has nothing more to do by itself. */
+  /** Processes a member's Ready batches (store, send, apply) until none is left. */
   #work(member: Member): void {
     const { id, node } = member;
     while (node.hasReady) {
@@ -253,7 +258,9 @@ export class ScriptedGroup {
   }
 }
 
-/** The disk after a write: a snapshot replaces the log, entries replace what stood from their first index on. */
+/**
+ * Updates the stored state. A snapshot replaces the log, and entries overwrite it from their first index on.
+ */
 function store(member: Member, ready: Ready, hardState: StoredState["hardState"]): void {
   const snapshot = ready.snapshot ?? member.stored.snapshot;
   const before = ready.snapshot === undefined ? member.stored.entries : [];

@@ -15,26 +15,32 @@ interface Member {
   readonly id: MemberId;
   /** Undefined while crashed. */
   machine: ConsensusMachine | undefined;
-  /** What survives a crash. */
+  /** The state that survives a crash. */
   stored: StoredState;
-  /** Effects behind a persist that is not durable yet. */
+  /** Effects queued behind a persist that is not durable yet. */
   queue: ConsensusEffect[];
   /** The state machine: the payload of every applied entry, by index. */
   applied: Map<number, string>;
   lastApplied: number;
-  /** When this node heard from each other one, whatever of. */
+  /** The time of the last node-level heartbeat from each other node. */
   heard: Map<MemberId, number>;
   watched: ReadonlySet<MemberId>;
-  /** Stands still as a whole, its driver included, until then. */
+  /** The whole node, including its driver, is paused until this time. */
   pausedUntil: number;
 }
 
 const ids = ["a", "b", "c", "d", "e"];
 const stepMs = 20;
-/** Nodes tell each other that they are there, whatever groups they share; who was not heard for so long is not watched any more. */
+/**
+ * Interval of node-level heartbeats, which are independent of groups. A node stops being watched after
+ * `watchMs` without one.
+ */
 const wordMs = 100;
 const watchMs = 300;
-/** Nobody asks anything of the group in every other span of this length: only machines and links fail. */
+/**
+ * Length of the alternating busy and idle periods. An idle period has no client requests, only node and link
+ * failures.
+ */
 const lullMs = 5_000;
 /** Small limits and short timeouts: elections, snapshots and full windows are frequent. */
 const groupOptions = {
@@ -46,9 +52,9 @@ const groupOptions = {
 };
 
 /**
- * Five members that may be part of one group, in virtual time, with everything that may go wrong: lost,
- * doubled, reordered and late messages, partitions, slow disks, crashes that lose what was not durable,
- * membership changes, compactions, wrong suspicions. Test code.
+ * A simulation of one group with up to five members, in virtual time. Injected faults: lost, duplicated,
+ * reordered and delayed messages, partitions, slow disks, crashes that lose non-durable writes, membership
+ * changes, compactions and false suspicions. Test code.
  */
 export class SimulatedGroup {
   readonly #rng: Rng;
@@ -60,10 +66,10 @@ export class SimulatedGroup {
   #sent = 0;
   #cutOff = new Set<MemberId>();
   #isFaulty = true;
-  /** Membership changes and crashes per thousand faults; groups without changes stay large. */
+  /** Membership changes and crashes per thousand fault draws. Groups without changes stay large. */
   readonly #changeRate: number;
   readonly #crashRate: number;
-  /** A disk finishes a write in one of so many steps. */
+  /** The average number of steps that a disk write takes. */
   readonly #diskSteps: number;
   trace = 0;
   readonly counts = { committed: 0, terms: 0, crashes: 0, snapshots: 0, confChanges: 0, rests: 0 };
@@ -129,15 +135,15 @@ export class SimulatedGroup {
   }
 
   /**
-   * With nothing to do, nobody sends and no clock runs. Then something happens to the leader, of which nobody is told,
-   * and the others have one again as soon as ever.
+   * Checks that the idle group quiesces and sends nothing. Then fails the leader without notice, and checks
+   * that the group has a leader again within the usual time.
    */
   rest(): void {
     const { conf } = defined(this.#leader()?.machine, "a leader").status();
     const members = [...conf.voters, ...conf.learners].map((id) =>
       defined(this.#members.get(id), "a member"),
     );
-    // Who was removed and never heard of it asks for votes for ever.
+    // A member that never learned of its removal would request votes forever.
     for (const member of this.#live()) if (!members.includes(member)) this.#crash(member);
     if (members.length === 1) return;
     const isResting = (): boolean =>
@@ -216,7 +222,7 @@ export class SimulatedGroup {
     member.watched = new Set();
   }
 
-  /** Each node looks whom it has heard lately, and tells its member of the group. */
+  /** Simulates the node-level failure detector, and passes each member its set of watched nodes. */
   #watch(): void {
     if (this.#now % wordMs !== 0) return;
     for (const from of this.#awake())
@@ -291,7 +297,10 @@ export class SimulatedGroup {
     this.#cutOff = new Set(this.#rng.int(3) === 0 ? [] : [member.id, this.#pick(ids) ?? ""]);
   }
 
-  /** Late copies of a leader's request make several members campaign at once, without a pre-vote. */
+  /**
+   * Delivers delayed timeout-now messages, so that several members campaign simultaneously without a
+   * pre-vote.
+   */
   #startRivalry(): void {
     for (const { id, machine } of this.#live()) {
       const status = machine?.status();
@@ -354,7 +363,7 @@ export class SimulatedGroup {
     while (member.queue.length > 0 && member.queue[0]?.kind !== "persist") this.#carryOut(member);
   }
 
-  /** The disk is done with the write at the head of the queue. */
+  /** Completes the disk write at the head of the queue. */
   #flush(member: Member): void {
     const head = member.queue[0];
     if (head?.kind !== "persist") return;
@@ -405,7 +414,10 @@ export class SimulatedGroup {
     this.#mix(entry.index * 7 + entry.term);
   }
 
-  /** A transport knows whether a snapshot arrived; here the leader is told when it was installed or got lost. */
+  /**
+   * Reports the result of a snapshot transfer, as a transport would. Called when the snapshot is installed or
+   * lost.
+   */
   #answerSnapshot(peer: MemberId, ok: boolean): void {
     for (const member of this.#live()) this.#step(member, { kind: "snapshot-sent", peer, ok });
   }
@@ -437,7 +449,7 @@ export class SimulatedGroup {
   }
 }
 
-/** Entries are applied in order, and founding stands at index 1. */
+/** Returns the last applied index. The bootstrap snapshot is at index 1. */
 function lastApplied(member: Member): number {
   return Math.max(1, member.lastApplied);
 }

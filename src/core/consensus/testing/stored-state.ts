@@ -1,7 +1,7 @@
 import type { PersistEffect } from "../effect.ts";
 import type { StoredState } from "../entry-log.ts";
 
-/** The stored state after a persist effect: what a store does with one, as a function of values. */
+/** Returns the stored state after a persist effect. This is a pure model of the store. */
 export function storedAfter(stored: StoredState, effect: PersistEffect): StoredState {
   const { hardState, discardTo = 0, truncateFrom = Number.POSITIVE_INFINITY } = effect;
   const kept = stored.entries.filter((entry) => entry.index > discardTo && entry.index < truncateFrom);

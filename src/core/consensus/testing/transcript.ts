@@ -45,7 +45,7 @@ export function argValues(one: TranscriptCase, key: string): readonly string[] {
   return one.args.find((arg) => arg.key === key)?.values ?? [];
 }
 
-/** Splits at spaces that stand outside parentheses. */
+/** Splits at spaces outside parentheses. */
 function splitArgs(line: string): string[] {
   const parts: string[] = [];
   let part = "";

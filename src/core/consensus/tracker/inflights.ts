@@ -32,7 +32,7 @@ export class Inflights {
     this.#bytes += bytes;
   }
 
-  /** Forgets every message whose entries all lie at or below `index`. */
+  /** Frees every message whose entries are all at or below `index`. */
   freeUpTo(index: number): void {
     let freed = 0;
     for (const flight of this.#flights) {

@@ -1,8 +1,10 @@
 import { Inflights } from "./inflights.ts";
 
 /**
- * How a leader feeds one follower. "probe": one message at a time until the logs are known to meet;
- * "replicate": a pipeline of appends; "snapshot": nothing, until the follower has digested a snapshot.
+ * How the leader replicates to one follower.
+ * - "probe": one message at a time, until the match index is found.
+ * - "replicate": pipelined appends.
+ * - "snapshot": no appends, until the follower has installed a snapshot.
  */
 export type ProgressMode = "probe" | "replicate" | "snapshot";
 
@@ -12,7 +14,10 @@ export interface FlowLimits {
   readonly inflightBytesMax: number;
 }
 
-/** What a leader knows of one follower. P1: `match < next`. P2: entries in (match, next) are in flight. */
+/**
+ * The leader's replication state for one follower. P1: `match < next`. P2: entries in (match, next) are in
+ * flight.
+ */
 export class Progress {
   match: number;
   next: number;
@@ -20,15 +25,18 @@ export class Progress {
   isLearner: boolean;
   /** The follower was heard from since the last quorum check. */
   isRecentlyActive: boolean;
-  /** The follower has answered the last heartbeat that it rests. */
+  /** The follower's response to the last heartbeat confirmed that it quiesced. */
   isResting = false;
-  /** Appends wait for an answer, or for the next heartbeat's. */
+  /** Appends are paused until the next append response or heartbeat response. */
   isFlowPaused = false;
-  /** The index of the snapshot on its way; 0 outside "snapshot". */
+  /** The index of the snapshot in flight; 0 unless the mode is "snapshot". */
   pendingSnapshot = 0;
   /** Quorum checks since the snapshot was sent. */
   snapshotAge = 0;
-  /** Times in a row that the follower had less than it has acknowledged, or as a voter nothing. One may be a late message. */
+  /**
+   * Consecutive rejections showing that the follower lost acknowledged entries, or is a voter with an empty
+   * log. A single one may be a delayed message.
+   */
   denials = 0;
   /** The greatest commit index that was sent and that the follower may be able to act on. */
   sentCommit = 0;
@@ -48,7 +56,9 @@ export class Progress {
     this.inflights = new Inflights(start.flow.inflightMessagesMax, start.flow.inflightBytesMax);
   }
 
-  /** A copy that conf changes may edit; what is in flight is shared with the original. */
+  /**
+   * Returns a copy that a configuration change may modify. The in-flight window is shared with the original.
+   */
   clone(flow: FlowLimits): Progress {
     const copy = new Progress({ ...this.#start(), flow });
     copy.mode = this.mode;
@@ -84,7 +94,7 @@ export class Progress {
     this.sentCommit = index;
   }
 
-  /** Accounts for an append of `count` entries that is about to leave. */
+  /** Records an append of `count` entries that is about to be sent. */
   sentEntries(count: number, bytes: number): void {
     if (this.mode === "replicate") {
       if (count > 0) {
@@ -97,12 +107,12 @@ export class Progress {
     if (count > 0) this.isFlowPaused = true;
   }
 
-  /** An append carrying `commit` now would tell the follower something it can use. */
+  /** Returns whether sending `commit` could advance the follower's commit index. */
   canBumpCommit(commit: number): boolean {
     return commit > this.sentCommit && this.sentCommit < this.next - 1;
   }
 
-  /** Takes in an acknowledgement; false if it says nothing new. */
+  /** Records an acknowledgement. Returns false if it is stale. */
   maybeUpdate(index: number): boolean {
     if (index <= this.match) return false;
     this.match = index;
@@ -112,8 +122,8 @@ export class Progress {
   }
 
   /**
-   * Takes in a rejection of the append that followed `rejected`; `matchHint` is where the logs may meet.
-   * False when the rejection is stale.
+   * Records a rejection of the append after index `rejected`. `matchHint` is the index at which the logs may
+   * match. Returns false if the rejection is stale.
    */
   maybeDecrease(rejected: number, matchHint: number): boolean {
     if (this.mode === "replicate") {
@@ -129,7 +139,7 @@ export class Progress {
     return true;
   }
 
-  /** A learner that begins anew: nothing that it has acknowledged counts. */
+  /** Resets the progress of a learner that lost its log. Its earlier acknowledgements are discarded. */
   forget(): void {
     this.match = 0;
     this.denials = 0;

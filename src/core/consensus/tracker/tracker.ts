@@ -4,8 +4,8 @@ import type { VoteResult } from "../quorum/majority.ts";
 import type { FlowLimits, Progress } from "./progress.ts";
 
 /**
- * The configuration in force. T1: `learners` and the voters are disjoint. T2: `learnersNext` is a
- * subset of `outgoing`. T3: outside a joint change, `outgoing` and `learnersNext` are empty.
+ * The current configuration. T1: `learners` and the voters are disjoint. T2: `learnersNext` is a subset of
+ * `outgoing`. T3: outside a joint change, `outgoing` and `learnersNext` are empty.
  */
 export interface GroupConfig extends JointVoters {
   readonly learners: ReadonlySet<MemberId>;
@@ -21,7 +21,9 @@ export const emptyGroupConfig: GroupConfig = {
   autoLeave: false,
 };
 
-/** The members of a group, how far each one is, and the votes of the running election. */
+/**
+ * Tracks a group's configuration, each member's replication progress, and the votes of the current election.
+ */
 export class Tracker {
   readonly flow: FlowLimits;
   #config: GroupConfig = emptyGroupConfig;
@@ -44,7 +46,7 @@ export class Tracker {
     return this.#config.outgoing.size > 0;
   }
 
-  /** Members in id order: the order that messages to all of them are made in. */
+  /** The members sorted by ID, which is the order of broadcasts. */
   get members(): MemberId[] {
     return [...this.#progress.keys()].sort();
   }
@@ -79,7 +81,7 @@ export class Tracker {
     return this.#config.incoming.has(member) || this.#config.outgoing.has(member);
   }
 
-  /** The greatest index on a quorum. */
+  /** Returns the greatest index stored on a quorum. */
   committed(): number {
     return jointCommitted(this.#config, (voter) => this.#progress.get(voter)?.match);
   }
@@ -92,7 +94,7 @@ export class Tracker {
     return this.tally(votes) === "won";
   }
 
-  /** The verdict of the present voters on any yes/no question. */
+  /** Tallies yes/no votes under the current configuration. */
   tally(votes: ReadonlyMap<MemberId, boolean>): VoteResult {
     return jointVote(this.#config, votes);
   }
