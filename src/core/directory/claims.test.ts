@@ -19,13 +19,13 @@ function asked(): Claims {
   return claims;
 }
 
-test("guardians that are silent do not keep a founder from its claim", () => {
+test("a claim succeeds after the timeout when directory nodes do not respond", () => {
   const claims = asked();
   expect(claims.take(299, nothing)).toEqual([]);
   expect(claims.take(300, nothing)).toEqual([{ requestId: 7, record: own.record, isCertain: false }]);
 });
 
-test("a founder that stood still reads what the guardians said before it decides", () => {
+test("after a pause, the claiming node reads the queued responses before it decides", () => {
   const claims = asked();
   expect(claims.take(1_500, nothing)).toEqual([]);
   expect(claims.deadline()).toBe(1_800);
@@ -33,7 +33,7 @@ test("a founder that stood still reads what the guardians said before it decides
   expect(claims.take(1_501, nothing)).toEqual([{ requestId: 7, record: other.record, isCertain: false }]);
 });
 
-test("of two that are published the one stays that merging leaves, also when it came while others were asked", () => {
+test("the merge winner of two published records is chosen, even if it arrived during the claim", () => {
   const published = (record: DirectoryRecord) => ({ record, isPublished: true });
   const guardian = new Claims({ claimMs: 5_000, getTimeoutMs: 300 });
   expect(guardian.admit(own.record, own.record, 0)).toEqual(published(own.record));

@@ -1,10 +1,11 @@
 /**
- * Who may publish the first record of an epoch: the charter of a deployment, the home of a volume.
- * Records merge without a quorum and the lower founder wins, so two foundings at once must not both be published:
- * one would be acknowledged, and deposed by the other.
- * A founder asks the guardians first.
- * What they promise is kept in memory, ends by itself, and never becomes a record:
- * a claim that reaches a guardian late does no harm.
+ * Claims decide which node may publish the first record of an epoch: a deployment's directory record, or the
+ * location of a volume.
+ *
+ * Records merge without a quorum, and a fixed order picks the winner. If two concurrent creations were both
+ * published, one would be acknowledged and then deposed by the other. The bootstrap node therefore first
+ * sends a claim to the directory nodes. They keep the claim in memory until it expires and never turn it into
+ * a record, so a claim that arrives late does no harm.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
@@ -18,9 +19,9 @@ export interface ClaimAnswer {
 
 export interface ClaimOutcome {
   readonly requestId: number;
-  /** The one that may be published. */
+  /** The record that may be published. */
   readonly record: DirectoryRecord;
-  /** Every guardian has said so. */
+  /** Every queried directory node agreed on `record`. */
   readonly isCertain: boolean;
 }
 
@@ -28,16 +29,22 @@ interface Asked {
   readonly requestId: number;
   readonly record: DirectoryRecord;
   readonly waitingFor: Set<NodeId>;
-  /** Guardians asked, this node included if it is one. */
+  /** Number of directory nodes queried, including this node if it is one. */
   readonly askedOf: number;
   readonly answers: ClaimAnswer[];
   endsAt: Instant;
 }
 
-/** A step that comes later than this after its time is proof that this node stood still: what others said is still to be read. */
+/**
+ * A step that runs more than this long after its deadline shows that the process was paused, so responses may
+ * still be queued.
+ */
 export const lateMs = 100;
 
-/** Promises kept at a time; past it a founder is told that it is the first, as by a guardian that never answers. */
+/**
+ * Maximum number of claims kept. Further claims are granted without being recorded, which is no worse than a
+ * directory node that does not respond.
+ */
 const keptMax = 4_096;
 
 export class Claims {
@@ -52,7 +59,7 @@ export class Claims {
     this.#waitMs = getTimeoutMs;
   }
 
-  /** The guardian's half. `held` is what it has under the same ref. */
+  /** Handles a claim on a directory node. `held` is the local record with the same ref. */
   admit(record: DirectoryRecord, held: DirectoryRecord | undefined, now: Instant): ClaimAnswer {
     if (held !== undefined && isTaken(record, held)) return { record: held, isPublished: true };
     const first = this.#kept.get(refText(record));
@@ -64,12 +71,14 @@ export class Claims {
     return { record, isPublished: false };
   }
 
-  /** The founding came to nothing. */
+  /** Releases a claim whose creation was abandoned. */
   release(record: DirectoryRecord): void {
     if (isSameFounding(this.#kept.get(refText(record))?.record, record)) this.#kept.delete(refText(record));
   }
 
-  /** The founder's half: `own` is what this node says as a guardian, if it is one. */
+  /**
+   * Starts a claim on the bootstrap node. `own` is this node's response as a directory node, if it is one.
+   */
   ask(
     sequence: number,
     asked: Pick<Asked, "requestId" | "record" | "waitingFor">,
@@ -96,7 +105,10 @@ export class Claims {
     return Math.min(Infinity, ...[...this.#asked.values()].map(({ endsAt }) => endsAt));
   }
 
-  /** Those that all have answered, or that have waited long enough. `heldOf`: what this node knows to be published by now. */
+  /**
+   * Removes and returns the outcomes of claims that have all responses or have timed out. `heldOf` looks up
+   * the published record that this node has.
+   */
   take(now: Instant, heldOf: (ref: RecordRef) => DirectoryRecord | undefined): readonly ClaimOutcome[] {
     const done: ClaimOutcome[] = [];
     for (const [sequence, asked] of this.#asked) {
@@ -124,14 +136,18 @@ function isRival(one: DirectoryRecord, record: DirectoryRecord): boolean {
   return !isSameFounding(one, record) && (epochOf(one) >= epochOf(record) || isNews(record, one));
 }
 
-/** By another one, or by the same that somebody else has published. */
+/**
+ * Returns whether the published record `held` is from a rival creation, or from the same creation and already
+ * published.
+ */
 function isTaken(record: DirectoryRecord, held: DirectoryRecord): boolean {
   return isSameFounding(held, record) || isRival(held, record);
 }
 
 /**
- * What is published stays, and of several the one that merging leaves, however few guardians have it yet.
- * Else the one that came first at most guardians, and at a draw the one that merging would choose.
+ * Picks the winning record. A published record wins, however few directory nodes have it, and among several
+ * the merge winner does. Otherwise the claim that arrived first at the most directory nodes wins, with ties
+ * broken by merge order.
  */
 function firstOf(answers: readonly ClaimAnswer[]): DirectoryRecord | undefined {
   const published = answers.filter(({ isPublished }) => isPublished).map(({ record }) => record);

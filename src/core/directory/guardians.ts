@@ -1,9 +1,12 @@
-/** Who keeps a key: the live nodes whose ids are nearest to it by XOR distance, as in Kademlia. */
+/**
+ * Selection of a key's directory nodes: the live nodes whose IDs are nearest to the key by XOR distance, as
+ * in Kademlia.
+ */
 import type { NodeId } from "../../model/ids.ts";
 
 /**
- * The `count` ids nearest to `key`, the nearest first. `sortedIds` is in ascending order without repeats; all are
- * hex of one length. Walks the binary trie that the order implies, so the cost is about count * log(n).
+ * Returns the `count` IDs nearest to `key`, nearest first. `sortedIds` must be ascending, unique, and hex
+ * strings of equal length. Walks the binary trie that the order implies, so the cost is about count * log(n).
  */
 export function nearestIds(key: string, sortedIds: readonly NodeId[], count: number): NodeId[] {
   const found: NodeId[] = [];
@@ -29,7 +32,10 @@ function bitAt(hex: string, bit: number): number {
   return (Number.parseInt(hex.charAt(bit >> 2), 16) >> (3 - (bit & 3))) & 1;
 }
 
-/** The first place in [from, to) whose id has the bit set; all ids there agree on the bits before it. */
+/**
+ * Returns the first index in [from, to) whose ID has the bit set. All IDs in the range must share the
+ * preceding bits.
+ */
 function firstWithBit(ids: readonly NodeId[], range: { from: number; to: number; bit: number }): number {
   let { from, to } = range;
   while (from < to) {

@@ -17,7 +17,7 @@ const charter: Charter = {
 };
 const ref = { kind: "charter", key: charter.deployment } as const;
 
-/** One that holds nothing, and asked another node for the charter at 0. */
+/** Returns a machine without records that requested a deployment's record from another node at time 0. */
 function asking() {
   const machine = new DirectoryMachine({ id: "n1", rng: createRng(1) }, directoryDefaults);
   const step = (input: DirectoryInput, now: number): readonly DirectoryEffect[] => machine.step(input, now);
@@ -37,20 +37,20 @@ function asking() {
   return { replies, answer: { kind: "message", from: "n2", message: found } as const };
 }
 
-test("who is asked and says nothing in time is not waited for", () => {
+test("a get completes at its timeout when a node does not respond", () => {
   const { replies } = asking();
   expect(replies({ kind: "timeout" }, directoryDefaults.getTimeoutMs)).toEqual([
     { kind: "reply", requestId: 7, record: undefined, isWhole: false, heard: ["n1"] },
   ]);
 });
 
-test("an answer that came while this process stood still counts, though the timer is told first", () => {
+test("a response that arrived during a process pause counts, even if the timer fires first", () => {
   const { replies, answer } = asking();
   expect(replies({ kind: "timeout" }, 60_000)).toEqual([]);
   expect(replies(answer, 60_001)).toMatchObject([{ requestId: 7, record: { entries: [charter] } }]);
 });
 
-test("after a standstill nobody is waited for longer than usual", () => {
+test("after a pause, a get waits only one more timeout", () => {
   const { replies } = asking();
   replies({ kind: "timeout" }, 60_000);
   expect(replies({ kind: "timeout" }, 60_000 + directoryDefaults.getTimeoutMs)).toHaveLength(1);

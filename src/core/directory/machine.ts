@@ -1,7 +1,8 @@
 /**
- * The directory: small records, each kept by the live nodes whose ids are nearest to its key. There is no quorum
- * anywhere: writes merge, so guardians may take them in any order. This file takes puts and gets and talks to the
- * guardians; replicator.ts keeps the copies equal. docs/internals/protocols/directory.md has the invariants and limits.
+ * The directory: small records, each stored on the live nodes whose IDs are nearest to its key. No quorum is
+ * needed, because writes merge and can be applied in any order. This file handles puts and gets;
+ * replicator.ts keeps the copies in sync. docs/internals/protocols/directory.md lists the invariants and
+ * limits.
  */
 import { assert, unreachable } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -32,21 +33,24 @@ import { sizeOf } from "./shelf.ts";
 
 interface Put {
   readonly requestId: number;
-  /** What was put, and what it became on the way. */
+  /** The record that was put, merged with newer copies from the responses. */
   record: DirectoryRecord;
   readonly waitingFor: Set<NodeId>;
   readonly ackedBy: Set<NodeId>;
   readonly endsAt: Instant;
 }
 
-/** Entries in a record: to hash longer ones after each change would take longer than the change. */
+/**
+ * Records with more entries than this are not hashed after each change, because hashing would cost more than
+ * the change.
+ */
 const hashedAtOnceMax = 100;
 
 interface Get {
   readonly requestId: number;
   readonly ref: RecordRef;
   readonly waitingFor: Set<NodeId>;
-  /** What each guardian answered. */
+  /** The response of each directory node. */
   readonly answers: Map<NodeId, Copy | undefined>;
   endsAt: Instant;
 }
@@ -71,17 +75,17 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     this.#claims = new Claims(options);
   }
 
-  /** The live nodes that hold `key`, the nearest first. */
+  /** Returns the live nodes responsible for `key`, nearest first. */
   guardiansOf(key: string): readonly NodeId[] {
     return this.#replicator.guardiansOf(key);
   }
 
-  /** What is held here, which may be older than what others hold. */
+  /** Returns the local copy of a record, which may be stale. */
   held(ref: RecordRef): DirectoryRecord | undefined {
     return this.#replicator.get(ref)?.record;
   }
 
-  /** Everything held here. */
+  /** Returns all locally stored records. */
   records(): DirectoryRecord[] {
     return Array.from(this.#replicator.all(), ({ record }) => record);
   }
@@ -151,7 +155,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     const waitingFor = this.#otherGuardians(record.key);
     const endsAt = now + this.#options.putTimeoutMs + this.#leewayMs;
     this.#puts.set(sequence, { requestId, record: held.record, waitingFor, ackedBy: new Set(), endsAt });
-    // Only the names that were put: what a guardian lacks beside them it learns by comparing.
+    // Send only the entries that were put. Anti-entropy supplies any others that a directory node lacks.
     const copies = [this.#replicator.copyOf(held, now, record)];
     for (const to of waitingFor) this.#outbox.send(to, { kind: "store", sequence, copies });
     this.#replicator.expectAnswersBy(endsAt);
@@ -212,7 +216,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     for (const copy of message.copies) {
       const held = this.#replicator.mergeFrom(from, copy, now);
       if (held === undefined) continue;
-      // The sender compares a long one when no more changes come, and not after each of a row.
+      // Large records get no digest here. The sender compares them once, after a series of changes has ended.
       if (sizeOf(held.record) <= hashedAtOnceMax) digests.push(digestOf(held));
       const here = this.#replicator.copyOf(held, now, copy.record);
       if (isNews(copy.record, here.record)) newer.push(here);
@@ -248,7 +252,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       if (put.waitingFor.size > 0 && now < put.endsAt) continue;
       this.#puts.delete(sequence);
       const { requestId, ackedBy } = put;
-      // What came from elsewhere meanwhile counts too: it may have won over what was put.
+      // Include changes that arrived in the meantime, which may have won over this put.
       const record = this.#replicator.get(put.record)?.record ?? put.record;
       this.#outbox.push({ kind: "put-done", requestId, acks: ackedBy.size + 1, record });
     }
@@ -271,7 +275,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     let newest: DirectoryRecord | undefined;
     for (const { record } of copies) newest = newest === undefined ? record : mergeRecords(newest, record);
     if (newest !== undefined) {
-      // A copy lends its age to the tombstones that are still its own after merging.
+      // Merge each copy separately, so that the surviving tombstones keep their age.
       if (this.guardiansOf(get.ref.key).includes(this.#id)) {
         for (const copy of copies) this.#replicator.merge(copy, now);
       }
@@ -282,7 +286,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     this.#outbox.push({ kind: "reply", requestId: get.requestId, record: newest, isWhole, heard });
   }
 
-  /** Sends everything found to the guardians that answered with less than the newest. */
+  /** Read repair: sends all copies found to the directory nodes that returned a stale copy or none. */
   #repair(get: Get, newest: DirectoryRecord, copies: readonly Copy[]): void {
     const hash = recordHash(newest);
     for (const [id, copy] of get.answers) {

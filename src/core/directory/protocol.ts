@@ -1,10 +1,13 @@
-/** What goes into and comes out of the directory machine, and its settings. */
+/** Messages, inputs, effects and options of the directory machine. */
 import type { Charter } from "../../model/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { ClaimOutcome } from "./claims.ts";
 import type { DirectoryRecord, RecordRef } from "./record.ts";
 
-/** A record on its way, with the age of its tombstones, so that all holders drop them at about the same time. */
+/**
+ * A record in transit. It includes the age of its tombstones, so that all nodes drop them at about the same
+ * time.
+ */
 export interface Copy {
   readonly record: DirectoryRecord;
   readonly gone: readonly { readonly name: string; readonly forMs: number }[];
@@ -15,31 +18,38 @@ export interface Digest extends RecordRef {
 }
 
 export type DirectoryMessage =
-  /** Merge these and say what they have become. */
+  /** Asks the receiver to merge these copies and report the result. */
   | { readonly kind: "store"; readonly sequence: number; readonly copies: readonly Copy[] }
-  /** What the stored records have become, durable at the sender; `newer` are those that differ from what was sent. */
+  /**
+   * The digests of the merged records, which are durable at the sender. `newer` has the copies that differ
+   * from those sent.
+   */
   | {
       readonly kind: "stored";
       readonly sequence: number;
       readonly digests: readonly Digest[];
       readonly newer: readonly Copy[];
     }
-  /** The sender is about to publish this founding: has one of its epoch, or a later one, come first? */
+  /**
+   * The sender wants to publish a new record, and asks whether a claim for the same or a later epoch came
+   * first.
+   */
   | { readonly kind: "claim"; readonly sequence: number; readonly record: DirectoryRecord }
-  /** Whose founding it is here: the sender's own when it is the first. */
+  /** The winning claim at this node. `record` is the requester's own if its claim was first. */
   | {
       readonly kind: "claimed";
       readonly sequence: number;
       readonly record: DirectoryRecord;
       readonly isPublished: boolean;
     }
-  /** The sender publishes nothing under this claim: somebody else may be the founder. */
+  /** The sender withdraws its claim, so another node may create the record. */
   | { readonly kind: "unclaim"; readonly record: DirectoryRecord }
   | { readonly kind: "fetch"; readonly sequence: number; readonly ref: RecordRef }
   | { readonly kind: "found"; readonly sequence: number; readonly copy?: Copy | undefined }
   /**
-   * Here is what the sender holds of what the receiver should hold. With `range`, that is all of it between the two
-   * refs (in the order of their text, the first excluded), so the receiver also returns what the sender lacks.
+   * Anti-entropy: digests of the sender's records that the receiver should also store. With `range`, the list
+   * is complete for refs in (after, through] in text order, so the receiver also returns records that the
+   * sender lacks.
    */
   | {
       readonly kind: "compare";
@@ -54,36 +64,38 @@ export type DirectoryMessage =
     };
 
 export type DirectoryInput =
-  /** `records` as persisted by an earlier life. */
+  /** `records` are those persisted by an earlier agent run. */
   | { readonly kind: "start"; readonly records: readonly DirectoryRecord[] }
   | { readonly kind: "timeout" }
-  /** Every node that is not known to be dead or gone; this node may be among them or not. */
+  /** All nodes not known to be dead or to have left. Including the local node is optional. */
   | { readonly kind: "members-changed"; readonly live: readonly NodeId[] }
-  /** How much longer than in a local network guardians are waited for from now on. */
+  /** Extra time to wait for directory nodes, on top of the timeouts for a local network. */
   | { readonly kind: "leeway"; readonly leewayMs: number }
   /** Answered by one `put-done` with the same requestId. */
   | { readonly kind: "put"; readonly requestId: number; readonly record: DirectoryRecord }
   /**
-   * Asks the guardians whether this founding may be published.
-   * Answered by one `claim-done` with the same requestId and with the record that may: this one, or another's.
+   * Asks the directory nodes whether this new record may be published. Answered by one `claim-done` with the
+   * same requestId and the winning record, which may be another node's.
    */
   | { readonly kind: "claim"; readonly requestId: number; readonly record: DirectoryRecord }
-  /** Takes a claim back. Best effort: it ends by itself. */
+  /** Withdraws a claim. Best effort, because claims also expire. */
   | { readonly kind: "unclaim"; readonly record: DirectoryRecord }
   /** Answered by one `reply` with the same requestId. */
   | { readonly kind: "get"; readonly requestId: number; readonly ref: RecordRef }
   | { readonly kind: "message"; readonly from: NodeId; readonly message: DirectoryMessage };
 
 export type DirectoryEffect =
-  /** Best effort; what matters is sent again. */
+  /** Delivery is best effort; important messages are retried. */
   | { readonly kind: "send"; readonly to: NodeId; readonly message: DirectoryMessage }
-  /** These names alone have changed; the others stay as they are. */
+  /** Stores the listed entries. The record's other entries are unchanged. */
   | { readonly kind: "persist"; readonly record: DirectoryRecord }
-  /** A record, or these names of it, are no longer held here. Needs no durability of its own. */
+  /**
+   * Deletes a record, or the listed entries of it, from the local store. The deletion need not be durable.
+   */
   | { readonly kind: "unpersist"; readonly record: DirectoryRecord }
   /**
-   * `acks` nodes hold the record durably, this one included. `record` is what it has become: compare it with what
-   * was put to see who won.
+   * `acks` nodes, including this one, have stored the record durably. `record` is the merged result; compare
+   * it with the put to see which write won.
    */
   | {
       readonly kind: "put-done";
@@ -93,43 +105,48 @@ export type DirectoryEffect =
     }
   | { readonly kind: "put-refused"; readonly requestId: number; readonly reason: string }
   | ({ readonly kind: "claim-done" } & ClaimOutcome)
-  /** The newest copy among the guardians that answered in time; `isWhole`: they were all. */
+  /**
+   * The merged copies of the directory nodes that responded in time. `isWhole` is true if all of them did.
+   */
   | {
       readonly kind: "reply";
       readonly requestId: number;
       readonly record: DirectoryRecord | undefined;
       readonly isWhole: boolean;
-      /** Those that answered, and this node. */
+      /** The nodes that responded, plus this node. */
       readonly heard: readonly NodeId[];
     }
   | { readonly kind: "event"; readonly event: DirectoryEvent };
 
 export type DirectoryEvent =
-  /** A record held here came or changed. */
+  /** A local record was added or changed. */
   | { readonly kind: "record-changed"; readonly record: DirectoryRecord }
-  /** Handed over, or its tombstone's time is up. */
+  /** A record was handed over to its directory nodes, or its tombstones expired. */
   | { readonly kind: "record-dropped"; readonly ref: RecordRef; readonly reason: "handed-over" | "expired" }
-  /** Two lineages of one deployment met; the loser has to stand down. */
+  /** Two lineages of one deployment were merged, and the losing one must shut down. */
   | { readonly kind: "charter-deposed"; readonly loser: Charter; readonly winner: Charter }
   | { readonly kind: "message-rejected"; readonly from: NodeId; readonly reason: string };
 
 /** All times are milliseconds. */
 export interface DirectoryOptions {
-  /** Live nodes that hold each record. */
+  /** Replication factor: the number of live nodes that store each record. */
   readonly guardians: number;
-  /** A get answers with what it has after this. */
+  /** Timeout after which a get returns the responses received so far. */
   readonly getTimeoutMs: number;
-  /** A guardian lets nobody else found a deployment for so long after a claim: time to publish. */
+  /**
+   * Lifetime of a claim. During this time no other node may create the deployment, so the claimant can
+   * publish its record.
+   */
   readonly claimMs: number;
-  /** A put is acknowledged with what it has after this. */
+  /** Timeout after which a put completes with the acks received so far. */
   readonly putTimeoutMs: number;
-  /** Guardians not known to hold a record are asked again this often. */
+  /** Retry interval for directory nodes that have not confirmed a record. */
   readonly retryMs: number;
-  /** Everything held is compared with one random neighbour this often. */
+  /** Interval of anti-entropy comparisons with a random neighbour. */
   readonly compareIntervalMs: number;
-  /** Tombstones are kept this long, which bounds how long a node may be away without bringing back the deleted. */
+  /** Tombstone lifetime. A node that is offline for longer may resurrect deleted entries. */
   readonly tombstoneMs: number;
-  /** Most records named or carried in one message. */
+  /** Maximum number of records or digests in one message. */
   readonly batch: number;
 }
 

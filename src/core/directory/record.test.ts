@@ -12,7 +12,7 @@ const key = "0123456789abcdef0123456789abcdef";
 for (const kind of recordKinds) {
   const record = anyRecord({ kind, key });
 
-  test(`${kind}: a record passes its schema, and is news exactly where merging changes the hash`, () => {
+  test(`${kind}: a record passes its schema, and isNews is true exactly when merging changes the hash`, () => {
     fc.assert(
       fc.property(record, record, (a, b) => {
         expect(v.parse(recordSchema, a)).toEqual(a);
@@ -41,7 +41,7 @@ for (const kind of recordKinds) {
   });
 }
 
-test("of two foundings at one epoch the one by more nodes wins, then the lower founder, whatever happened since", () => {
+test("of two creations in one epoch, the one that saw more nodes wins, then the lower lineage, regardless of version", () => {
   const charter = {
     deployment: key,
     namespace: "shop",
@@ -68,7 +68,7 @@ test("of two foundings at one epoch the one by more nodes wins, then the lower f
   expect(mergeRecords(wide, low)).toEqual(wide);
 });
 
-test("a tombstone with a greater version takes a name out, a lesser one does not", () => {
+test("a tombstone removes an entry only if its version is greater", () => {
   const entry = { name: "web", id: key, epoch: 1, version: 5, lineage: "a", isPresent: true };
   const index = (version: number, isPresent: boolean): DirectoryRecord => ({
     kind: "index",
@@ -79,7 +79,7 @@ test("a tombstone with a greater version takes a name out, a lesser one does not
   expect(mergeRecords(index(5, true), index(4, false))).toEqual(index(5, true));
 });
 
-test("a lineage that lost does not take a name out", () => {
+test("a tombstone from a losing lineage does not remove an entry", () => {
   const entry = { name: "web", id: key, epoch: 1, version: 1, lineage: "a", isPresent: true };
   const winner: DirectoryRecord = { kind: "index", key, entries: [entry] };
   const loser: DirectoryRecord = {
@@ -101,7 +101,7 @@ test("the hash does not depend on the order of fields", () => {
 test.each([
   [{ kind: "index", key: "short", entries: [] } as const, "the key is not 32 hex digits"],
   [{ kind: "index", key, entries: [] } as const, "a record has at least one entry"],
-])("a senseless record is refused with its reason", (record, reason) => {
+])("an invalid record is rejected with a reason", (record, reason) => {
   expect(recordFault(record)).toBe(reason);
 });
 
@@ -122,7 +122,7 @@ test("the nearest ids by the trie are the nearest by XOR", () => {
   );
 });
 
-test("an entry that has changed is not taken back by one that says it anew", () => {
+test("putting the initial entry again does not overwrite a later version", () => {
   const entry = { name: "shop", id: key, epoch: 0, lineage: "", isPresent: true };
   const indexOf = (version: number): DirectoryRecord => ({
     kind: "index",

@@ -1,24 +1,25 @@
 /**
- * What guardians keep, and how two copies of it become one: name by name, by the rules of the record's kind. Merging is commutative,
- * associative and idempotent, so copies may meet in any order and any number of times and end up equal (D1).
+ * Directory records and their merge function. Two copies merge entry by entry, using the rules of the
+ * record's kind. Merging is commutative, associative and idempotent, so copies converge regardless of order
+ * and repetition (D1).
  */
 import { idPattern } from "../../model/ids.ts";
 import type { Founding } from "./kinds/kind.ts";
 import { kinds, type Entries, type RecordKind } from "./kinds/table.ts";
 
-/** Names a record. */
+/** Identifies a record. */
 export interface RecordRef<K extends RecordKind = RecordKind> {
   readonly kind: K;
-  /** 32 lower-case hex digits; the nodes with the nearest ids are its guardians. */
+  /** 32 lower-case hex digits. The nodes with the nearest IDs store the record. */
   readonly key: string;
 }
 
-/** A record of one of the kinds `K`. Its entries are in the order of their names. */
+/** A record of one of the kinds `K`. Its entries are sorted by name. */
 export type DirectoryRecord<K extends RecordKind = RecordKind> = {
   [One in K]: { readonly kind: One; readonly key: string; readonly entries: readonly Entries[One][] };
 }[K];
 
-/** Most entries in one record, tombstones included; a record with more is refused. */
+/** Maximum number of entries in one record, including tombstones. Larger records are rejected. */
 export const entriesMax = 10_000;
 
 export function recordOf<K extends RecordKind>(
@@ -28,7 +29,7 @@ export function recordOf<K extends RecordKind>(
   return { kind, key, entries };
 }
 
-/** The entries of a record, where it is of this kind. */
+/** Returns the entries of `record` if it has this kind, or else an empty list. */
 export function entriesIn<K extends RecordKind>(
   kind: K,
   record: DirectoryRecord | undefined,
@@ -38,12 +39,12 @@ export function entriesIn<K extends RecordKind>(
   return ref !== undefined && isOfKind(ref) ? ref.entries : [];
 }
 
-/** The form in which stores and maps know a record. */
+/** Returns the string that identifies a record in stores and maps. */
 export function refText(ref: RecordRef): string {
   return `${ref.kind}:${ref.key}`;
 }
 
-/** What is wrong with a record from outside, or undefined when nothing is. */
+/** Validates a record from an external source. Returns the error, or undefined if the record is valid. */
 export function recordFault<K extends RecordKind>(record: DirectoryRecord<K>): string | undefined {
   const { kind, key, entries } = record;
   if (!idPattern.test(key)) return "the key is not 32 hex digits";
@@ -55,7 +56,7 @@ export function recordFault<K extends RecordKind>(record: DirectoryRecord<K>): s
   return entries.map((entry) => kinds[kind].fault?.(entry, key)).find((fault) => fault !== undefined);
 }
 
-/** Both records have the same ref. */
+/** Merges two records, which must have the same ref. */
 export function mergeRecords<K extends RecordKind>(
   a: DirectoryRecord<K>,
   b: DirectoryRecord<K>,
@@ -74,7 +75,10 @@ export function mergeRecords<K extends RecordKind>(
   return recordOf(a, merged.concat(a.entries.slice(from)));
 }
 
-/** Where a name is, or would be: names are in order, and mostly one of many is looked for. */
+/**
+ * Returns the index or insertion point of `name`. Uses binary search, because most lookups are for one entry
+ * among many.
+ */
 function placeOf<K extends RecordKind>(
   { kind, entries }: DirectoryRecord<K>,
   name: string,
@@ -102,7 +106,7 @@ export function namesOf<K extends RecordKind>({ kind, entries }: DirectoryRecord
   return entries.map(kinds[kind].name);
 }
 
-/** What a record says of the same names as another one. */
+/** Returns the entries of `record` whose names also occur in `other`. */
 export function overlap<K extends RecordKind>(
   record: DirectoryRecord<K>,
   other: DirectoryRecord<K>,
@@ -114,7 +118,10 @@ export function overlap<K extends RecordKind>(
   );
 }
 
-/** What `record` says that `before`, of which it was made, did not. */
+/**
+ * Returns the entries of `record` that are not in `before`. Compares by identity, so `record` must be derived
+ * from `before`.
+ */
 export function difference<K extends RecordKind>(
   record: DirectoryRecord<K>,
   before: DirectoryRecord<K>,
@@ -137,7 +144,7 @@ export function isNews<K extends RecordKind>(record: DirectoryRecord<K>, more: D
   });
 }
 
-/** Undefined where records of this kind are not claimed. */
+/** Returns the creation that a record comes from, or undefined if its kind has no claims. */
 export function foundingOf<K extends RecordKind>({
   kind,
   entries,
@@ -150,7 +157,7 @@ export function hasTombstones<K extends RecordKind>({ kind, entries }: Directory
   return entries.some((entry) => isTombstone(kind, entry));
 }
 
-/** The record without those tombstones; undefined when nothing is left. */
+/** Returns the record without the named tombstones, or undefined if no entries remain. */
 export function withoutTombstones<K extends RecordKind>(
   record: DirectoryRecord<K>,
   names: ReadonlySet<string>,
@@ -162,7 +169,9 @@ export function withoutTombstones<K extends RecordKind>(
   return entries.length === 0 ? undefined : recordOf(record, entries);
 }
 
-/** The one spelling of each tombstone by its name, to see whether two copies hold the same one. */
+/**
+ * Returns the canonical text of each tombstone by name, to check whether two copies have the same tombstone.
+ */
 export function tombstoneTexts<K extends RecordKind>({
   kind,
   entries,
@@ -175,10 +184,13 @@ function isTombstone<K extends RecordKind>(kind: K, entry: Entries[K]): boolean 
   return kinds[kind].isTombstone?.(entry) === true;
 }
 
-/** Of FNV-1a, which is begun at two places. */
+/** The FNV-1a prime. `recordHash` runs FNV-1a twice, with different offsets. */
 const fnvPrime = 0x01000193;
 
-/** Equal for equal content and, in practice, different otherwise. Tells honest copies apart; proves nothing. */
+/**
+ * Returns a hash of the record's content, for detecting differences between copies. The hash is not
+ * cryptographic.
+ */
 export function recordHash<K extends RecordKind>({ kind, entries }: DirectoryRecord<K>): string {
   const text = entries.map((entry) => textOf(kind, entry)).join("\n");
   let a = 0x811c9dc5 | 0;
@@ -191,7 +203,7 @@ export function recordHash<K extends RecordKind>({ kind, entries }: DirectoryRec
   return [a, b].map((hash) => (hash >>> 0).toString(16).padStart(8, "0")).join("");
 }
 
-/** Entries are many and never change, and each hash needs the text of all. */
+/** Cache of entry texts. Entries are immutable, and every hash needs the text of all of them. */
 const texts = new WeakMap<object, string>();
 
 function textOf<K extends RecordKind>(kind: K, entry: Entries[K]): string {

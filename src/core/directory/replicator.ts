@@ -1,7 +1,8 @@
 /**
- * Keeps what is held here equal at all its guardians. A record is settled when every live guardian has said that it
- * holds exactly this; until then the others are asked again and again, and nothing is let go (D3). Everything held is
- * also compared with a random neighbour now and then, because a peer may have lost what it once confirmed.
+ * Replicates the local records to their directory nodes. A record is settled once every live directory node
+ * has confirmed an identical copy. Until then the replicator keeps retrying and does not drop the record
+ * (D3). It also runs periodic anti-entropy with a random neighbour, because a peer may lose a record after
+ * confirming it.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
@@ -21,9 +22,9 @@ import {
 } from "./record.ts";
 import { hashOf, Shelf, sizeOf, type Held } from "./shelf.ts";
 
-/** The next full page for a peer leaves this soon after the last one was answered. */
+/** Delay between the response to a full page and sending the next page. */
 const NEXT_PAGE_MS = 50;
-/** Where all has been equal for long, comparisons come this much more seldom. */
+/** Maximum backoff factor of the anti-entropy interval while no differences are found. */
 const CALM_MAX = 6;
 /** Sorts after the text of every ref: kinds are lower-case words. */
 const LAST_TEXT = "~";
@@ -42,12 +43,15 @@ export class Replicator {
   readonly #shelf: Shelf;
   /** Records that some guardian may lack, by ref text. */
   readonly #unsettled = new Map<string, RecordRef>();
-  /** All live nodes in order, this one among them. */
+  /** All live nodes, sorted, including this one. */
   #live: readonly NodeId[];
   #retryAt: Instant = 0;
   #compareAt: Instant = 0;
   #compareAfter = "";
-  /** Intervals between two comparisons: one more with each time that all pages were the same at a neighbour. */
+  /**
+   * Current backoff factor of the anti-entropy interval. Increases by one after each full pass without
+   * differences.
+   */
   #calm = 1;
   #sequence: number;
 
@@ -55,7 +59,7 @@ export class Replicator {
     this.#parts = parts;
     this.#options = options;
     this.#live = [parts.id];
-    // An answer meant for an earlier life of this node must not count for this one.
+    // Start at a random number, so that responses meant for an earlier agent run do not match.
     this.#sequence = parts.rng.int(0x8000_0000);
     this.#shelf = new Shelf(options.tombstoneMs, (key) => this.guardiansOf(key));
   }
@@ -99,16 +103,17 @@ export class Replicator {
       for (const id of held.confirmed) if (!present.has(id)) held.confirmed.delete(id);
       this.#review(held);
     }
-    // Whoever is new is asked at once; it takes from the first that has what it lacks.
+    // Contact new directory nodes immediately. They fetch missing records from the first node that offers
+    // them.
     this.#retryAt = now;
   }
 
-  /** Puts off asking guardians that are about to answer anyway. */
+  /** Postpones retries until `at`, because responses from the directory nodes are already expected. */
   expectAnswersBy(at: Instant): void {
     this.#retryAt = Math.max(this.#retryAt, at);
   }
 
-  /** Merges a copy; undefined when it holds nothing but tombstones past their time. */
+  /** Merges a copy. Returns undefined if the result has only expired tombstones. */
   merge(copy: Copy, now: Instant): Held | undefined {
     const merged = this.#shelf.merge(copy, now);
     if (merged === undefined) return undefined;
@@ -130,7 +135,7 @@ export class Replicator {
     return held;
   }
 
-  /** Merges what a peer says it holds. */
+  /** Validates and merges a copy from a peer. */
   mergeFrom(from: NodeId, copy: Copy, now: Instant): Held | undefined {
     const fault = recordFault(copy.record);
     if (fault !== undefined) {
@@ -138,7 +143,7 @@ export class Replicator {
       return undefined;
     }
     const held = this.merge(copy, now);
-    // A part of a record is not all that is held here.
+    // A partial copy does not prove that the peer has the whole record.
     if (held !== undefined && sizeOf(copy.record) === sizeOf(held.record))
       this.confirm(from, { ...refOf(copy.record), hash: recordHash(copy.record) });
     return held;
@@ -212,7 +217,9 @@ export class Replicator {
     this.#compareWithNeighbour();
   }
 
-  /** Decides whether a record is settled, and lets go of a settled one that this node need not hold. */
+  /**
+   * Updates whether a record is settled, and drops a settled record that this node is not responsible for.
+   */
   #review(held: Held): void {
     const ref = refOf(held.record);
     if (held.guardians.some((id) => id !== this.#parts.id && !held.confirmed.has(id))) {
@@ -240,7 +247,10 @@ export class Replicator {
       this.#parts.outbox.send(id, { kind: "compare", digests, range: undefined });
   }
 
-  /** One page of what a random neighbour should hold too; the next page is next time's. */
+  /**
+   * Sends a random neighbour one page of digests of records that it should also store. The next round
+   * continues with the next page.
+   */
   #compareWithNeighbour(): void {
     const { id, rng, outbox } = this.#parts;
     const others = nearestIds(id, this.#live, this.#options.guardians * 2).filter((other) => other !== id);
@@ -276,7 +286,7 @@ export class Replicator {
     this.#parts.outbox.event({ kind: "record-dropped", ref, reason });
   }
 
-  /** Something was not the same everywhere, or may not be any more. */
+  /** Resets the anti-entropy backoff, because copies differ or may differ. */
   #stir(now: Instant): void {
     const wasCalm = this.#calm > 1;
     this.#calm = 1;

@@ -1,9 +1,12 @@
 /**
- * What people may do, all in one record. An entry is never taken out, so no old copy can bring back what was taken back.
+ * User permissions, all in one record. Entries are never removed, so a stale copy cannot restore a revoked
+ * grant.
  *
- * An entry has the last change of each agent that ever changed it. A change marks those that its agent knows as replaced. Several stay in
- * force only where they were made without knowing of each other, and then the person has what all of them allow. No clock takes part.
- * Grants for different tokens, or for a token and an account, allow nothing together: either change may have been made to shut the other out.
+ * An entry keeps the last change from each agent that ever changed it. A new change marks the changes known
+ * to its agent as replaced. Several changes stay in effect only if they were concurrent, and the user then
+ * gets the intersection of their permissions. No clock is involved. Concurrent grants for different tokens,
+ * or for a token and an account, allow nothing, because either change may have been meant to revoke the
+ * other.
  */
 import * as v from "valibot";
 import type { Grant } from "../../../model/rights/access.ts";
@@ -15,16 +18,16 @@ import { compareText, type Kind } from "./kind.ts";
 export type Given = Omit<Grant, "name">;
 
 interface Change {
-  /** Drawn by an agent for its one life: a node that has gone back to an old disk is another writer. */
+  /** A random ID of one agent run, so that a node restored from an old disk counts as a different writer. */
   readonly writer: string;
-  /** Grows with each change of this writer. */
+  /** Increases with each change by this writer. */
   readonly count: number;
   readonly says: Given | "taken-back" | "replaced";
 }
 
 export interface AccessEntry {
   readonly name: string;
-  /** In the order of their writers. */
+  /** Sorted by writer. */
   readonly changes: readonly Change[];
 }
 
@@ -44,14 +47,14 @@ export const access: Kind<AccessEntry> = {
   text: ({ name, changes }) => JSON.stringify([name, ...changes.map(textOf)]),
 };
 
-/** The entry that replaces all that `known` says. */
+/** Returns an entry in which the new change replaces all changes in `known`. */
 export function changedAccess(known: AccessEntry, writer: string, says: Given | "taken-back"): AccessEntry {
   const count = (known.changes.find((change) => change.writer === writer)?.count ?? 0) + 1;
   const replaced = known.changes.map((change): Change => ({ ...change, says: "replaced" }));
   return { name: known.name, changes: lastOfEach([...replaced, { writer, count, says }]) };
 }
 
-/** What all changes in force allow; undefined where that is nothing. */
+/** Returns the intersection of all changes in effect, or undefined if it allows nothing. */
 export function grantOf({ name, changes }: AccessEntry): Grant | undefined {
   if (changes.some(({ says }) => says === "taken-back")) return undefined;
   const [first, ...others] = changes.flatMap(({ says }) => (typeof says === "string" ? [] : [says]));
@@ -74,7 +77,10 @@ function lastOfEach(changes: readonly Change[]): readonly Change[] {
   );
 }
 
-/** No writer says two things under one count; the text only makes the order whole. */
+/**
+ * Returns the later of two changes by one writer. A writer never reuses a count; comparing the text only
+ * makes the order total.
+ */
 function laterOf(a: Change, b: Change): Change {
   const isReplaced = ({ says }: Change): number => Number(says === "replaced");
   return (a.count - b.count || isReplaced(a) - isReplaced(b) || compareText(textOf(a), textOf(b))) >= 0

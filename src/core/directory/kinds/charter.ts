@@ -1,4 +1,4 @@
-/** The charter of a deployment, under the deployment's id. */
+/** The record kind for a deployment's directory record (`Charter`), keyed by deployment ID. */
 import { compareCharters, type Charter } from "../../../model/charter.ts";
 import { charterSchema } from "../../../wire/nouns.ts";
 import { compareText, type Kind } from "./kind.ts";
@@ -20,8 +20,9 @@ export const charter: Kind<Charter> = {
 };
 
 /**
- * Independent of the order in which a decoder filled in the fields. Without what machines of an earlier release drop, and would for ever be
- * thought to lack: a charter of one version has but one declaration.
+ * Returns the canonical text, independent of field order. Omits the fields that nodes of an earlier release
+ * drop, because their copies would otherwise never compare equal. This is safe, since each version of the
+ * record has only one declaration.
  */
 function text({ declaration: _declaration, ancestry: _ancestry, ...rest }: Charter): string {
   return JSON.stringify(Object.entries(rest).sort(([a], [b]) => compareText(a, b)));

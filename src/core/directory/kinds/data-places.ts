@@ -1,4 +1,7 @@
-/** Which nodes have data of one deployment, under a digest of the deployment's id. An entry is a replica on a node. */
+/**
+ * The nodes that have data of one deployment, keyed by a hash of the deployment ID. Each entry is one replica
+ * on one node.
+ */
 import * as v from "valibot";
 import type { NodeId } from "../../../model/ids.ts";
 import { countSchema, idSchema } from "../../../wire/scalars.ts";
@@ -6,9 +9,9 @@ import type { Kind } from "./kind.ts";
 
 export interface DataPlaceEntry {
   readonly node: NodeId;
-  /** Undefined where the node does not know whose the data is. */
+  /** Undefined if the node does not know which replica the data belongs to. */
   readonly replica?: number;
-  /** Wall clock when the replica last came for its data, or when the data went. */
+  /** Wall-clock time when the replica last requested its data, or when the data was removed. */
   readonly atMs: number;
   readonly isGone: boolean;
 }
@@ -21,7 +24,7 @@ export const dataPlaces: Kind<DataPlaceEntry> = {
     isGone: v.boolean(),
   }),
   name: ({ node, replica }) => `${replica ?? "any"}@${node}`,
-  /** The later one wins; at a draw the data is gone. */
+  /** The later entry wins. On a tie, the tombstone wins. */
   merge: (a, b) => ((a.atMs - b.atMs || Number(a.isGone) - Number(b.isGone)) >= 0 ? a : b),
   text: ({ node, replica, atMs, isGone }) => JSON.stringify([node, replica ?? "any", atMs, isGone]),
   isTombstone: ({ isGone }) => isGone,

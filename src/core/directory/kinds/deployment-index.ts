@@ -1,4 +1,4 @@
-/** The names of the deployments of one namespace, under a digest of the namespace. */
+/** The deployment names of one namespace, keyed by a hash of the namespace. */
 import * as v from "valibot";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { countSchema, idSchema, nameSchema } from "../../../wire/scalars.ts";
@@ -7,10 +7,10 @@ import { compareText, type Kind } from "./kind.ts";
 export interface IndexEntry {
   readonly name: string;
   readonly id: DeploymentId;
-  /** Those of the charter that the entry speaks of. */
+  /** Epoch and version of the deployment's directory record. */
   readonly epoch: number;
   readonly version: number;
-  /** Orders the foundings of one epoch; the lower one wins. */
+  /** Orders concurrent creations within one epoch; the lower value wins. */
   readonly lineage: string;
   /** False once the deployment is deleted. */
   readonly isPresent: boolean;
@@ -26,7 +26,10 @@ export const deploymentIndex: Kind<IndexEntry> = {
     isPresent: v.boolean(),
   }),
   name: ({ name }) => name,
-  /** As charters: by epoch, lineage, version; at a draw the tombstone wins, then the lower id. */
+  /**
+   * Ordered like deployment records: by epoch, lineage and version. On a tie the tombstone wins, then the
+   * lower ID.
+   */
   merge(a, b) {
     const order =
       a.epoch - b.epoch ||

@@ -1,20 +1,35 @@
-/** What the directory has to know of a kind of record. A record is a list of entries, and the rules speak of one entry. */
+/**
+ * The definition of a record kind. A record is a list of entries, and each rule here applies to a single
+ * entry.
+ */
 import type * as v from "valibot";
 
 export interface Kind<Entry> {
   /** Checks an entry that comes from a peer or from disk. */
   readonly schema: v.GenericSchema<unknown, Entry>;
-  /** Tells the entries of a record apart, in at most 63 characters. A kind whose records have one entry names it "". */
+  /**
+   * Returns the entry's unique name within its record, at most 63 characters. A kind with single-entry
+   * records returns "".
+   */
   readonly name: (entry: Entry) => string;
-  /** Makes one of two entries of the same name: commutative, associative, idempotent (D1). Returns `a` itself where `b` adds nothing. */
+  /**
+   * Merges two entries of the same name. Must be commutative, associative and idempotent (D1), and return `a`
+   * itself if `b` adds nothing.
+   */
   readonly merge: (a: Entry, b: Entry) => Entry;
-  /** The one spelling of an entry, in one line. Holders compare its hash, so all releases of a fleet have to spell alike. */
+  /**
+   * Returns the canonical one-line text of an entry. Nodes compare its hash, so all releases in a fleet must
+   * produce the same text.
+   */
   readonly text: (entry: Entry) => string;
-  /** What is wrong with an entry under this key, though it fits the schema. */
+  /** Returns a validation error for an entry that fits the schema but is invalid under this key. */
   readonly fault?: (entry: Entry, key: string) => string | undefined;
-  /** A tombstone is dropped after its time (D5). Without this, entries stay for ever. */
+  /** Identifies tombstones, which are dropped when they expire (D5). If omitted, entries are kept forever. */
   readonly isTombstone?: (entry: Entry) => boolean;
-  /** Of a kind that is claimed before it is put (D8). */
+  /**
+   * Identifies the creation that an entry comes from. Only for kinds that are claimed before they are put
+   * (D8).
+   */
   readonly founding?: (entry: Entry) => Founding;
 }
 

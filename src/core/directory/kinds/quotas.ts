@@ -1,4 +1,6 @@
-/** The quotas of namespaces, all in one record. An entry is never taken out: one whose quota was taken away bounds nothing. */
+/**
+ * Namespace quotas, all in one record. Entries are never removed; a deleted quota is an entry without limits.
+ */
 import * as v from "valibot";
 import { quotaResources, type NamedQuota, type Quota } from "../../../model/quota/quota.ts";
 import { quotaFieldsOf } from "../../../wire/quota.ts";
@@ -6,14 +8,14 @@ import { countSchema, nameSchema } from "../../../wire/scalars.ts";
 import type { Kind } from "./kind.ts";
 
 export interface QuotaEntry extends NamedQuota {
-  /** Wall clock of the change, but always after that of the entry which it replaces. */
+  /** Wall-clock time of the change, raised if necessary to be later than the entry that it replaces. */
   readonly atMs: number;
 }
 
 export const quotas: Kind<QuotaEntry> = {
   schema: v.object({ name: nameSchema, atMs: countSchema, quota: v.object(quotaFieldsOf(countSchema)) }),
   name: ({ name }) => name,
-  /** The later one wins; at a draw the lower quota, by the first limit in which they differ. */
+  /** The later entry wins. On a tie the lower quota wins, judged by the first limit that differs. */
   merge: (a, b) => ((a.atMs - b.atMs || compareQuotas(b.quota, a.quota)) >= 0 ? a : b),
   text: ({ name, atMs, quota }) =>
     JSON.stringify([

@@ -1,4 +1,4 @@
-/** The kinds of record that the directory keeps. CONTRIBUTING.md says how one is added. */
+/** The record kinds that the directory stores. CONTRIBUTING.md explains how to add one. */
 import type * as v from "valibot";
 import { access } from "./access.ts";
 import { charter } from "./charter.ts";
@@ -21,10 +21,10 @@ const table = {
 
 export type RecordKind = keyof typeof table;
 
-/** What the entries of each kind are. */
+/** The entry type of each kind. */
 export type Entries = { [K in RecordKind]: v.InferOutput<(typeof table)[K]["schema"]> };
 
-/** Typed so that `kinds[record.kind]` takes the entries of that very record. */
+/** The table, typed so that `kinds[record.kind]` accepts the entries of that record. */
 export const kinds: { readonly [K in RecordKind]: Kind<Entries[K]> } = table;
 
 export const recordKinds = Object.keys(table).filter((kind): kind is RecordKind => kind in table);

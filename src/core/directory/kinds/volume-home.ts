@@ -1,4 +1,4 @@
-/** The node that has a shared volume, under the volume's id. */
+/** The node that has a shared volume's data, keyed by volume ID. */
 import * as v from "valibot";
 import type { NodeId } from "../../../model/ids.ts";
 import type { SharedVolume } from "../../../model/template.ts";
@@ -9,13 +9,13 @@ import { compareText, type Kind } from "./kind.ts";
 export interface VolumeHome {
   readonly volume: SharedVolume;
   readonly node: NodeId;
-  /** Counts the homes that the volume has had. */
+  /** Increases each time the volume is assigned to a node. */
   readonly epoch: number;
-  /** How many nodes were alive for `node` when it took the volume on, up to `reachMax`. */
+  /** The number of nodes that `node` saw alive when it claimed the volume, capped at `reachMax`. */
   readonly reach: number;
-  /** There is a directory, and so there may be data. */
+  /** The volume's directory exists, so it may contain data. */
   readonly isMade: boolean;
-  /** The volume may begin elsewhere. */
+  /** The volume was released and may be created on another node. */
   readonly isGivenUp: boolean;
 }
 
@@ -31,7 +31,10 @@ export const volumeHome: Kind<VolumeHome> = {
     isGivenUp: v.boolean(),
   }),
   name: () => "",
-  /** Of two homes on both sides of a cut, that one stays which saw more nodes. Of one home, the later state wins. */
+  /**
+   * If both sides of a partition claimed the volume, the node that saw more nodes wins. For the same node,
+   * the later state wins.
+   */
   merge(a, b) {
     const order =
       a.epoch - b.epoch ||
