@@ -13,14 +13,14 @@ function index(...entries: readonly IndexEntry[]): DirectoryRecord {
   return { kind: "index", key, entries };
 }
 
-test("each name of an index has a row, and they are one record again in any order", () => {
+test("each index entry gets its own row, and the rows join into the same record in any order", () => {
   const record = index(entry("db"), entry("mail"), entry("web"));
   const rows = rowsOf(record);
   expect(rows.map((row) => row.key)).toEqual([`index:${key}:db`, `index:${key}:mail`, `index:${key}:web`]);
   expect(joinRows(rows.map((row) => row.record).toReversed())).toEqual([record]);
 });
 
-test("an index in one row, as format 1 has it, is joined with newer rows beside it", () => {
+test("a single-row index in format 1 is joined with newer per-entry rows", () => {
   const rows = [index(entry("db"), entry("web")), index(entry("mail")), index(entry("web", 2))];
   expect(joinRows(rows)).toEqual([index(entry("db"), entry("mail"), entry("web", 2))]);
 });

@@ -1,4 +1,7 @@
-/** Records as they are on disk: each entry has a row, so that one of many costs no more to write than one of few. */
+/**
+ * The on-disk form of records. Each entry has its own row, so the cost of a write does not depend on the
+ * record's size.
+ */
 import { compareText } from "./kinds/kind.ts";
 import { kinds, type Entries, type RecordKind } from "./kinds/table.ts";
 import { recordOf, refText, type DirectoryRecord, type RecordRef } from "./record.ts";
@@ -18,7 +21,7 @@ export function rowsOf<K extends RecordKind>(record: DirectoryRecord<K>): readon
   });
 }
 
-/** The records that rows are parts of. Entries of one name are merged. */
+/** Reassembles records from their rows. Entries with the same name are merged. */
 export function joinRows(parts: readonly DirectoryRecord[]): readonly DirectoryRecord[] {
   return Array.from(Map.groupBy(parts, refText).values()).flatMap(([first, ...others]) =>
     first === undefined ? [] : [joined(first, [first, ...others])],

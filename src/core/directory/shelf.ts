@@ -1,4 +1,4 @@
-/** The records held by one node, the age of their tombstones, and who else is known to hold them. */
+/** A locally stored record, with the age of its tombstones and the nodes known to have it. */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { Copy } from "./protocol.ts";
@@ -21,31 +21,33 @@ import {
 
 export interface Held {
   record: DirectoryRecord;
-  /** Of the record, once somebody has asked for it: see `hashOf`. */
+  /** Cached hash of the record, computed on demand by `hashOf`. */
   hash: string | undefined;
-  /** By name: since when each tombstone has existed anywhere, as far as known. */
+  /** The earliest known creation time of each tombstone on any node, by entry name. */
   readonly goneSince: Map<string, Instant>;
-  /** Tombstones made before this were crowded out, and are not taken up again. */
+  /** Tombstones created before this time were evicted early, and are not accepted again. */
   forgottenUntil: Instant;
   guardians: readonly NodeId[];
-  /** Nodes that have said that they hold exactly this. */
+  /** Nodes that confirmed having an identical copy. */
   readonly confirmed: Set<NodeId>;
 }
 
-/** What a merge did. `before` is undefined when the record was unknown. */
+/** The result of a merge. `before` is undefined if the record is new. */
 export interface Merged {
   readonly held: Held;
   readonly hasChanged: boolean;
   readonly before: DirectoryRecord | undefined;
 }
 
-/** Records of which nothing is left, and those that lost some of their names. */
+/** The result of a sweep: records that became empty, and records that lost some entries. */
 export interface Swept {
   readonly gone: readonly Held[];
   readonly changed: readonly { readonly held: Held; readonly dropped: DirectoryRecord }[];
 }
 
-/** That of a namespace with many names takes a while, so a row of changes is hashed once. */
+/**
+ * Returns the record's hash. Hashing a large index is slow, so it is done lazily, once per series of changes.
+ */
 export function hashOf(held: Held): string {
   return (held.hash ??= recordHash(held.record));
 }
@@ -78,7 +80,10 @@ export class Shelf {
     this.#withTombstones.delete(refText(ref));
   }
 
-  /** Takes a copy in. Undefined when nothing is held and all it could add are tombstones past their time. */
+  /**
+   * Merges a copy into the store. Returns undefined if the record is unknown and the copy has only expired
+   * tombstones.
+   */
   merge(copy: Copy, now: Instant): Merged | undefined {
     const text = refText(copy.record);
     const known = this.#held.get(text);
@@ -109,7 +114,7 @@ export class Shelf {
     return { held: known, hasChanged, before };
   }
 
-  /** Only the names that `about` has. */
+  /** Returns a copy to send, limited to the entries whose names occur in `about`. */
   copyOf({ record: held, goneSince }: Held, now: Instant, about = held): Copy {
     const record = about === held ? held : overlap(held, about);
     const gone = Array.from(tombstoneTexts(record).keys(), (name) => ({
@@ -119,7 +124,7 @@ export class Shelf {
     return { record, gone };
   }
 
-  /** Drops tombstones past their time. */
+  /** Drops expired tombstones. */
   sweep(now: Instant): Swept {
     const gone: Held[] = [];
     const changed: { held: Held; dropped: DirectoryRecord }[] = [];
@@ -147,8 +152,8 @@ export class Shelf {
   }
 
   /**
-   * A tombstone past its time still deletes what is held here, and is dropped by the next sweep; it adds nothing.
-   * Nor does one that was crowded out, while there is no room for it.
+   * Removes the tombstones that must not be added: expired ones, and evicted ones while the record is nearly
+   * full. An expired tombstone is kept if it deletes a local entry, and the next sweep drops it.
    */
   #withoutExpired(copy: Copy, known: Held | undefined, now: Instant): DirectoryRecord | undefined {
     const added = copy.gone.filter(({ name }) => known === undefined || !hasName(known.record, name));
@@ -165,15 +170,16 @@ export class Shelf {
   }
 }
 
-/** A record of so many names lets go of tombstones before their time, until it has come down to the lower size. */
+/** A record that reaches `crowdedSize` entries evicts tombstones early, until it is down to `roomySize`. */
 const crowdedSize = entriesMax * 0.9;
 const roomySize = entriesMax * 0.7;
-/** Holders know the age of a tombstone to within its way between them. */
+/** Allowed error in a tombstone's age, which differs between nodes by the network delay. */
 const ageErrorMs = 1_000;
 
 /**
- * The oldest tombstones go first, so that names which are made and deleted all day leave room for others.
- * Those about as old as the last to go may come back: where holders disagree about them, all end up with them.
+ * Picks the oldest tombstones to evict, so that names which are constantly created and deleted cannot fill
+ * the record. Tombstones about as old as the last evicted one may be accepted again, so nodes that disagree
+ * about them converge on keeping them.
  */
 function crowdOut(held: Held): readonly string[] {
   const size = sizeOf(held.record);
@@ -192,7 +198,10 @@ function hasName(record: DirectoryRecord, name: string): boolean {
   return entryOf(record, name) !== undefined;
 }
 
-/** The earliest that either copy knows for the very same tombstone, of the names that the copy speaks of. */
+/**
+ * Updates the creation time of each tombstone named in `copy`, to the earliest time that either side knows
+ * for that same tombstone.
+ */
 function noteAges(
   { record, goneSince }: Held,
   before: DirectoryRecord | undefined,

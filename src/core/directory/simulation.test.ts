@@ -16,12 +16,12 @@ interface Node {
   machine: DirectoryMachine;
   isUp: boolean;
   life: number;
-  /** What is on its disk; survives a restart unless the disk is lost. */
+  /** The node's disk, which survives a restart unless the test discards it. */
   readonly disk: Map<string, DirectoryRecord>;
   readonly log: DirectoryEffect[];
 }
 
-/** Nodes over a lossy network in virtual time, told about each other's comings and goings after a delay. */
+/** Nodes on a lossy network in virtual time. They learn of membership changes after a delay. */
 class World {
   readonly rng: Rng;
   readonly nodes: Node[] = [];
@@ -77,7 +77,7 @@ class World {
     });
   }
 
-  /** Each node learns who is up, at a time of its own. */
+  /** Tells each node which nodes are up, after a random delay. */
   announce(spreadMs: number): void {
     const live = this.up().map(({ id }) => id);
     for (const node of this.up()) {
@@ -151,7 +151,7 @@ class World {
 
   #runUntil(isDone: () => boolean, end: number): void {
     while (!isDone()) {
-      // Small queues: a sort per event is cheap enough and obviously right.
+      // The queue is small, so sorting it for each event is cheap enough.
       this.#queue.sort((a, b) => b.at - a.at || b.order - a.order);
       const next = this.#queue.at(-1);
       if (next === undefined || next.at > end) break;
@@ -206,7 +206,7 @@ function index(key: string, name: string, version: number, isPresent = true): Di
 }
 
 describe("puts and gets", () => {
-  test.each([1, 2, 3, 5])("a fleet of %d holds everything everywhere", (count) => {
+  test.each([1, 2, 3, 5])("every node in a fleet of %d stores every record", (count) => {
     const world = new World(1, count);
     world.run(10);
     const key = world.hex();
@@ -217,7 +217,7 @@ describe("puts and gets", () => {
     }
   });
 
-  test("twenty nodes keep a record at the five nearest, also when another node put it", () => {
+  test("in a fleet of twenty, a record ends up on the five nearest nodes, even if another node put it", () => {
     for (let seed = 1; seed <= 20; seed++) {
       const world = new World(seed, 20);
       world.run(10);
@@ -240,7 +240,7 @@ describe("puts and gets", () => {
     }
   });
 
-  test("a put that loses learns who won, and the deposed lineage is told", () => {
+  test("a losing put returns the winning record, and the deposed lineage is reported", () => {
     const world = new World(3, 3);
     world.run(10);
     const key = world.hex();
@@ -256,7 +256,7 @@ describe("puts and gets", () => {
     ).toBe(true);
   });
 
-  test("of foundings at about the same time one may be published, and stays", () => {
+  test("only one of several concurrent claims may publish, and its record stays", () => {
     let overtaken = 0;
     for (let seed = 1; seed <= 300; seed++) {
       const world = new World(seed, 2 + (seed % 7));
@@ -285,11 +285,11 @@ describe("puts and gets", () => {
       const founder = founderOf(winner);
       if (world.nodes.some(({ id }) => id < founder)) overtaken += 1;
     }
-    // Who came too late has lost, however low its id.
+    // A later claim loses even if its node has the lower ID.
     expect(overtaken).toBeGreaterThan(30);
   });
 
-  test("a claim is certain when every guardian has agreed, and one taken back lets the next founder in", () => {
+  test("a claim is certain when every directory node agrees, and withdrawing it lets the next claim win", () => {
     const world = new World(6, 3);
     world.run(10);
     const [first, second] = [defined(world.nodes[0], "first"), defined(world.nodes[1], "second")];
@@ -330,7 +330,7 @@ describe("puts and gets", () => {
     );
   });
 
-  test("a get answers in time when a guardian is silent, and a key that nobody has is undefined", () => {
+  test("a get completes on time when a directory node is down, and returns undefined for an unknown key", () => {
     const world = new World(5, 5);
     world.run(10);
     const key = world.hex();
@@ -343,7 +343,7 @@ describe("puts and gets", () => {
     expect(world.get(reader, { kind: "charter", key: world.hex() })).toBeUndefined();
   });
 
-  test("a get repairs guardians that have less", () => {
+  test("a get repairs stale directory nodes", () => {
     const world = new World(6, 4, { compareIntervalMs: 1e9, retryMs: 1e9 });
     world.run(10);
     const key = world.hex();
@@ -360,7 +360,7 @@ describe("puts and gets", () => {
 });
 
 describe("churn", () => {
-  test("what was written is found as long as one holder survives, and ends at its guardians", () => {
+  test("a record is found while one copy survives, and ends up on its directory nodes", () => {
     for (let seed = 1; seed <= 40; seed++) {
       const world = new World(seed, 4 + (seed % 14));
       world.lossShare = 0.1;
@@ -381,7 +381,7 @@ describe("churn", () => {
           if (down !== undefined) world.restart(down, world.rng.int(2) === 0);
         }
         world.announce(500);
-        // Long enough for a handover: losing holders faster than that is what k guardians cannot cover.
+        // Wait long enough for a handover. Replication cannot cover nodes that are lost faster than that.
         world.run(5_000);
       }
       world.lossShare = 0;
@@ -404,7 +404,7 @@ describe("churn", () => {
     }
   });
 
-  test("all but one of the guardians lost at once: the last one brings the record back to five", () => {
+  test("when all but one directory node fail together, the survivor restores five copies", () => {
     for (let seed = 1; seed <= 20; seed++) {
       const world = new World(seed, 15);
       world.run(10);
@@ -433,19 +433,19 @@ describe("churn", () => {
     expect(emptied.disk.size).toBe(100);
   });
 
-  test("a settled fleet sends next to nothing", () => {
+  test("a fleet in sync sends few messages", () => {
     const world = new World(9, 5);
     world.run(10);
     for (let i = 0; i < 50; i++) world.put(world.anyUp(), charter(world.hex(), 1));
     world.run(30_000);
     const before = world.messages;
     world.run(100_000);
-    // One comparison and its answer per node each ten seconds or so.
+    // About one comparison and one response per node every ten seconds.
     expect((world.messages - before) / 5 / 10).toBeLessThan(2.7);
     world.run(400_000);
     const calm = world.messages;
     world.run(600_000);
-    // And each minute or so once everything has been the same for long.
+    // After the backoff, about one of each per minute.
     expect((world.messages - calm) / 5 / 10).toBeLessThan(2.7);
     expect(world.messages).toBeGreaterThan(calm);
   });
@@ -454,7 +454,7 @@ describe("churn", () => {
 describe("tombstones", () => {
   const hour = 3_600_000;
 
-  test("a delete sticks against a node that was away, and is forgotten by all after a day", () => {
+  test("a node that was offline cannot undo a delete, and all nodes drop the tombstone after a day", () => {
     const world = new World(10, 4, { compareIntervalMs: 60_000 });
     world.run(10);
     const [key, indexKey] = [world.hex(), world.hex()];
@@ -482,7 +482,7 @@ describe("tombstones", () => {
   });
 });
 
-test("a namespace in which names come and go all day has room for more, and the same ones everywhere", () => {
+test("an index full of tombstones evicts the oldest, and all nodes converge on the same entries", () => {
   const world = new World(5, 3);
   world.run(10);
   const [writer, indexKey] = [world.anyUp(), world.hex()];
@@ -504,7 +504,7 @@ test("a namespace in which names come and go all day has room for more, and the 
   expect(world.nodes.map(({ disk }) => disk.size)).toEqual(world.nodes.map(() => entries.length));
 });
 
-test("the same seed gives the same trace, another seed another", () => {
+test("the trace is the same for the same seed and differs for another", () => {
   const trace = (seed: number): number => {
     const world = new World(seed, 7);
     world.lossShare = 0.2;

@@ -1,4 +1,7 @@
-/** Records of every kind at random, from so few values that draws are common. The compiler asks for each kind. */
+/**
+ * Generators of random records of every kind. They use few distinct values, so that ties are common. The
+ * compiler requires a generator for each kind.
+ */
 import fc from "fast-check";
 import { roles } from "../../../model/rights/caller.ts";
 import { groupIdOf } from "../../../model/ids.ts";
