@@ -1,7 +1,6 @@
 /**
- * Local health (Lifeguard 4.1). A node that misses acks it should have had, is late itself, or hears
- * that it is suspected, has reason to doubt itself before it doubts others: its score rises and its
- * own timeouts stretch with it.
+ * Local health awareness (Lifeguard 4.1). A node that misses acks, runs late, or learns that it is suspected
+ * may itself be the problem. Its score rises, and its probe timeouts grow with the score.
  */
 export class Awareness {
   readonly #scoreMax: number;
@@ -20,7 +19,7 @@ export class Awareness {
     this.#score = Math.min(this.#scoreMax, Math.max(0, this.#score + delta));
   }
 
-  /** The timeout to use instead of `baseMs`: base * (score + 1). */
+  /** Returns `baseMs` scaled by local health: base * (score + 1). */
   scaled(baseMs: number): number {
     return baseMs * (this.#score + 1);
   }

@@ -24,7 +24,7 @@ function left(id: string, incarnation = 0): Update {
   return { kind: "left", id, incarnation };
 }
 
-test("the least sent goes first, the newest among equals, and what was sent often enough leaves", () => {
+test("sends the least transmitted updates first, newest first on a tie, and drops them at the retransmit limit", () => {
   const queue = new BroadcastQueue();
   for (const id of ["a", "b", "c"]) queue.push(left(id));
   const two = updateBytes(left("a")) * 2;
@@ -34,7 +34,7 @@ test("the least sent goes first, the newest among equals, and what was sent ofte
   expect(queue.size).toBe(0);
 });
 
-test("newer news about a member replaces the older", () => {
+test("a newer update about a member replaces the older one", () => {
   const queue = new BroadcastQueue();
   queue.push(left("a", 1));
   queue.take(1000, 5);
@@ -43,7 +43,7 @@ test("newer news about a member replaces the older", () => {
   expect(queue.size).toBe(0);
 });
 
-test("the queue is bounded and drops what has spread furthest", () => {
+test("a full queue drops the most transmitted update", () => {
   const queue = new BroadcastQueue();
   queue.push(left("first"));
   queue.take(1000, 5);
@@ -52,7 +52,7 @@ test("the queue is bounded and drops what has spread furthest", () => {
   expect(queue.take(1_000_000, 5).map(subjectOf)).not.toContain("first");
 });
 
-test("deaths and suspicions go before what members say of themselves, and so does the answer to one", () => {
+test("deaths, suspicions and refutations are sent before ordinary alive updates", () => {
   const queue = new BroadcastQueue();
   const alive = (id: string): Update => ({ kind: "alive", record: { ...member, id } });
   queue.push(left("dead"));

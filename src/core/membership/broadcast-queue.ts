@@ -1,31 +1,35 @@
 /**
- * News waiting to be gossiped. Each piece is sent a bounded number of times, the least sent first, and a
- * newer piece about a member replaces the older one, so the queue never holds more than one per member.
- * Suspicions, deaths and what answers them go before what members merely say of themselves:
- * in a large fleet there is always somebody whose free memory has changed.
+ * The queue of updates to gossip, like memberlist's TransmitLimitedQueue. Each update is sent a limited
+ * number of times, least transmitted first. A newer update about a member replaces the older one.
+ *
+ * Suspicions, deaths and refutations take priority over ordinary alive updates, because in a large fleet some
+ * node's free memory is always changing.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Update } from "./protocol.ts";
 
-/** Past this many, the most often sent piece is dropped: it has spread, and push/pull repairs the rest. */
+/**
+ * Beyond this size, the most transmitted update is dropped. That update has spread furthest, and push/pull
+ * repairs any gaps.
+ */
 const QUEUE_MAX = 1024;
 
 interface Entry {
   readonly id: NodeId;
   readonly update: Update;
   readonly bytes: number;
-  /** Later news has the greater number; with equal counts it goes first. */
+  /** Insertion order. Among updates with equal transmit counts, the newest goes first. */
   readonly order: number;
   readonly isUrgent: boolean;
   transmits: number;
 }
 
-/** The member a piece of news is about. */
+/** Returns the member that an update is about. */
 export function subjectOf(update: Update): NodeId {
   return update.kind === "alive" ? update.record.id : update.id;
 }
 
-/** Estimated size on the wire: JSON is never shorter than the binary form in use. */
+/** Returns an upper estimate of the encoded size. JSON is never shorter than the binary wire format. */
 export function updateBytes(update: Update): number {
   return JSON.stringify(update).length;
 }
@@ -51,14 +55,14 @@ export class BroadcastQueue {
     this.#entries.set(id, { id, update, bytes, order: this.#order, isUrgent, transmits: 0 });
   }
 
-  /** Withdraws news about a member that is no longer worth spreading. */
+  /** Removes the queued update about a member. */
   drop(id: NodeId): void {
     this.#entries.delete(id);
   }
 
   /**
-   * As much news as fits into `bytes`, counted as sent once; what has been sent `limit` times leaves the queue.
-   * `except` is a member whose news the caller has already included.
+   * Returns as many updates as fit in `bytes`, and counts one transmission for each. An update leaves the
+   * queue after `limit` transmissions. `except` is a member whose update the caller has already included.
    */
   take(bytes: number, limit: number, except?: NodeId): Update[] {
     const taken: Update[] = [];

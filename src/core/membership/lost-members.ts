@@ -1,12 +1,11 @@
 /**
- * Members that nobody speaks of any more, because they were dead for too long.
- * Perhaps they are, or the fleet was in two parts all that time: so each is called now and then,
- * and one that answers brings its whole part back.
+ * Members that were dropped from the member list after being dead for too long. They may be alive on the
+ * other side of a long partition, so each is pinged periodically. A single response reconnects both sides.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 
-/** Past this many, the one lost first is given up. */
+/** Beyond this size, the first member in the list is abandoned. */
 const LOST_MAX = 256;
 
 export interface LostMember {
@@ -16,7 +15,7 @@ export interface LostMember {
 
 export class LostMembers {
   readonly #intervalMs: number;
-  /** Who is called next comes first. */
+  /** Members in ping order. */
   readonly #members = new Map<NodeId, LostMember>();
   #callAt: Instant = 0;
 
@@ -24,7 +23,7 @@ export class LostMembers {
     this.#intervalMs = intervalMs;
   }
 
-  /** Returns who had to make room. */
+  /** Adds a member. Returns the member that was evicted to make room, if any. */
   add(member: LostMember, now: Instant): LostMember | undefined {
     if (this.#members.size === 0) this.#callAt = now + this.#intervalMs;
     this.#members.set(member.id, member);
@@ -42,7 +41,7 @@ export class LostMembers {
     return this.#members.size === 0 ? undefined : this.#callAt;
   }
 
-  /** The one to call now, if any; those who have been found are dropped. */
+  /** Returns the member to ping, if a ping is due. Drops members that have rejoined. */
   due(now: Instant, isKnown: (id: NodeId) => boolean): LostMember | undefined {
     if (now < this.#callAt) return undefined;
     this.#callAt = now + this.#intervalMs;

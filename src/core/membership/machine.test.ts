@@ -15,7 +15,7 @@ function record(id: string, incarnation = 0, status: MemberRecord["status"] = "a
   return { id, name: id.slice(0, 1), addresses: [`${id.slice(0, 1)}:1`], incarnation, status, meta };
 }
 
-/** The machine with Anna and Bert as members, and its time. */
+/** Test harness: a machine with the peers Anna and Bert, and a virtual clock. */
 class Bench {
   readonly machine = new MembershipMachine(
     { id: self, name: "self", addresses: ["self:1"], meta, rng: createRng(1) },
@@ -32,7 +32,7 @@ class Bench {
     );
   }
 
-  /** The next ping is answered at once: from then on members count as close. */
+  /** Acks the next ping immediately, so that the peers count as nearby from then on. */
   measure(): this {
     for (;;) {
       for (const effect of this.pass(1)) {
@@ -84,7 +84,7 @@ function events(effects: readonly MembershipEffect[]): MembershipEvent[] {
 }
 
 describe("probing", () => {
-  test("ping, then relays and a stream together, then suspicion, then death", () => {
+  test("a failed probe escalates from a ping to indirect pings and a stream probe, then to suspicion and death", () => {
     const bench = new Bench().measure();
     const effects = Array.from({ length: 2_500 }, () => {
       const due = bench.pass(1);
@@ -101,7 +101,7 @@ describe("probing", () => {
     expect(names.indexOf("member-suspected")).toBeLessThan(names.indexOf("member-dead"));
   });
 
-  test("an answer on the stream is as good as an ack", () => {
+  test("a response to the stream probe counts as an ack", () => {
     const bench = new Bench([anna]);
     for (let i = 0; i < 20; i++) {
       for (const effect of bench.pass(100)) {
@@ -117,10 +117,10 @@ describe("probing", () => {
     ["accepted", "member-refused"],
     ["refused", "member-refused"],
     ["timeout", "member-suspected"],
-  ] as const)("the verdict waits for a busy driver, whose stream says %s", (outcome, verdict) => {
+  ] as const)("the probe waits for a busy driver to report the stream outcome %s", (outcome, verdict) => {
     const bench = new Bench([anna]).measure();
     while (!bench.pass(1).some(({ kind }) => kind === "stream-probe"));
-    // The verdict is due after 120 ms.
+    // The probe would normally end after 120 ms.
     expect(events(bench.pass(250))).toEqual([]);
     const effects = [
       ...bench.step({ kind: "stream-probe-result", member: anna, outcome }),
@@ -129,7 +129,7 @@ describe("probing", () => {
     expect(events(effects).map(({ kind }) => kind)).toEqual([verdict]);
   });
 
-  test("who answers through another only is reached through it, until an own answer comes, however late", () => {
+  test("a member that acks only indirectly is routed through the relay until a direct ack arrives, however late", () => {
     const bench = new Bench();
     let lastSequence = 0;
     const told: string[] = [];
@@ -157,7 +157,7 @@ describe("probing", () => {
     expect(bench.machine.through(bert)).toBeUndefined();
   });
 
-  test("a relay passes the ack on, and says so in time when there is none", () => {
+  test("a relay forwards the ack, or sends a nack in time", () => {
     const bench = new Bench();
     const request = {
       kind: "ping-req",
@@ -191,7 +191,7 @@ describe("probing", () => {
 });
 
 describe("refuting", () => {
-  test("a suspicion of this node is refuted in the very ack", () => {
+  test("the ack to a ping already refutes a suspicion of this node", () => {
     const bench = new Bench();
     const accusation = { kind: "suspect", id: self, incarnation: 4, accuser: anna, evidence: 0 } as const;
     const effects = bench.hear(anna, { kind: "ping", target: self, sequence: 9 }, [accusation]);
@@ -204,7 +204,7 @@ describe("refuting", () => {
     expect(bench.machine.healthScore).toBe(1);
   });
 
-  test("a suspect is told so in the ping (Lifeguard's buddy system)", () => {
+  test("a ping to a suspect includes the suspicion (Lifeguard's buddy system)", () => {
     const bench = new Bench();
     bench.hear(bert, { kind: "gossip" }, [
       { kind: "suspect", id: anna, incarnation: 0, accuser: bert, evidence: 0 },
@@ -228,7 +228,7 @@ describe("refuting", () => {
     expect(events(effects).map(({ kind }) => kind)).toEqual(["member-refuted"]);
   });
 
-  test("what an earlier life of this node announced is outbid", () => {
+  test("a node raises its incarnation above that of its earlier run", () => {
     const bench = new Bench();
     const from = { id: anna, address: "a:1" };
     const members = [{ record: { ...record(self, 6), addresses: ["old:1"] }, evidence: 0, goneForMs: 0 }];
@@ -238,8 +238,8 @@ describe("refuting", () => {
   });
 });
 
-describe("an own pause", () => {
-  test("accuses nobody, gives suspects more time and lowers the local health", () => {
+describe("a pause of the local node", () => {
+  test("raises no suspicion, extends existing ones and worsens local health", () => {
     const bench = new Bench();
     bench.hear(bert, { kind: "gossip" }, [
       { kind: "suspect", id: anna, incarnation: 0, accuser: bert, evidence: 0 },
@@ -254,20 +254,20 @@ describe("an own pause", () => {
     expect(bench.status(anna)).toBe("alive");
   });
 
-  test("is not seen where nothing was due", () => {
+  test("goes unnoticed if no timer was due", () => {
     const bench = new Bench([]);
     bench.now += 3_600_000;
     expect(events(bench.step({ kind: "update-meta", meta }))).toEqual([]);
   });
 });
 
-describe("full state", () => {
+describe("push/pull", () => {
   const state = {
     from: { id: anna, address: "a:1" },
     members: [{ record: record(bert, 0, "dead"), evidence: 0, goneForMs: 50 }],
   };
 
-  test("a death found there is not believed: the member is told and probed", () => {
+  test("a death in the remote state is not accepted; the member is notified and probed", () => {
     const bench = new Bench();
     const effects = bench.step({ kind: "push-pull-response", state });
     expect(bench.status(bert)).toBe("alive");
@@ -275,14 +275,14 @@ describe("full state", () => {
     expect([first?.to, first?.message.updates[0]]).toMatchObject(["b:1", { kind: "dead", id: bert }]);
   });
 
-  test("a stranger's death is remembered quietly", () => {
+  test("the death of an unknown member is recorded without an event", () => {
     const bench = new Bench([anna]);
     const effects = bench.step({ kind: "push-pull-response", state });
     expect(bench.status(bert)).toBe("dead");
     expect(events(effects)).toEqual([]);
   });
 
-  test("each request has its reply, whoever asks", () => {
+  test("every request gets a reply, whatever its sender", () => {
     const bench = new Bench();
     const replies = bench
       .step({
@@ -295,7 +295,7 @@ describe("full state", () => {
   });
 });
 
-test("news is gossiped at once when the last was a while ago", () => {
+test("an update is gossiped immediately if the gossip interval has passed", () => {
   const bench = new Bench();
   bench.pass(50);
   for (let i = 0; i < 30; i++) {
@@ -311,7 +311,7 @@ test("news is gossiped at once when the last was a while ago", () => {
   ]);
 });
 
-test("M11: nobody brings back who was shut out, and it is called no more", () => {
+test("M11: a banned member cannot be revived by gossip and is not pinged again", () => {
   const bench = new Bench().measure();
   bench.pass(2_500);
   expect(bench.status(bert)).toBe("dead");

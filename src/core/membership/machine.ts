@@ -1,8 +1,11 @@
 /**
- * Membership of the fleet: SWIM (Das, Gupta, Motivala 2002) with Lifeguard's local health awareness, suspicion
- * that shrinks with confirmations, and buddy system (Dadgar, Phillips, Currey 2018). Everybody probes somebody each
- * period, news rides on probes and on its own gossip, and full state is exchanged now and then, so each member knows
- * all others at a constant cost per member. docs/internals/protocols/membership.md has the messages, invariants and departures.
+ * Fleet membership: SWIM (Das, Gupta, Motivala 2002) with Lifeguard's local health awareness, dynamic
+ * suspicion timeouts and buddy system (Dadgar, Phillips, Currey 2018).
+ *
+ * Each node probes one member per period. Updates are piggybacked on probes and also gossiped separately, and
+ * nodes periodically exchange their full state (push/pull). Every member thus knows all others at a constant
+ * cost per member. docs/internals/protocols/membership.md lists the messages, the invariants and the
+ * deviations from the papers.
  */
 import { unreachable } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -21,10 +24,10 @@ import { RoundTrips } from "./round-trips.ts";
 import { pushPullIntervalMs } from "./timing.ts";
 import { isCutOff, isPresent, View } from "./view.ts";
 
-/** Full state asked for out of turn, by strangers and by members that come back, at most this often. */
+/** Minimum interval between unscheduled push/pull exchanges, which unknown and returning members trigger. */
 const EXTRA_PUSH_PULL_MS = 100;
 
-/** The local node, and its source of chance. */
+/** The local node's identity and its RNG. */
 export interface LocalMember {
   readonly id: NodeId;
   readonly name: string;
@@ -33,7 +36,7 @@ export interface LocalMember {
   readonly rng: Rng;
 }
 
-/** Past this many, full state is too large to exchange each time someone comes or goes. */
+/** From this fleet size on, the full state is too large to exchange after every membership change. */
 const SETTLE_MEMBERS = 32;
 
 type Phase = "idle" | "running" | "leaving" | "left";
@@ -59,10 +62,10 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   #joinAt: Instant = 0;
   #leftBy: Instant = 0;
 
-  /** What `deadline` answers until the next step: the driver asks after each, and the next one begins with it. */
+  /** Cached result of `deadline`, valid until the next step. Both the driver and the next step read it. */
   #due: { readonly at: Instant | undefined } | undefined;
 
-  /** A node that starts again may do so from nothing: it outbids whatever incarnation others remember. */
+  /** A restarted node needs no stored state: it raises its incarnation above any that the others remember. */
   constructor(local: LocalMember, options: MembershipOptions) {
     const { rng, ...facts } = local;
     const self: MemberRecord = { ...facts, incarnation: 0, status: "alive" };
@@ -100,7 +103,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     return this.#awareness.score;
   }
 
-  /** Everybody known in order of id: this node, and dead and left members too. */
+  /** Returns all known members sorted by ID, including this node and members that are dead or have left. */
   members(): MemberRecord[] {
     const others = Array.from(this.#view.all(), ({ record }) => record);
     return [this.self, ...others].sort((a, b) => (a.id < b.id ? -1 : 1));
@@ -110,18 +113,26 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     return id === this.self.id ? this.self : this.#view.get(id)?.record;
   }
 
-  /** How much longer than in a local network the member is to be waited for; without one, the farthest. */
+  /**
+   * Returns the extra time to wait for a member, on top of LAN timeouts. Without `id`, returns the value for
+   * the farthest member.
+   */
   leewayMs(id?: NodeId): number {
     return this.#roundTrips.leewayMs(id);
   }
 
-  /** Whether others reach `id` and this node does not; `member-cut-off` and `member-reached` tell when that changes. */
+  /**
+   * Returns whether `id` is reachable only through other members. The events `member-cut-off` and
+   * `member-reached` report changes.
+   */
   isCutOff(id: NodeId): boolean {
     const member = this.#view.get(id);
     return member !== undefined && isCutOff(member);
   }
 
-  /** The member that reaches `id` while this node does not; undefined when it does, or nobody is known to. */
+  /**
+   * Returns a member that can relay to `id`. Undefined if `id` is directly reachable or no relay is known.
+   */
   through(id: NodeId): MemberRecord | undefined {
     const member = this.#view.get(id);
     if (member?.detour === undefined || !isCutOff(member)) return undefined;
@@ -213,7 +224,10 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     this.#reconnectAt = now + this.#options.reconnectIntervalMs;
   }
 
-  /** M6: what expired while this very node stood still says nothing about others (departure from Lifeguard). */
+  /**
+   * M6: detects a pause of this process. Timers that expired during the pause are no evidence against other
+   * members. This is an addition to Lifeguard.
+   */
   #noticeOwnPause(now: Instant): void {
     const deadline = this.deadline();
     if (deadline === undefined || now - deadline <= this.#options.lateWakeMs) return;
@@ -233,7 +247,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       this.#outbox.event({ kind: "message-rejected", from, reason: "the fleet has forgotten its sender" });
       return;
     }
-    // Before the answer is composed, so that an ack already carries the refutation.
+    // Apply the updates first, so that the ack already carries any refutation.
     for (const update of message.updates) {
       const hasReturned = this.#roster.apply(update, now);
       if (hasReturned && update.kind === "alive" && update.record.id === message.from.id) {
@@ -334,7 +348,10 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     if (member !== undefined) this.#pushPull(member.record.addresses[0] ?? "", member.record.id, now);
   }
 
-  /** Departure: a small fleet exchanges state soon after someone came or went, for whoever the gossip missed. */
+  /**
+   * Schedules an early push/pull after a membership change in a small fleet, for nodes that missed the
+   * gossip. This is an addition to SWIM.
+   */
   #settle(now: Instant): void {
     if (!this.#roster.takeTurnover() || this.#view.presentCount >= SETTLE_MEMBERS) return;
     const soon = now + this.#options.settleMs * (0.5 + this.#rng.next());
@@ -355,7 +372,10 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     this.#prober.call(addresses[this.#rng.int(addresses.length)] ?? "", id, now);
   }
 
-  /** A stranger that gets a ping asks for full state, and both parts know each other again. */
+  /**
+   * Pings one lost member. A node that is pinged by an unknown member starts a push/pull, which merges both
+   * sides of a partition.
+   */
   #callLost(now: Instant): void {
     const lost = this.#lost.due(now, (id) => this.#view.get(id) !== undefined);
     if (lost !== undefined) this.#prober.call(lost.address, lost.id, now);

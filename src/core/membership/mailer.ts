@@ -1,4 +1,4 @@
-/** Composes datagrams: the body, bad news the receiver must hear about itself, then as much gossip as fits. */
+/** Builds datagrams: the body, any accusation that the receiver must refute, then as much gossip as fits. */
 import type { NodeId } from "../../model/ids.ts";
 import { updateBytes, type BroadcastQueue } from "./broadcast-queue.ts";
 import type { MembershipOptions } from "./options.ts";
@@ -7,7 +7,7 @@ import type { Roster } from "./roster.ts";
 import { retransmitLimit } from "./timing.ts";
 import type { View } from "./view.ts";
 
-/** Set aside in each datagram for everything that is not gossip. */
+/** Bytes reserved in each datagram for everything other than gossip. */
 const BODY_BYTES = 200;
 
 export interface MailerParts {
@@ -26,7 +26,7 @@ export class Mailer {
     this.#options = options;
   }
 
-  /** Sends `body` to a member, or to whoever is at `address` when it is not known which. */
+  /** Sends `body` to `address`. `member` is the node expected there, if known. */
   send(address: string, member: NodeId | undefined, body: MessageBody, extra?: Update): void {
     const { view, queue, roster, outbox } = this.#parts;
     const notice = extra ?? (member === undefined ? undefined : roster.noticeFor(member));

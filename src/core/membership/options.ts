@@ -5,49 +5,66 @@
 export interface MembershipOptions {
   /** One member is probed per period. Shorter finds failures sooner and costs proportionally more datagrams. */
   readonly probeIntervalMs: number;
-  /** How long a probe may take in all; the next one follows a failed one at once. At most probeIntervalMs. */
+  /**
+   * Total time allowed for one probe. After a failed probe, the next starts immediately. At most
+   * probeIntervalMs.
+   */
   readonly probeTimeoutMs: number;
   /** How long a direct ping may take before other members and a stream are tried. Well under probeTimeoutMs. */
   readonly pingTimeoutMs: number;
-  /** Members asked to ping on our behalf when the direct ping stays unanswered. */
+  /** Number of members asked for an indirect ping when the direct ping times out. */
   readonly indirectProbes: number;
-  /** Shortest suspicion = suspicionMult * max(1, log10(n)) * probeTimeoutMs. */
+  /** Minimum suspicion timeout = suspicionMult * max(1, log10(n)) * probeTimeoutMs. */
   readonly suspicionMult: number;
-  /** An unconfirmed suspicion lasts this many times the shortest one, where the fleet can confirm at all. */
+  /**
+   * An unconfirmed suspicion lasts this many times the minimum timeout, if the fleet is large enough to
+   * confirm it.
+   */
   readonly suspicionMaxFactor: number;
-  /** Independent accusers, besides the first, that shrink a suspicion to its shortest. */
+  /** Number of independent confirmations that reduce a suspicion to the minimum timeout. */
   readonly suspicionConfirmations: number;
-  /** How long a member whose machine answers while its agent does not stays suspect before it is dead. */
+  /** Grace period before a member is declared dead when its machine responds but its agent does not. */
   readonly refusedGraceMs: number;
   /** Timeouts scale by up to this factor as local health worsens (score 0 .. max - 1). */
   readonly awarenessMax: number;
-  /** A step later than its deadline by more than this means that this very node was paused. */
+  /** A step that is later than its deadline by more than this means that the local process was paused. */
   readonly lateWakeMs: number;
-  /** While there is news, it is sent this often besides riding on probes. */
+  /**
+   * Interval of dedicated gossip datagrams while updates are queued. Updates are also piggybacked on probes.
+   */
   readonly gossipIntervalMs: number;
-  /** Members that get the news each time. */
+  /** Number of members that each gossip round is sent to. */
   readonly gossipFanout: number;
-  /** Each piece of news is sent retransmitMult * ceil(log10(n + 1)) times. */
+  /** Each update is sent retransmitMult * ceil(log10(n + 1)) times. */
   readonly retransmitMult: number;
   /** Approximate ceiling for one datagram, so that it fits a common MTU after encryption. */
   readonly datagramBytes: number;
-  /** Full state exchange with a random member; stretched as the fleet grows past 32 members. */
+  /** Interval of full state exchanges with a random member. Grows with the fleet beyond 32 members. */
   readonly pushPullIntervalMs: number;
-  /** In fleets of up to 32, each member exchanges full state about this long after someone came or went. */
+  /**
+   * In fleets of up to 32, the approximate delay between a membership change and an extra full state
+   * exchange.
+   */
   readonly settleMs: number;
-  /** A random dead member is pinged this often, so that a healed partition comes together again. */
+  /** Interval of pings to a random dead member, so that the fleet reconnects after a partition heals. */
   readonly reconnectIntervalMs: number;
-  /** Addresses given to join are tried again this often until one answers. */
+  /** Retry interval for the join addresses, until one responds. */
   readonly joinRetryMs: number;
-  /** Dead and left members are remembered, and dead ones tried again that often, this long. */
+  /**
+   * How long dead and left members stay in the member list. Dead members get reconnect pings during this
+   * time.
+   */
   readonly forgetAfterMs: number;
-  /** One of the dead that were forgotten is pinged this often, in turn: the fleet may have been in two parts for longer. */
+  /**
+   * Interval of round-robin pings to dead members that were dropped from the list, in case a partition
+   * outlasted forgetAfterMs.
+   */
   readonly lostIntervalMs: number;
-  /** A leaving node stops gossiping its goodbye after this at the latest. */
+  /** Maximum time that a leaving node gossips its leave message. */
   readonly leaveTimeoutMs: number;
 }
 
-/** LAN defaults; see MembershipOptions for what each trades. */
+/** Defaults for a LAN. MembershipOptions describes the trade-offs. */
 export const membershipDefaults: MembershipOptions = {
   probeIntervalMs: 300,
   probeTimeoutMs: 200,

@@ -1,8 +1,7 @@
 /**
- * Failure detection (SWIM 3.1, Lifeguard 4.1).
- * One member per period: a direct ping; when that stays unanswered,
- * pings through other members and a stream probe together; when its time is up a verdict, and the next probe at once.
- * The relay's half, pinging for others, is here too.
+ * Failure detection (SWIM 3.1, Lifeguard 4.1). Each period, one member gets a direct ping. If that times out,
+ * indirect pings and a stream probe run in parallel. If those fail too, the member is suspected and the next
+ * probe starts immediately. This file also handles ping requests from other members.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
@@ -15,34 +14,46 @@ import type { RoundTrips } from "./round-trips.ts";
 import type { Roster } from "./roster.ts";
 import { isCutOff, type View } from "./view.ts";
 
-/** Pings made for others at a time; requests past it go unanswered, which the asker takes as our ill health. */
+/**
+ * Maximum number of concurrent indirect pings for other members. Further requests are dropped, so the
+ * requester misses our nack.
+ */
 const RELAYS_MAX = 256;
-/** A nack leaves after this share of the asker's ping timeout, to arrive before the asker's verdict. */
+/**
+ * A nack is sent after this fraction of the requester's ping timeout, so that it arrives before the
+ * requester's probe ends.
+ */
 const NACK_SHARE = 0.8;
-/** A stream probe ends after this share of the rest of the probe, so that its report comes before the verdict. */
+/**
+ * A stream probe times out after this fraction of the remaining probe time, so that its result arrives before
+ * the probe ends.
+ */
 const STREAM_SHARE = 0.8;
-/** On a busy node that report is late. The verdict is put off for it by so much, so many times at most. */
+/**
+ * On a busy node the stream probe's result is late. The probe is then extended by STREAM_WAIT_MS, at most
+ * STREAM_WAITS_MAX times.
+ */
 const STREAM_WAIT_MS = 10;
 const STREAM_WAITS_MAX = 30;
-/** A probe goes earlier by up to this share of a period whenever another member's comes. */
+/** An incoming ping advances the next probe if it is due within this fraction of a period (a "step"). */
 const STEP_SHARE = 0.1;
-/** A probe that went earlier is followed by the next after a period and this share of it. */
+/** After an advanced probe, the next period is longer by this fraction. */
 const FOLLOW_SHARE = 0.02;
-/** Periods between two probes that go earlier by more. */
+/** Minimum number of periods between two larger advances ("leaps"). */
 const LEAP_PERIODS = 10;
 
 interface Probe {
   readonly id: NodeId;
   readonly incarnation: number;
   readonly sequence: number;
-  /** With the member's leeway, before local health stretches it. */
+  /** Includes the member's leeway, but is not scaled by local health. */
   readonly pingTimeoutMs: number;
   readonly pingEndsAt: Instant;
   endsAt: Instant;
   streamWaits: number;
   stage: "direct" | "indirect";
   relays: number;
-  /** Of those relays that are close enough for a nack to come before the verdict. */
+  /** Number of relays that are near enough for their nack to arrive before the probe ends. */
   nacksDue: number;
   nacks: number;
   stream: Exclude<StreamProbeOutcome, "answered"> | "pending";
@@ -70,18 +81,18 @@ export class Prober {
   readonly #options: MembershipOptions;
   readonly #relays = new Map<number, Relay>();
   #probe: Probe | undefined;
-  /** The last probe that another member's word ended: its own answer may only be slow. */
+  /** The last probe that ended with an indirect ack. The direct ack may still arrive. */
   #passedOn: Pick<Probe, "id" | "sequence"> | undefined;
   #nextAt: Instant = 0;
   #leapAt: Instant = 0;
-  /** Whose probe brings the next own one forward. */
+  /** The member whose ping advanced the next probe. */
   #wokenBy: NodeId | undefined;
   #sequence: number;
 
   constructor(parts: ProberParts, options: MembershipOptions) {
     this.#parts = parts;
     this.#options = options;
-    // An ack meant for an earlier life of this node must not count for this one.
+    // Start at a random number, so that acks meant for an earlier agent run do not match.
     this.#sequence = parts.rng.int(0x8000_0000);
   }
 
@@ -91,7 +102,7 @@ export class Prober {
     this.#nextAt = now + this.#parts.rng.int(this.#options.probeIntervalMs);
   }
 
-  /** Forgets what was being timed: after a pause of this node nothing that expired means anything. */
+  /** Discards the running probe and relays. After a local pause, their expired timers mean nothing. */
   restart(now: Instant): void {
     if (this.#probe !== undefined) this.#parts.view.probeSoon(this.#probe.id);
     this.#probe = undefined;
@@ -109,7 +120,7 @@ export class Prober {
     return earliest === Infinity ? undefined : earliest;
   }
 
-  /** Does whatever is due; starts new probes only while `isProbing`. */
+  /** Handles all due timers. Starts new probes only if `isProbing` is true. */
   tick(now: Instant, isProbing: boolean): void {
     this.#nackOverdue(now);
     const probe = this.#probe;
@@ -121,11 +132,12 @@ export class Prober {
   }
 
   /**
-   * Another member's probe has woken this node: the next one of its own goes now if it is due soon.
-   * Departure from SWIM: members come to probe at the same instants,
-   * so that each is woken once a period and not once for every peer; most of what a node at rest costs is waking up.
-   * Steps are small, but for one now and then that brings members together, because where a datagram takes long,
-   * each would otherwise drive the other.
+   * Starts the next probe early if it is due soon, because another member's ping has already woken this node.
+   *
+   * This is an addition to SWIM. Members converge on probing at the same instants, so each wakes once per
+   * period instead of once per peer; wake-ups are most of an idle node's cost. Advances are small, apart from
+   * an occasional leap that aligns the members. On a slow network, members would otherwise keep speeding each
+   * other up.
    */
   hurry(wokenBy: NodeId, now: Instant): void {
     const { probeIntervalMs } = this.#options;
@@ -139,12 +151,12 @@ export class Prober {
     this.#wokenBy = wokenBy;
   }
 
-  /** A ping that no verdict hangs on, to tell a member taken for dead that it can come back. */
+  /** Sends a ping outside a probe, so that a member considered dead can refute and rejoin. */
   call(address: string, id: NodeId, now: Instant): void {
     this.#ping(address, id, now);
   }
 
-  /** `from` is the member itself, or the one that passed its ack on. */
+  /** Handles an ack. `from` is the probed member, or the relay that forwarded its ack. */
   onAck(sequence: number, from: NodeId, now: Instant): void {
     this.#parts.roundTrips.answered(from, sequence, now);
     const relay = this.#relays.get(sequence);
@@ -186,9 +198,9 @@ export class Prober {
     if (outcome === "answered") this.#reached(member);
     if (this.#probe?.id !== member) return;
     if (outcome === "answered") this.#succeed(this.#probe, member);
-    // A connection that was taken proves a living machine, whatever became of it afterwards.
+    // An accepted or refused connection proves that the machine is up, whatever happens afterwards.
     else if (outcome !== "timeout") this.#probe.stream = outcome;
-    // Before this probe has a stream, the silence is that of an earlier one.
+    // A timeout that arrives before the indirect stage belongs to an earlier probe.
     else if (this.#probe.stream === "pending" && this.#probe.stage === "indirect")
       this.#probe.stream = outcome;
   }
@@ -196,7 +208,7 @@ export class Prober {
   #begin(now: Instant): void {
     const { view, awareness, roundTrips } = this.#parts;
     const periodMs = awareness.scaled(this.#options.probeIntervalMs);
-    // Who followed lets the same member be first again.
+    // After an advanced probe, wait slightly longer, so that the same member pings first again.
     this.#nextAt =
       now + periodMs + (this.#wokenBy === undefined ? 0 : this.#options.probeIntervalMs * FOLLOW_SHARE);
     const member = view.nextProbed(this.#wokenBy);
@@ -210,7 +222,7 @@ export class Prober {
       incarnation,
       sequence: this.#ping(addresses[0] ?? "", id, now),
       pingTimeoutMs: pingTimeoutMs + leewayMs,
-      // Ill health is this node's own, and makes no way longer.
+      // Local health scales only the base timeout, because it does not affect the network delay.
       pingEndsAt: now + awareness.scaled(pingTimeoutMs) + leewayMs,
       endsAt: now + awareness.scaled(probeTimeoutMs) + (leewayMs * probeTimeoutMs) / pingTimeoutMs,
       streamWaits: 0,
@@ -255,17 +267,18 @@ export class Prober {
   }
 
   #conclude(probe: Probe, now: Instant): void {
-    // M12: only the stream tells a dead machine from a slow agent.
+    // M12: only the stream probe distinguishes a dead machine from a slow agent.
     if (probe.stream === "pending" && probe.streamWaits < STREAM_WAITS_MAX) {
       probe.streamWaits += 1;
       probe.endsAt = now + STREAM_WAIT_MS;
       return;
     }
     this.#probe = undefined;
-    // Something is amiss: no time to rest.
+    // After a failed probe, start the next one immediately.
     this.#nextAt = now;
     const { awareness, roster } = this.#parts;
-    // Relays that did not even say no hint at our own trouble; with none to ask, any failure does (Lifeguard 4.1).
+    // Missing nacks suggest a local problem. Without relays, every failed probe counts against local health
+    // (Lifeguard 4.1).
     awareness.adjust(probe.relays === 0 ? 1 : Math.max(0, probe.nacksDue - probe.nacks));
     const hasAnsweringMachine = probe.stream === "refused" || probe.stream === "accepted";
     roster.accuse(
@@ -289,7 +302,7 @@ export class Prober {
     member.detour = { through: from, probes };
     if (!wasCutOff && isCutOff(member))
       outbox.event({ kind: "member-cut-off", member: member.record, through: from });
-    // A lost datagram looks like a cut link once; the next probe tells.
+    // A single lost datagram looks like a broken link, so probe again to find out.
     if (probes === 1) view.probeSoon(id);
   }
 

@@ -1,12 +1,15 @@
-/** What goes into and comes out of the membership machine: inputs, effects, events and messages. */
+/** Inputs, effects, events and messages of the membership machine. */
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberMeta, MemberRecord } from "../../model/member.ts";
 import type { LostMember } from "./lost-members.ts";
 
-/** `timeout`: nothing answered. `refused`: the machine answers and its agent does not, so it gets a grace. */
+/**
+ * `timeout`: no response at all. `refused`: the machine responds but its agent does not, so the member gets a
+ * grace period.
+ */
 export type SuspicionReason = "timeout" | "refused";
 
-/** One piece of gossip. */
+/** One gossiped update about a member. */
 export type Update =
   | { readonly kind: "alive"; readonly record: MemberRecord }
   | {
@@ -15,7 +18,10 @@ export type Update =
       readonly incarnation: number;
       /** The member whose own probe failed. */
       readonly accuser: NodeId;
-      /** Orders what was seen of one incarnation; even means timeout, odd means refused (see suspicion.ts). */
+      /**
+       * A stamp that orders observations of one incarnation. Even means timeout, odd means refused (see
+       * suspicion.ts).
+       */
       readonly evidence: number;
     }
   | {
@@ -27,29 +33,31 @@ export type Update =
     }
   | { readonly kind: "left"; readonly id: NodeId; readonly incarnation: number };
 
-/** The sender of a datagram and where to answer. */
+/** The sender of a datagram and its reply address. */
 export interface Sender {
   readonly id: NodeId;
   readonly address: string;
 }
 
-/** What a datagram says, apart from gossip. */
+/** The content of a datagram, without the piggybacked gossip. */
 export type MessageBody =
   | { readonly kind: "ping"; readonly target: NodeId; readonly sequence: number }
   | { readonly kind: "ack"; readonly sequence: number }
   | { readonly kind: "nack"; readonly sequence: number }
-  /** Asks the receiver to ping `target` and to pass the ack on, or to say in time that there was none. */
+  /** Asks the receiver to ping `target` and forward the ack, or to send a nack in time. */
   | {
       readonly kind: "ping-req";
       readonly target: NodeId;
       readonly targetAddress: string;
       readonly sequence: number;
-      /** The asker's ping timeout, which the relay uses so that its nack comes before the asker's verdict. */
+      /**
+       * The requester's ping timeout. The relay uses it to send its nack before the requester's probe ends.
+       */
       readonly pingTimeoutMs: number;
     }
   | { readonly kind: "gossip" };
 
-/** A datagram. Every one may carry gossip. */
+/** A datagram. Any datagram may carry gossip. */
 export type Message = MessageBody & { readonly from: Sender; readonly updates: readonly Update[] };
 
 /** Full state, exchanged over a stream. */
@@ -57,16 +65,19 @@ export interface FullState {
   readonly from: Sender;
   readonly members: readonly {
     readonly record: MemberRecord;
-    /** Of a suspect or dead member: what it was suspected on. */
+    /** For a suspect or dead member: the evidence stamp of the suspicion. */
     readonly evidence: number;
-    /** Of a dead or left member: for how long, so that all forget it at about the same time. */
+    /**
+     * For a dead or left member: the time since it went, so that all nodes drop it at about the same time.
+     */
     readonly goneForMs: number;
   }[];
 }
 
 /**
- * What the stream said. `accepted`: the machine took the connection and the agent said nothing, as when it is frozen or
- * starved; it counts as refused. It may be reported at once and followed by `answered`, or when the time is up.
+ * The result of a stream probe. `accepted` means that the machine accepted the connection but the agent did
+ * not respond, as when it is frozen or starved; this counts as refused. `accepted` may be reported
+ * immediately and followed by `answered`, or reported at the timeout.
  */
 export type StreamProbeOutcome = "answered" | "accepted" | "refused" | "timeout";
 
@@ -79,13 +90,13 @@ export type MembershipInput =
   | { readonly kind: "push-pull-response"; readonly state: FullState }
   | { readonly kind: "stream-probe-result"; readonly member: NodeId; readonly outcome: StreamProbeOutcome }
   | { readonly kind: "join"; readonly addresses: readonly string[] }
-  /** Members that an earlier life of this node knew: those that nobody speaks of any more are called now and then. */
+  /** Members known to an earlier agent run. Those missing from the member list are pinged periodically. */
   | { readonly kind: "remember"; readonly members: readonly LostMember[] }
-  /** Whatever is said of them, they are no members any more: their fleet has forgotten them. */
+  /** Bans members that were removed from the fleet. Later gossip about them is ignored. */
   | { readonly kind: "shut-out"; readonly ids: readonly NodeId[] }
   | { readonly kind: "leave" }
   | { readonly kind: "update-meta"; readonly meta: MemberMeta }
-  /** The local node can be reached elsewhere now. */
+  /** The local node's addresses changed. */
   | { readonly kind: "update-addresses"; readonly addresses: readonly string[] };
 
 export type MembershipEffect =
@@ -96,7 +107,10 @@ export type MembershipEffect =
       readonly member: NodeId | undefined;
       readonly message: Message;
     }
-  /** Call the peer with `state`; its answer comes back as `push-pull-response`. A failed call needs no report. */
+  /**
+   * Sends `state` to the peer. The reply arrives as `push-pull-response`. The driver need not report a
+   * failure.
+   */
   | {
       readonly kind: "push-pull";
       readonly to: string;
@@ -104,7 +118,10 @@ export type MembershipEffect =
       readonly state: FullState;
     }
   | { readonly kind: "push-pull-reply"; readonly requestId: number; readonly state: FullState }
-  /** Connect anew to the member and report what happened within `timeoutMs`; no report counts as timeout. */
+  /**
+   * Opens a new connection to the member. The driver reports the outcome within `timeoutMs`; no report counts
+   * as a timeout.
+   */
   | {
       readonly kind: "stream-probe";
       readonly member: NodeId;
@@ -113,9 +130,9 @@ export type MembershipEffect =
     }
   | { readonly kind: "event"; readonly event: MembershipEvent };
 
-/** Past-tense facts for the layers above, the log and the API. Never about the local node unless it says so. */
+/** Events for higher layers, the log and the API. Only `self-` events are about the local node. */
 export type MembershipEvent =
-  /** Unknown before, or back from dead or left. */
+  /** A member is new, or returned after being dead or having left. */
   | { readonly kind: "member-joined"; readonly member: MemberRecord }
   | { readonly kind: "member-updated"; readonly member: MemberRecord }
   | {
@@ -124,48 +141,51 @@ export type MembershipEvent =
       readonly accuser: NodeId;
       readonly isOwnProbe: boolean;
     }
-  /** Suspect, with a machine that answers: it has until refusedGraceMs have passed. */
+  /** A member is suspect, but its machine responds. It has a grace period of refusedGraceMs. */
   | {
       readonly kind: "member-refused";
       readonly member: MemberRecord;
       readonly accuser: NodeId;
       readonly graceMs: number;
     }
-  /** A suspect proved that it lives. */
+  /** A suspect proved that it is alive. */
   | { readonly kind: "member-refuted"; readonly member: MemberRecord; readonly suspectedForMs: number }
-  /** It answers others only: what is for it goes through one of them. */
+  /** A member responds only to indirect pings. Traffic for it is relayed by `through`. */
   | { readonly kind: "member-cut-off"; readonly member: MemberRecord; readonly through: NodeId }
-  /** One that was cut off answers this node itself again. */
+  /** A member that was cut off responds directly again. */
   | { readonly kind: "member-reached"; readonly member: MemberRecord }
   | { readonly kind: "member-dead"; readonly member: MemberRecord; readonly detection: Detection }
   | { readonly kind: "member-left"; readonly member: MemberRecord }
-  /** Gone for long: it is not listed any more. One that was dead is still called now and then. */
+  /**
+   * A member that has been gone for long was dropped from the list. If it was dead, it is still pinged
+   * periodically.
+   */
   | { readonly kind: "member-forgotten"; readonly member: MemberRecord }
-  /** Forgotten, and not called any more either. */
+  /** A dropped member is not pinged any more. */
   | { readonly kind: "member-given-up"; readonly id: NodeId }
   /** The local node heard that it is suspected or dead, and raised its incarnation. */
   | { readonly kind: "self-refuted"; readonly incarnation: number; readonly accuser: NodeId | undefined }
   /**
-   * Somebody says of the local node what it has not said itself, from addresses that it does not have: an earlier life of it, or another
-   * machine with its identity.
+   * Another member reported a record for the local node that this agent run did not announce, with different
+   * addresses. The source is an earlier run, or another machine with the same identity.
    */
   | { readonly kind: "self-elsewhere"; readonly addresses: readonly string[] }
-  /** The local node was paused for `lateMs` and restarted what it was timing. */
+  /** The local node was paused for `lateMs` and restarted its timers. */
   | { readonly kind: "self-paused"; readonly lateMs: number }
-  /** The goodbye was sent often enough; the process may end. */
+  /** The leave message was gossiped often enough, and the process may exit. */
   | { readonly kind: "self-left" }
-  /** A datagram or state that makes no sense; dropped. */
+  /** An invalid datagram or state was dropped. */
   | { readonly kind: "message-rejected"; readonly from: string; readonly reason: string };
 
-/** How a death was found out. */
+/** Details of how a death was detected. */
 export interface Detection {
   readonly reason: SuspicionReason;
-  /** Who declared it: the local node, or the member whose word arrived first. */
+  /** The node that declared the death: the local node, or the member whose update arrived first. */
   readonly accuser: NodeId;
   readonly isOwnVerdict: boolean;
-  /** Members whose own probes failed, as far as known here. */
+  /** Number of members known to have probed the member without success. */
   readonly accusers: number;
-  /** From the first suspicion heard here to the verdict; 0 when the verdict came first. */
+  /** Time from the first suspicion seen here to the death, or 0 if there was no suspicion. */
   readonly suspectedForMs: number;
 }
 

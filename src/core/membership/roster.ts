@@ -1,11 +1,10 @@
 /**
- * Who is in the fleet, as far as this node knows: merges what it hears and what its probes see.
+ * The member state machine: merges gossip and local probe results into this node's view of the fleet.
  *
- * Of two statements about one member the greater incarnation is newer.
- * At one incarnation, dead and left override suspect, and suspect overrides alive;
- * a death heard of an alive one makes it suspect.
- * Only the member itself raises its incarnation, so only it can refute (SWIM 4.2).
- * The numbered invariants are in docs/internals/protocols/membership.md.
+ * Of two updates about a member, the greater incarnation wins. At the same incarnation, dead and left
+ * override suspect, and suspect overrides alive. A reported death of an alive member only makes it suspect.
+ * Only a member can raise its own incarnation, so only it can refute (SWIM 4.2). The numbered invariants are
+ * in docs/internals/protocols/membership.md.
  */
 import { assert } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -32,7 +31,7 @@ export interface RosterParts {
   readonly rng: Rng;
 }
 
-/** Bad news that a member should hear from us directly, so that it can refute at once. */
+/** An accusation to send directly to the accused member, so that it can refute immediately. */
 export interface Notice {
   readonly member: MemberRecord;
   readonly update: Update;
@@ -66,13 +65,13 @@ export class Roster {
     return { id: this.#self.id, address: this.#self.addresses[0] ?? "" };
   }
 
-  /** Dead members; left ones said goodbye and are not tried again. */
+  /** Whether any member is dead. Members that left do not count, because they get no reconnect pings. */
   get hasDead(): boolean {
     for (const id of this.#gone) if (this.#parts.view.get(id)?.record.status === "dead") return true;
     return false;
   }
 
-  /** True once after somebody came, returned, refuted, died or left. */
+  /** Returns whether any member joined, returned, refuted, died or left since the last call. */
   takeTurnover(): boolean {
     const had = this.#hasTurnover;
     this.#hasTurnover = false;
@@ -87,7 +86,7 @@ export class Roster {
     this.#raise({ addresses });
   }
 
-  /** Back among the living after an own leave. */
+  /** Announces that this node is alive again after leaving. */
   announceReturn(): void {
     this.#raise({ status: "alive" });
   }
@@ -101,7 +100,7 @@ export class Roster {
     return this.#shutOut.has(id);
   }
 
-  /** M11: as if it had said goodbye, and nobody brings it back. */
+  /** M11: bans a member. The member is marked as left, and no gossip can revive it. */
   shutOut(id: NodeId, now: Instant): void {
     if (id === this.#self.id || this.#shutOut.has(id)) return;
     this.#shutOut.add(id);
@@ -111,7 +110,7 @@ export class Roster {
       this.#applyLeft(member, member.record.incarnation, now);
   }
 
-  /** Merges one piece of gossip. True when it brought a dead or left member back. */
+  /** Merges one gossiped update. Returns true if it revived a dead or left member. */
   apply(update: Update, now: Instant): boolean {
     if (this.#shutOut.has(update.kind === "alive" ? update.record.id : update.id)) return false;
     if (update.kind === "alive") {
@@ -133,8 +132,8 @@ export class Roster {
   }
 
   /**
-   * Merges another member's full state. A death or suspicion found there is not taken over: the member is
-   * probed at once and told, because old state is weaker evidence than an answer.
+   * Merges another member's full state. Deaths and suspicions in it are not adopted, because old state is
+   * weaker evidence than a response. Instead, the member is probed immediately and notified.
    */
   applyState(state: FullState, now: Instant): Notice[] {
     const notices: Notice[] = [];
@@ -150,7 +149,8 @@ export class Roster {
         this.#remember(record, evidence, now - goneForMs, now);
       } else if (record.status === "alive") {
         this.#applyAlive(record, now);
-        // Taken for dead here and alive over there, as after a partition: it can only speak for itself.
+        // The member may be dead here and alive there, as after a partition. Only the member itself can
+        // refute.
         const notice = this.noticeFor(record.id);
         if (notice?.kind === "dead") notices.push({ member: record, update: notice });
       } else if (record.status === "left") {
@@ -168,7 +168,7 @@ export class Roster {
     return notices;
   }
 
-  /** An own probe of `id` at `incarnation` failed. */
+  /** Handles a failed local probe of `id` at `incarnation`. */
   accuse(
     accused: { readonly id: NodeId; readonly incarnation: number },
     reason: SuspicionReason,
@@ -188,7 +188,10 @@ export class Roster {
     if (outcome === "changed") this.#tellSuspicion(member, this.#self.id);
   }
 
-  /** What a suspect, dead or left member must hear to be able to refute (Lifeguard 4.3, the buddy system). */
+  /**
+   * Returns the update that a suspect, dead or left member needs in order to refute (Lifeguard 4.3, the buddy
+   * system).
+   */
   noticeFor(id: NodeId): Update | undefined {
     const member = this.#parts.view.get(id);
     if (member === undefined || member.record.status === "alive") return undefined;
@@ -198,7 +201,7 @@ export class Roster {
     return { kind: status, id, incarnation, accuser: this.#self.id, evidence };
   }
 
-  /** Declares those dead whose suspicion ran out, and forgets those gone for long. */
+  /** Declares members dead whose suspicion timed out, and drops members that have been gone for long. */
   expire(now: Instant): void {
     const { view } = this.#parts;
     for (const id of this.#suspects) {
@@ -220,7 +223,7 @@ export class Roster {
     }
   }
 
-  /** Whoever is there without being known is called now and then. */
+  /** Adds a member to the lost members, which are pinged periodically in case they are still alive. */
   lose(id: NodeId, address: string, now: Instant): void {
     const givenUp =
       id === this.#self.id || this.#shutOut.has(id) ? undefined : this.#parts.lost.add({ id, address }, now);
@@ -238,7 +241,7 @@ export class Roster {
     return earliest === Infinity ? undefined : earliest;
   }
 
-  /** This node did not run for `pausedMs`: whoever refuted meanwhile must still be heard. */
+  /** Extends all suspicions by the length of a local pause, because refutations may still be queued. */
   extendSuspicions(pausedMs: number): void {
     for (const id of this.#suspects) this.#parts.view.get(id)?.suspicion?.extend(pausedMs);
   }
@@ -294,8 +297,8 @@ export class Roster {
       this.#parts.queue.push(update);
       if (outcome === "changed") this.#tellSuspicion(member, update.accuser);
     }
-    // Departure: a few of those who hear of a suspicion look for themselves at once, so that it is
-    // confirmed or refuted within a period or two, however large the fleet.
+    // Unlike in SWIM, a few of the nodes that receive a suspicion probe the suspect immediately. The
+    // suspicion is then confirmed or refuted within a period or two, at any fleet size.
     const lookers = 2 * this.#options.suspicionConfirmations;
     if (this.#parts.rng.next() * (this.#parts.view.presentCount + 1) < lookers) {
       this.#parts.view.probeSoon(update.id);
@@ -325,9 +328,9 @@ export class Roster {
   }
 
   /**
-   * Another's verdict ends a suspicion that this node shares.
-   * One that comes as a surprise may be from the other side of a cut that has just healed:
-   * the accused gets the time to answer.
+   * Handles a death declared by another member. The death is accepted if this node has also suspected the
+   * member for a while. An unexpected death may come from the other side of a partition that just healed, so
+   * the member gets time to refute.
    */
   #hearOfDeath(member: Member, update: DeadUpdate, now: Instant): void {
     const isShared =
@@ -367,7 +370,7 @@ export class Roster {
     this.#hasTurnover = true;
   }
 
-  /** Takes over the memory of a member that was gone before this node came. */
+  /** Records a member that was already dead or had left before this node joined. */
   #remember(record: MemberRecord, evidence: number, changedAt: Instant, now: Instant): void {
     if (changedAt + this.#options.forgetAfterMs <= now) return;
     this.#parts.view.add({ record, changedAt, suspicion: undefined, evidence, detour: undefined });
@@ -377,7 +380,7 @@ export class Roster {
   #refute(accusation: Accusation): void {
     if (this.#self.status !== "alive") return;
     if (accusation.incarnation < this.#self.incarnation) {
-      // The accuser has missed the refutation; it is in the next datagrams again.
+      // The accuser missed the refutation, so gossip it again.
       this.#parts.queue.push({ kind: "alive", record: this.#self });
       return;
     }
@@ -387,7 +390,9 @@ export class Roster {
     this.#parts.outbox.event({ kind: "self-refuted", incarnation: this.#self.incarnation, accuser });
   }
 
-  /** What others hold of this node: an older life of it may have got further than this one. */
+  /**
+   * Handles another member's record of this node. An earlier agent run may have reached a higher incarnation.
+   */
   #hearOfSelf(record: MemberRecord): void {
     const { incarnation, status } = this.#self;
     if (status !== "alive" || record.incarnation < incarnation) return;
@@ -408,7 +413,10 @@ export class Roster {
     }
   }
 
-  /** One more than the greater of the own incarnation and the one given; gossiped. */
+  /**
+   * Sets the incarnation to one more than the greater of the current and the given one, and gossips the new
+   * record.
+   */
   #raise(change: Partial<Pick<MemberRecord, "addresses" | "meta" | "status" | "incarnation">>): void {
     const incarnation = Math.max(this.#self.incarnation, change.incarnation ?? 0) + 1;
     this.#self = { ...this.#self, ...change, incarnation };
@@ -421,7 +429,7 @@ export class Roster {
     const minMs = suspicionTimeoutMs(suspicionMult, n, probeTimeoutMs);
     // Besides the suspect and the first accuser, n - 2 members are left to confirm.
     const confirmationsWanted = n - 2 < suspicionConfirmations ? 0 : suspicionConfirmations;
-    // The news has to get to the suspect, and its refutation back.
+    // Allow time for the suspicion to reach the suspect and for its refutation to return.
     const leewayMs = this.#parts.roundTrips.leewayMs(id);
     return { minMs: minMs + leewayMs, maxMs: minMs * suspicionMaxFactor + leewayMs, confirmationsWanted };
   }

@@ -1,20 +1,24 @@
 /**
- * How far away members are, by the time that their answers to pings take. Every wait for a member is longer by its *leeway*:
- * what 2.5 round trips have beyond a ping's wait in a local network. A member that is close has none.
+ * Round-trip time (RTT) estimates from pings. Every timeout for a member is extended by its *leeway*: the
+ * amount by which 2.5 RTTs exceed the LAN ping timeout. A nearby member has no leeway.
  *
- * One ping of a member is timed at a time, also past the end of its probe, and the shorter of two round trips in a row counts.
- * So a member that stood still, and then answers all that has waited, does not seem far.
+ * Only one ping per member is timed at once, even past the end of its probe, and the shorter of two
+ * consecutive RTTs counts. A member that pauses and then answers its backlog therefore does not appear
+ * distant.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import { isPresent, type Member, type View } from "./view.ts";
 
 const ROUND_TRIPS_A_PING = 2.5;
-/** A longer round trip is taken for a pause of the member, or a lost datagram. */
+/** Longer samples are discarded, because they indicate a paused member or a lost datagram. */
 const ROUND_TRIP_MAX_MS = 1_000;
-/** Until any member has answered. */
+/** The assumed RTT until any member has responded. */
 const FIRST_GUESS_MS = 200;
-/** A round trip that was long is remembered for a while: where delays vary, the next one may be long again. */
+/**
+ * Decay factor of the estimate. A long RTT is remembered for a while, because on a jittery link the next may
+ * be long too.
+ */
 const KEPT_SHARE = 0.9;
 
 export class RoundTrips {
@@ -47,17 +51,17 @@ export class RoundTrips {
         : { lastMs, provenMs: Math.max(Math.min(lastMs, before.lastMs), keptMs) };
   }
 
-  /** This node stood still: answers may have waited unread. */
+  /** Discards the running measurements after a local pause, because acks may have been waiting unread. */
   interrupt(): void {
     for (const member of this.#view.all()) delete member.timed;
   }
 
-  /** A member that has not answered yet may be as far as the farthest. */
+  /** Returns a member's estimated RTT. A member without a sample is assumed to be as far as the farthest. */
   roundTripMs(id: NodeId): number {
     return measureOf(this.#view.get(id)) ?? this.#farthestMs();
   }
 
-  /** Without a member, the greatest of all that take part. */
+  /** Returns a member's leeway. Without `id`, returns the greatest leeway of all present members. */
   leewayMs(id?: NodeId): number {
     const roundTripMs = id === undefined ? this.#farthestMs() : this.roundTripMs(id);
     return Math.max(0, Math.ceil(ROUND_TRIPS_A_PING * roundTripMs - this.#pingTimeoutMs));

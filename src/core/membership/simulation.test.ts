@@ -14,7 +14,7 @@ function settled(seed: number, count: number, faults: NetworkFaults = lan, isTra
   return fleet;
 }
 
-/** Milliseconds until every running node holds `victim` dead. */
+/** Returns the milliseconds until every running node considers `victim` dead. */
 function untilDead(fleet: SimulatedFleet, victim: SimulatedNode, withinMs = 60_000): number | undefined {
   return fleet.runUntil(
     () =>
@@ -34,7 +34,7 @@ function spread(times: readonly number[]): { median: number; worst: number } {
 }
 
 describe("detection", () => {
-  test("a powered-off node of three is dead for all in about 1 s at the median and 1.4 s at worst", () => {
+  test("all nodes of three detect a power loss in about 1 s at the median and 1.4 s at worst", () => {
     const times: number[] = [];
     for (let seed = 1; seed <= 300; seed++) {
       const fleet = settled(seed, 3);
@@ -51,7 +51,7 @@ describe("detection", () => {
     expect(worst).toBeLessThan(1_450);
   });
 
-  test.each([5, 10, 50])("a powered-off node of %d is dead for all in seconds", (count) => {
+  test.each([5, 10, 50])("all nodes of %d detect a power loss within seconds", (count) => {
     const times: number[] = [];
     for (let seed = 1; seed <= (count === 50 ? rounds(2, 6) : rounds(10, 30)); seed++) {
       const fleet = settled(seed, count);
@@ -67,7 +67,7 @@ describe("detection", () => {
     expect(worst).toBeLessThan(4_500);
   });
 
-  test("two of three lost together are both found dead", () => {
+  test("two of three nodes that fail together are both declared dead", () => {
     for (let seed = 1; seed <= rounds(6, 20); seed++) {
       const fleet = settled(seed, 3);
       fleet.powerOff(fleet.node(1));
@@ -90,8 +90,8 @@ describe("detection", () => {
       periods.push(defined(took, "a suspicion") / 200);
     }
     const mean = periods.reduce((sum, value) => sum + value, 0) / periods.length;
-    // A verdict comes a whole period after its probe began. The prober of a random moment is found within the period
-    // with probability 1 - 1/e; rounds of shuffled order (SWIM 4.3) can only shorten that.
+    // The suspicion comes one period after its probe began. Some node probes the victim within a period with
+    // probability 1 - 1/e, and shuffled round-robin order (SWIM 4.3) can only shorten the wait.
     console.log(`n=30, failure to first suspicion: ${mean.toFixed(2)} periods, one of them the probe itself`);
     expect(mean).toBeGreaterThan(1);
     expect(mean).toBeLessThan(1 + 1.58);
@@ -113,7 +113,7 @@ describe("no false deaths", () => {
     }
   });
 
-  test("with a tenth of the datagrams lost, some doubled, for a minute", () => {
+  test("during a minute with 10% of datagrams lost and some duplicated", () => {
     for (let seed = 1; seed <= rounds(10, 15); seed++) {
       const fleet = settled(seed, 3 + (seed % 10), lossy);
       fleet.run(60_000);
@@ -121,7 +121,7 @@ describe("no false deaths", () => {
     }
   });
 
-  test("when one link of three is cut: the third member vouches", () => {
+  test("when one link between three nodes is down and the third node relays", () => {
     for (let seed = 1; seed <= rounds(6, 20); seed++) {
       const fleet = settled(seed, 3);
       fleet.partition([fleet.node(0)], [fleet.node(1)]);
@@ -131,7 +131,7 @@ describe("no false deaths", () => {
   });
 });
 
-describe("members that are far", () => {
+describe("distant members", () => {
   const suspicions = (fleet: SimulatedFleet, since: number): number =>
     fleet.nodes
       .flatMap(({ events }) => events)
@@ -152,7 +152,7 @@ describe("members that are far", () => {
     [7, 3, 400],
     [30, 3, 260],
   ])(
-    "of %d, %d with a round trip of %d ms: none is declared dead, or suspected once it is known",
+    "in a fleet of %d with %d at an RTT of %d ms, none is declared dead, or suspected after its RTT is measured",
     (count, far, ms) => {
       for (let seed = 1; seed <= (count === 30 ? 1 : rounds(2, 5)); seed++) {
         const fleet = withFar(seed, count, far, ms);
@@ -170,7 +170,7 @@ describe("members that are far", () => {
     }
   });
 
-  test("nor when a way becomes long all at once", () => {
+  test("none is declared dead when latency rises suddenly", () => {
     for (let seed = 1; seed <= rounds(6, 20); seed++) {
       const fleet = settled(seed, 2 + (seed % 4));
       fleet.node(1).distanceMs = 200;
@@ -179,7 +179,7 @@ describe("members that are far", () => {
     }
   });
 
-  test("one that loses its power is found dead in seconds", () => {
+  test("a distant member that loses power is declared dead within seconds", () => {
     for (let seed = 1; seed <= 10; seed++) {
       const fleet = withFar(seed, 3, 1, 400);
       fleet.powerOff(fleet.node(2));
@@ -187,7 +187,7 @@ describe("members that are far", () => {
     }
   });
 
-  test("a close one is found dead by its neighbour as soon as ever, also after it stood still", () => {
+  test("a nearby member's death is detected as fast as usual, even after it paused", () => {
     const times: number[] = [];
     for (let seed = 1; seed <= 40; seed++) {
       const fleet = withFar(seed, 3, 1, 400);
@@ -208,7 +208,7 @@ describe("members that are far", () => {
 });
 
 describe("a refused probe", () => {
-  test("is a death only after the grace", () => {
+  test("leads to death only after the grace period", () => {
     for (let seed = 1; seed <= rounds(10, 30); seed++) {
       const fleet = settled(seed, 3 + (seed % 4));
       const victim = fleet.node(1);
@@ -219,7 +219,7 @@ describe("a refused probe", () => {
     }
   });
 
-  test("is forgiven at once when the agent comes back", () => {
+  test("is refuted immediately when the agent restarts", () => {
     for (let seed = 1; seed <= rounds(10, 30); seed++) {
       const fleet = settled(seed, 3 + (seed % 4));
       const victim = fleet.node(1);
@@ -231,7 +231,7 @@ describe("a refused probe", () => {
     }
   });
 
-  test("keeps its grace against a member that cannot reach the machine", () => {
+  test("keeps its grace period when another member cannot reach the machine", () => {
     for (let seed = 1; seed <= rounds(6, 20); seed++) {
       const fleet = settled(seed, 3);
       const victim = fleet.node(1);
@@ -242,7 +242,7 @@ describe("a refused probe", () => {
     }
   });
 
-  test("loses its grace when the machine stops answering too", () => {
+  test("loses its grace period when the machine stops responding too", () => {
     for (let seed = 1; seed <= rounds(10, 30); seed++) {
       const fleet = settled(seed, 3);
       const victim = fleet.node(1);
@@ -254,7 +254,7 @@ describe("a refused probe", () => {
   });
 });
 
-describe("coming together", () => {
+describe("convergence", () => {
   test.each([3, 7, 30])("%d nodes split for at least 20 s are one fleet again within 2.5 s", (count) => {
     const times: number[] = [];
     for (let seed = 1; seed <= (count === 30 ? rounds(1, 4) : rounds(10, 30)); seed++) {
@@ -279,7 +279,7 @@ describe("coming together", () => {
     expect(worst).toBeLessThan(2_500);
   });
 
-  test("healed, the sides take over no deaths: who never lost each other goes on as before", () => {
+  test("after a partition heals, no node declares a member of its own side dead", () => {
     for (let seed = 1; seed <= rounds(20, 60); seed++) {
       const count = 3 + (seed % 5);
       const fleet = settled(seed, count);
@@ -298,7 +298,7 @@ describe("coming together", () => {
     }
   });
 
-  test("a node that lost power comes back under its id with nothing remembered", () => {
+  test("a node that lost power rejoins under its ID without stored state", () => {
     for (let seed = 1; seed <= rounds(10, 30); seed++) {
       const fleet = settled(seed, 4);
       const victim = fleet.node(2);
@@ -309,7 +309,7 @@ describe("coming together", () => {
     }
   });
 
-  test("a node restarted without an address to join is taken back by those that know it", () => {
+  test("a node restarted without join addresses is reconnected by the members that know it", () => {
     const fleet = settled(5, 3);
     fleet.restart(fleet.node(1), []);
     expect(fleet.runUntil(() => fleet.hasConverged(), 2_000)).toBeDefined();
@@ -327,7 +327,7 @@ describe("coming together", () => {
     expect(fleet.runUntil(() => fleet.hasConverged(), 1_500)).toBeDefined();
   });
 
-  test("any mix of faults ends in one fleet once they stop", () => {
+  test("the fleet converges after any mix of faults ends", () => {
     for (let seed = 1; seed <= rounds(13, 40); seed++) {
       const count = 3 + (seed % 8);
       const fleet = settled(seed, count, lossy);
@@ -365,8 +365,8 @@ describe("coming together", () => {
   });
 });
 
-describe("leaving, news and memory", () => {
-  test("a goodbye is heard by all, is no death, and the left node is not called back", () => {
+describe("leaving, gossip and dead members", () => {
+  test("a leave reaches all nodes, is not reported as a death, and the node is not revived", () => {
     const fleet = settled(3, 5);
     const leaver = fleet.node(4);
     fleet.feed(leaver, { kind: "leave" });
@@ -383,7 +383,7 @@ describe("leaving, news and memory", () => {
     expect(fleet.deaths()).toEqual([]);
   });
 
-  test("changed meta reaches everybody", () => {
+  test("a metadata change reaches all nodes", () => {
     const fleet = settled(4, 20, lossy);
     const meta = { freeCpuMillis: 1, freeMemoryBytes: 2, protocolVersions: [1, 2] as const };
     fleet.feed(fleet.node(7), { kind: "update-meta", meta });
@@ -392,7 +392,7 @@ describe("leaving, news and memory", () => {
     expect(fleet.runUntil(isKnown, 3_000)).toBeDefined();
   });
 
-  test("new addresses reach everybody", () => {
+  test("an address change reaches all nodes", () => {
     const fleet = settled(4, 20, lossy);
     const addresses = [...fleet.node(7).machine.self.addresses, "10.0.0.33:7440"];
     fleet.feed(fleet.node(7), { kind: "update-addresses", addresses });
@@ -403,7 +403,7 @@ describe("leaving, news and memory", () => {
     expect(fleet.runUntil(isKnown, 3_000)).toBeDefined();
   });
 
-  test("the dead are remembered for an hour, then forgotten by all, also by those who came later", () => {
+  test("all nodes drop a dead member after forgetAfterMs, including nodes that joined later", () => {
     const fleet = new SimulatedFleet(6, {
       count: 4,
       options: { forgetAfterMs: 120_000, probeIntervalMs: 1_000 },
@@ -432,7 +432,7 @@ describe("leaving, news and memory", () => {
     ]);
   });
 
-  test("parts that were apart for longer than anybody is remembered find each other again", () => {
+  test("a fleet reconnects after a partition that outlasts forgetAfterMs", () => {
     const options = { forgetAfterMs: 60_000, probeIntervalMs: 1_000 };
     const fleet = new SimulatedFleet(9, { count: 6, options });
     fleet.startAll();
@@ -442,7 +442,7 @@ describe("leaving, news and memory", () => {
     const hasForgotten = (): boolean =>
       left.every((a) => right.every((b) => !a.machine.member(b.id) && !b.machine.member(a.id)));
     expect(fleet.runUntil(hasForgotten, 120_000)).toBeDefined();
-    // One of them starts again meanwhile, with nothing but what it knew before.
+    // One node restarts during the partition, with only its stored list of members.
     const node = fleet.node(0);
     fleet.restart(node, [fleet.node(1).address]);
     const members = right.map(({ id, address }) => ({ id, address }));
@@ -452,7 +452,7 @@ describe("leaving, news and memory", () => {
     expect(fleet.runUntil(() => fleet.hasConverged(), 35_000)).toBeDefined();
   });
 
-  test("a quiet fleet costs each node the same few datagrams a second, and none is too long", () => {
+  test("an idle fleet of any size sends a few datagrams per node and second, all within the size limit", () => {
     for (const count of [3, 10, 50]) {
       const fleet = settled(11, count, lan, true);
       fleet.run(20_000);
@@ -466,7 +466,7 @@ describe("leaving, news and memory", () => {
     }
   });
 
-  test("members come to probe at the same instants, and not more often for it", () => {
+  test("members align their probes without probing more often", () => {
     for (const delayMs of [0.5, 30]) {
       const fleet = settled(11, 3, { ...lan, delayMinMs: delayMs, delayMaxMs: delayMs });
       fleet.run(20_000);
@@ -477,7 +477,7 @@ describe("leaving, news and memory", () => {
       expect(perNodePerSecond).toBeGreaterThan(3.2);
       expect(perNodePerSecond).toBeLessThan(3.5);
       if (delayMs > 1) continue;
-      // Each period, three pings within a few milliseconds, then nobody is woken until the next.
+      // Each period has three pings within a few milliseconds, and then no wake-up until the next.
       const pauses = pings.slice(1).map((at, i) => at - defined(pings[i], "a ping"));
       expect(pauses.filter((ms) => ms > 250).length).toBeGreaterThan(62);
     }
@@ -490,7 +490,7 @@ describe("leaving, news and memory", () => {
   });
 });
 
-test("the same seed gives the same trace, another seed another", () => {
+test("the trace is the same for the same seed and differs for another", () => {
   const trace = (seed: number): number => {
     const fleet = new SimulatedFleet(seed, { count: 6, faults: lossy, isTraced: true });
     fleet.startAll();

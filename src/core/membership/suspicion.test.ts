@@ -8,7 +8,7 @@ function suspect(evidence: number): Suspicion {
   return new Suspicion(settings, { accuser: "a", evidence }, 0);
 }
 
-test("each new accuser brings the end nearer, the same one does not", () => {
+test("each new accuser shortens the timeout, and a repeated accuser does not", () => {
   const suspicion = suspect(0);
   expect(suspicion.endsAt()).toBe(3_600);
   expect(suspicion.hear("a", 0, 10)).toBe("known");
@@ -20,7 +20,7 @@ test("each new accuser brings the end nearer, the same one does not", () => {
   expect(suspicion.hear("e", 0, 10)).toBe("known");
 });
 
-test("a refusal grants the grace from when it was first known", () => {
+test("the grace period starts at the first refusal", () => {
   const suspicion = suspect(0);
   expect(suspicion.observe("self", "refused", 100)).toBe("changed");
   expect(suspicion.endsAt()).toBe(10_100);
@@ -28,7 +28,7 @@ test("a refusal grants the grace from when it was first known", () => {
   expect(suspicion.endsAt()).toBe(10_100);
 });
 
-test("another member's timeout does not shorten the grace, and the next own refusal outbids it", () => {
+test("another member's timeout does not shorten the grace period, and the next local refusal supersedes it", () => {
   const suspicion = suspect(1);
   expect(suspicion.hear("b", 0, 100)).toBe("known");
   expect(suspicion.hear("b", 2, 100)).toBe("confirmed");
@@ -38,7 +38,7 @@ test("another member's timeout does not shorten the grace, and the next own refu
   expect(suspicion.endsAt()).toBe(10_000);
 });
 
-test("an own probe to which nothing answers ends the grace", () => {
+test("a local probe that times out ends the grace period", () => {
   const suspicion = suspect(1);
   expect(suspicion.observe("self", "timeout", 1_000)).toBe("changed");
   expect(suspicion.evidence).toBe(2);
@@ -47,7 +47,7 @@ test("an own probe to which nothing answers ends the grace", () => {
   expect(suspicion.endsAt()).toBe(3_100);
 });
 
-test("flipping evidence never outlasts one grace", () => {
+test("alternating evidence never extends the grace period", () => {
   const suspicion = suspect(1);
   for (let at = 500; at < 9_800; at += 500) {
     suspicion.observe("self", at % 1_000 === 0 ? "refused" : "timeout", at);
@@ -55,7 +55,7 @@ test("flipping evidence never outlasts one grace", () => {
   }
 });
 
-test("a pause of this node is given back", () => {
+test("a local pause extends the timeout", () => {
   const suspicion = suspect(0);
   suspicion.extend(5_000);
   expect(suspicion.endsAt()).toBe(8_600);

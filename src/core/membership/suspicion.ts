@@ -1,30 +1,30 @@
 /**
- * One suspicion of one incarnation of one member.
+ * A suspicion of one incarnation of one member.
  *
- * Evidence. Probes may disagree over time, and news travels in any order, so what was seen carries a
- * stamp that only own probes raise: 0 and every even stamp mean "nothing answers", odd ones mean "the
- * machine answers, the agent does not". The greater stamp is the newer evidence. A probe that agrees with
- * the greatest stamp known confirms it; one that disagrees makes the next stamp.
+ * Probes may disagree over time and gossip arrives in any order, so each observation carries an evidence
+ * stamp that a node raises only on its own probes. Even stamps (including 0) mean "no response". Odd stamps
+ * mean "the machine responds, but the agent does not". A greater stamp is newer. A probe that agrees with the
+ * greatest known stamp confirms it, and a probe that disagrees creates the next stamp.
  *
- * - An odd stamp grants the grace, counted once per incarnation from the first refusal.
- * - An even stamp heard from another member never shortens a grace: the machine may be unreachable to that
- *   member only. It is remembered, so that the next own refusal outbids it. Only an own probe to which
- *   nothing answered ends the grace, and starts the ordinary suspicion from then.
+ * - An odd stamp grants the grace period, counted once per incarnation from the first refusal.
+ * - An even stamp from another member never shortens the grace period, because the machine may be unreachable
+ *   from that member only. The stamp is remembered, so that the next local refusal supersedes it. Only a
+ *   local probe without any response ends the grace period and starts the ordinary suspicion timeout.
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { SuspicionReason } from "./protocol.ts";
 import { suspicionDurationMs, type SuspicionSpan } from "./timing.ts";
 
-/** What a stamp says. */
+/** Decodes an evidence stamp. */
 export function reasonOf(evidence: number): SuspicionReason {
   return evidence % 2 === 0 ? "timeout" : "refused";
 }
 
-/** More names than any span wants need not be kept. */
+/** Maximum number of accusers to track. No suspicion needs more confirmations. */
 const ACCUSERS_MAX = 16;
 
-/** What became of a piece of evidence. `changed` and `confirmed` are worth passing on. */
+/** The effect of an observation on the suspicion. `changed` and `confirmed` should be gossiped. */
 export type EvidenceOutcome = "changed" | "confirmed" | "known";
 
 export class Suspicion {
@@ -71,12 +71,12 @@ export class Suspicion {
     return this.#accusers.size;
   }
 
-  /** Not even half of the shortest time has passed in which the suspect can refute. */
+  /** Returns whether less than half of the minimum suspicion timeout has passed. */
   isYoung(now: Instant): boolean {
     return now - this.#since - this.#pausedMs < this.#span.minMs / 2;
   }
 
-  /** When the suspect is dead unless it refutes first. */
+  /** Returns the time at which the suspect is declared dead unless it refutes. */
   endsAt(): Instant {
     if (this.reason === "refused" && this.#graceEndsAt !== undefined)
       return this.#graceEndsAt + this.#pausedMs;
@@ -85,7 +85,7 @@ export class Suspicion {
     return Math.min(ordinary, this.#graceEndsAt ?? ordinary) + this.#pausedMs;
   }
 
-  /** Takes what another member's probe saw. */
+  /** Records the result of another member's probe. */
   hear(accuser: NodeId, evidence: number, now: Instant): EvidenceOutcome {
     if (evidence === this.#evidence) {
       this.#evidenceHeard = Math.max(this.#evidenceHeard, evidence);
@@ -99,7 +99,7 @@ export class Suspicion {
     return "changed";
   }
 
-  /** Takes what an own probe saw. */
+  /** Records the result of a local probe. */
   observe(self: NodeId, reason: SuspicionReason, now: Instant): EvidenceOutcome {
     const heard = this.#evidenceHeard;
     const evidence = reasonOf(heard) === reason ? heard : heard + 1;
@@ -109,7 +109,7 @@ export class Suspicion {
     return "changed";
   }
 
-  /** Gives back the time during which this node could not have read a refutation. */
+  /** Extends the timeout by a local pause, during which a refutation could not be read. */
   extend(pausedMs: number): void {
     this.#pausedMs += pausedMs;
   }

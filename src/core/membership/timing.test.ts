@@ -9,7 +9,7 @@ test.each([
   [100, 2.0],
   [500, 2.698],
   [1000, 3.0],
-])("the shortest suspicion of %d members is %d intervals", (n, intervals) => {
+])("the minimum suspicion timeout for %d members is %d intervals", (n, intervals) => {
   expect(Math.floor(suspicionTimeoutMs(3, n, 1000) / 3)).toBe(intervals * 1000);
 });
 
@@ -17,7 +17,7 @@ test.each([
   [0, 0],
   [1, 3],
   [99, 6],
-])("in a fleet of %d a piece of news is sent %d times", (n, limit) => {
+])("in a fleet of %d an update is sent %d times", (n, limit) => {
   expect(retransmitLimit(3, n)).toBe(limit);
 });
 
@@ -47,7 +47,7 @@ test.each([
   },
 );
 
-test("without anyone to confirm a suspicion lasts its shortest", () => {
+test("a suspicion that no member can confirm uses the minimum timeout", () => {
   expect(remainingSuspicionMs({ minMs: 500, maxMs: 3_000, confirmationsWanted: 0 }, 0, 0)).toBe(500);
 });
 

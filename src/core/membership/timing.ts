@@ -1,14 +1,20 @@
 /**
- * The protocol's formulas, as plain functions. They agree with hashicorp/memberlist's, whose
- * published test values are this file's tests.
+ * The protocol's timing formulas. They match hashicorp/memberlist's, and are tested with its published test
+ * values.
  */
 
-/** Shortest suspicion for a fleet of n: mult * max(1, log10(n)) * interval, in milliseconds (Lifeguard 4.2). */
+/**
+ * Returns the minimum suspicion timeout for a fleet of n, in milliseconds: mult * max(1, log10(n)) * interval
+ * (Lifeguard 4.2).
+ */
 export function suspicionTimeoutMs(mult: number, n: number, intervalMs: number): number {
   return Math.floor(mult * Math.max(1, Math.log10(Math.max(1, n))) * intervalMs);
 }
 
-/** A suspicion's two ends and how many confirmations lead from the longer to the shorter. */
+/**
+ * The bounds of a suspicion timeout, and the number of confirmations that reduce it from the maximum to the
+ * minimum.
+ */
 export interface SuspicionSpan {
   readonly minMs: number;
   readonly maxMs: number;
@@ -17,8 +23,8 @@ export interface SuspicionSpan {
 }
 
 /**
- * How long a suspicion lasts in all after `confirmations` independent ones: from max to min with the
- * logarithm of the count (Lifeguard 4.2).
+ * Returns the total suspicion timeout after `confirmations` independent confirmations. The timeout falls
+ * logarithmically from the maximum to the minimum (Lifeguard 4.2).
  */
 export function suspicionDurationMs(span: SuspicionSpan, confirmations: number): number {
   if (span.confirmationsWanted < 1) return span.minMs;
@@ -26,17 +32,17 @@ export function suspicionDurationMs(span: SuspicionSpan, confirmations: number):
   return Math.max(span.minMs, Math.floor(span.maxMs - share * (span.maxMs - span.minMs)));
 }
 
-/** What is left of a suspicion; negative when it should have ended before. */
+/** Returns the time left until a suspicion times out, negative if it is overdue. */
 export function remainingSuspicionMs(span: SuspicionSpan, confirmations: number, elapsedMs: number): number {
   return suspicionDurationMs(span, confirmations) - elapsedMs;
 }
 
-/** How often one piece of news is sent in a fleet of n: mult * ceil(log10(n + 1)). */
+/** Returns how many times an update is sent in a fleet of n: mult * ceil(log10(n + 1)). */
 export function retransmitLimit(mult: number, n: number): number {
   return mult * Math.ceil(Math.log10(n + 1));
 }
 
-/** Fleets up to this size exchange full state at the plain interval. */
+/** Fleets up to this size exchange full state at the base interval. */
 const PUSH_PULL_SCALE_MEMBERS = 32;
 
 /** Full state grows with n, so the interval gets one step longer for each doubling past 32 members. */

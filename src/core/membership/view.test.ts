@@ -19,7 +19,7 @@ function viewOf(...letters: readonly string[]): View {
   return view;
 }
 
-test("a member that is suspected all the time does not take the others' turns", () => {
+test("a constantly suspected member does not starve the probes of others", () => {
   const view = viewOf("a", "b", "c", "d");
   const probed: string[] = [];
   for (let i = 0; i < 8; i++) {
@@ -30,7 +30,7 @@ test("a member that is suspected all the time does not take the others' turns", 
   expect(new Set(probed)).toEqual(new Set(["a", "b", "c", "d"]));
 });
 
-test("who has just probed this node is probed after the next, and not left out", () => {
+test("a member that just probed this node swaps places with the next one and is not skipped", () => {
   const view = viewOf("a", "b");
   const first = view.nextProbed()?.record.id;
   const other = view.nextProbed()?.record.id;

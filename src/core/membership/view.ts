@@ -1,6 +1,6 @@
 /**
- * The other nodes that this node knows: all of them. Which members are kept, drawn and probed is decided here alone.
- * Directory and cohorts are handed the whole list, so a bounded view would concern them too.
+ * The member list: all other nodes known to this node. Only this file decides which members are kept, sampled
+ * and probed. The directory and the cohorts receive the whole list, so a partial view would affect them too.
  */
 import { assert } from "../../model/assert.ts";
 import { shuffled, type Rng } from "../rng.ts";
@@ -9,44 +9,44 @@ import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import type { Suspicion } from "./suspicion.ts";
 
-/** Members waiting to be probed out of turn; more than this wait for their turn. */
+/** Maximum number of members queued for a priority probe. Others wait for their regular turn. */
 const URGENT_MAX = 64;
 
 /**
- * Departure: so few members are probed in turn. Reshuffled rounds let three periods pass between two probes of one of
- * two members, which is a third of the time to detect its death.
+ * Up to this many members are probed in a fixed order, unlike in SWIM. With two members, reshuffling could
+ * put three periods between two probes of one member, which is a third of the detection time.
  */
 const STEADY_MEMBERS = 2;
 
-/** A member as this node sees it. The view alone replaces the record. */
+/** A member as this node sees it. Only View may replace `record`. */
 export interface Member {
   record: MemberRecord;
   /** When its status last changed here. */
   changedAt: Instant;
   /** Present exactly while the status is suspect. */
   suspicion: Suspicion | undefined;
-  /** The last evidence it was declared dead on; passed on in full state. */
+  /** The evidence stamp with which the member was last declared dead, passed on in push/pull. */
   evidence: number;
   /**
-   * Who passed on its answer to the last probe, and for how many in a row there was no other way;
-   * undefined when it answers itself.
+   * The relay that forwarded the last ack, and the number of consecutive probes that succeeded only
+   * indirectly. Undefined if the member acks directly.
    */
   detour: { readonly through: NodeId; readonly probes: number } | undefined;
   /** The ping whose round trip is being measured. */
   timed?: { readonly sequence: number; readonly sentAt: Instant };
-  /** The last one, and from the second on what two in a row have shown. */
+  /** The last RTT sample and, from the second sample on, the estimate from consecutive pairs. */
   roundTrip?: { readonly lastMs: number; readonly provenMs?: number };
 }
 
-/** So many probes in a row that only others got answered mean a link that is cut. */
+/** Number of consecutive probes with only indirect acks after which the direct link counts as down. */
 const CUT_PROBES = 2;
 
-/** Others reach it and this node does not. */
+/** Returns whether the member is reachable only through other members. */
 export function isCutOff({ detour }: Member): boolean {
   return detour !== undefined && detour.probes >= CUT_PROBES;
 }
 
-/** True for members that take part: probed, gossiped with, counted. */
+/** Returns whether the member is alive or suspect. Only such members are probed, gossiped to and counted. */
 export function isPresent(member: Member): boolean {
   return member.record.status === "alive" || member.record.status === "suspect";
 }
@@ -56,7 +56,7 @@ export class View {
   readonly #members = new Map<NodeId, Member>();
   /** The rest of the current round of probes, last first. */
   #round: NodeId[] = [];
-  /** Probed before anyone else, the oldest request first. */
+  /** Members to probe with priority, oldest request first. */
   readonly #urgent = new Set<NodeId>();
   #wasUrgent = false;
   #present = 0;
@@ -69,13 +69,14 @@ export class View {
     return this.#members.get(id);
   }
 
-  /** Takes a member in; its id must be unknown. */
+  /** Adds a member, whose ID must be new. */
   add(member: Member): void {
     const id = member.record.id;
     assert(!this.#members.has(id), "a member is added once");
     this.#members.set(id, member);
     if (isPresent(member)) this.#present += 1;
-    // A random place in the current round bounds the wait of a newcomer to two rounds (SWIM 4.3).
+    // Inserting at a random position of the current round means that a new member is probed within two rounds
+    // (SWIM 4.3).
     this.#round.splice(this.#rng.int(this.#round.length + 1), 0, id);
   }
 
@@ -86,7 +87,7 @@ export class View {
     this.#urgent.delete(id);
   }
 
-  /** Replaces what is known of a member. */
+  /** Replaces a member's record. */
   setRecord(member: Member, record: MemberRecord): void {
     if (isPresent(member)) this.#present -= 1;
     member.record = record;
@@ -102,24 +103,24 @@ export class View {
     return this.#present;
   }
 
-  /** Gives the member the next probe. */
+  /** Queues the member for a priority probe. */
   probeSoon(id: NodeId): void {
     if (this.#urgent.size < URGENT_MAX) this.#urgent.add(id);
   }
 
-  /** Up to `count` different members that satisfy `accepts`, drawn at random. */
+  /** Returns a random sample of up to `count` distinct members that satisfy `accepts`. */
   draw(count: number, accepts: (member: Member) => boolean): Member[] {
     const candidates = [...this.#members.values()].filter(accepts);
     return shuffled(candidates, this.#rng).slice(0, count);
   }
 
   /**
-   * An urgent one or the present member whose turn it is: each once per round,
-   * larger rounds in random order (SWIM 4.3).
-   * Two urgent ones never follow each other while others wait: where some members are suspected all the time,
-   * nobody would look at the rest.
-   * `last`, who has just probed this node, lets the next in the round go first:
-   * so three members probe each other in a ring, and nobody waits two periods.
+   * Returns the next member to probe: a priority member, or else the next present member of the round. Each
+   * member is probed once per round, and larger rounds are shuffled (SWIM 4.3).
+   *
+   * Priority probes alternate with regular ones, so that constantly suspected members cannot starve the rest.
+   * `last`, which just probed this node, swaps places with the next member in the round. Three members then
+   * probe each other in a ring, and none waits two periods.
    */
   nextProbed(last?: NodeId): Member | undefined {
     const urgent = this.#wasUrgent ? undefined : this.#nextUrgent();
@@ -137,7 +138,7 @@ export class View {
   }
 
   #nextInTurn(last: NodeId | undefined): Member | undefined {
-    // Two passes: the rest of this round, then one full new round; neither may hold a present member.
+    // Try the rest of this round, then one full new round. Both may have no present member.
     for (let pass = 0; pass < 2; pass++) {
       const next = this.#round.at(-2);
       if (last !== undefined && next !== undefined && this.#round.at(-1) === last)

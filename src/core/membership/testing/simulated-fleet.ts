@@ -1,6 +1,6 @@
 /**
- * A small seeded world for the membership tests: nodes with inboxes, a network that delays, loses, doubles and
- * partitions, machines that lose power, agents that stop, and nodes that freeze. Virtual time only.
+ * A small deterministic simulation for the membership tests, in virtual time. The network delays, loses and
+ * duplicates datagrams and can be partitioned. Machines can lose power, and agents can stop or freeze.
  */
 import { assert, defined } from "../../../model/assert.ts";
 import type { MemberRecord, MemberStatus } from "../../../model/member.ts";
@@ -28,9 +28,9 @@ export interface SimulatedNode {
   state: NodeState;
   /** Inputs that wait for a frozen node, in order. */
   inbox: MembershipInput[];
-  /** Added to the delay of all that it sends and gets. */
+  /** Latency added to everything that the node sends and receives. */
   distanceMs: number;
-  /** Counts restarts, so that timers of an earlier life are ignored. */
+  /** Counts restarts, so that timers from an earlier run are ignored. */
   life: number;
   events: { readonly at: Instant; readonly event: MembershipEvent }[];
 }
@@ -41,13 +41,13 @@ interface Scheduled {
   readonly run: () => void;
 }
 
-/** Conditions over the whole fleet are looked at this often; times measured are exact to this. */
+/** Interval at which fleet-wide conditions are checked, and so the resolution of measured times. */
 const CHECK_EVERY_MS = 5;
 
 export const lan: NetworkFaults = { lossShare: 0, duplicationShare: 0, delayMinMs: 0.1, delayMaxMs: 0.6 };
 
 export function nodeId(index: number): string {
-  // Spread over the id space, so that nearness is not the order of creation.
+  // Spread the IDs over the ID space, so that their order differs from the order of creation.
   const rng = createRng(index + 1);
   return Array.from({ length: 32 }, () => rng.int(16).toString(16)).join("");
 }
@@ -59,7 +59,7 @@ export class SimulatedFleet {
   now: Instant = 0;
   /** Datagrams handed to the network. */
   datagrams = 0;
-  /** When pings were sent, by anybody. */
+  /** The send times of all pings. */
   readonly pings: Instant[] = [];
   #longestDatagram = 0;
   /** Whether `traceHash` and `longestDatagram` are kept up to date, which serializes every effect. */
@@ -101,7 +101,7 @@ export class SimulatedFleet {
     }
   }
 
-  /** Starts everybody and joins them through the first node. */
+  /** Starts all nodes and joins them through the first one. */
   startAll(): void {
     for (const node of this.nodes) {
       this.feed(node, { kind: "start" });
@@ -113,7 +113,7 @@ export class SimulatedFleet {
     return defined(this.nodes[index], `node ${index}`);
   }
 
-  /** A number that depends on every effect of every node and on its time. */
+  /** A hash of every effect of every node and its time. */
   get traceHash(): number {
     assert(this.#isTraced, "the fleet is traced");
     return this.#hash >>> 0;
@@ -129,7 +129,9 @@ export class SimulatedFleet {
     this.runUntil(() => false, forMs);
   }
 
-  /** Runs until `condition` holds, at most `withinMs`; the time it took, or undefined. */
+  /**
+   * Runs until `condition` holds, for at most `withinMs`. Returns the elapsed time, or undefined on timeout.
+   */
   runUntil(condition: () => boolean, withinMs: number): number | undefined {
     const from = this.now;
     let checkAt = from;
@@ -184,7 +186,7 @@ export class SimulatedFleet {
     node.state = "stopped";
   }
 
-  /** A new life under the same id, which remembers nothing but where to join. */
+  /** Restarts a node with the same ID and no state other than the join addresses. */
   restart(node: SimulatedNode, join: readonly string[]): void {
     node.life += 1;
     node.state = "running";
@@ -203,12 +205,12 @@ export class SimulatedFleet {
     this.#cuts.clear();
   }
 
-  /** What `observer` holds of `subject`. */
+  /** Returns the status of `subject` as seen by `observer`. */
   statusAt(observer: SimulatedNode, subject: SimulatedNode): MemberStatus | undefined {
     return observer.machine.member(subject.id)?.status;
   }
 
-  /** True when every running node holds every running node alive, and with the same record. */
+  /** Returns whether every running node sees every running node as alive, with its current incarnation. */
   hasConverged(): boolean {
     const running = this.nodes.filter(({ state }) => state === "running");
     const truth = new Map<string, MemberRecord>(running.map(({ id, machine }) => [id, machine.self]));
@@ -302,7 +304,9 @@ export class SimulatedFleet {
     }
   }
 
-  /** Streams are retransmitted by the kernel: slower under loss, and whole unless the link is cut. */
+  /**
+   * Simulates a TCP stream. Packet loss only slows it down, and it arrives complete unless the link is down.
+   */
   #stream(from: SimulatedNode, address: string, deliver: (to: SimulatedNode) => void): void {
     const to = this.nodes.find((node) => node.address === address);
     if (to === undefined) return;
