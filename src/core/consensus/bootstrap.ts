@@ -9,7 +9,7 @@ import { emptyConfState, type MemberId } from "./entry.ts";
  */
 export function bootstrapState(voters: readonly MemberId[], data: Uint8Array, lead?: MemberId): StoredState {
   const sorted = [...new Set(voters)].sort();
-  assert(sorted.length > 0, "a group has a voter");
+  assert(sorted.length > 0, "a group has at least one voter");
   return {
     hardState: { term: 1, vote: lead, commit: 1 },
     snapshot: { index: 1, term: 1, conf: { ...emptyConfState, voters: sorted }, data },

@@ -87,7 +87,10 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   #isSnapshotRequested = false;
 
   constructor(options: ConsensusOptions, stored: StoredState, rng: Rng, now: Instant) {
-    assert(options.electionTicks > options.heartbeatTicks, "elections take longer than heartbeats");
+    assert(
+      options.electionTicks > options.heartbeatTicks,
+      "the election timeout is longer than the heartbeat interval",
+    );
     this.#options = options;
     this.#raw = new RawNode(
       { ...options, preVote: true, checkQuorum: true, stepDownOnRemoval: true, yieldsToBetter: true, rng },
@@ -299,7 +302,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
     const { log } = this.#raw;
     if (index <= log.snapshot.index) return;
     this.#isSnapshotRequested = false;
-    assert(index <= log.applied, "a snapshot is taken of what was handed out");
+    assert(index <= log.applied, "a snapshot covers only applied entries");
     const conf = this.#confs.findLast((known) => known.index <= index)?.conf;
     assert(conf !== undefined, "the configuration at a snapshot's index is known");
     const compactTo = Math.max(index - this.#options.tailEntries, log.firstIndex - 1);
@@ -320,7 +323,12 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
     from: MemberId,
     message: Extract<ConsensusInput, { kind: "message" }>["message"]["kind"],
   ): void {
-    const event = { kind: "bad-message", from, message, why: "its sender is not who it says" } as const;
+    const event = {
+      kind: "bad-message",
+      from,
+      message,
+      why: "the sender does not match the from field",
+    } as const;
     this.#effects.push({ kind: "event", event });
   }
 

@@ -175,6 +175,6 @@ function takeVote(raft: RaftState, response: VoteResponse): void {
 function takeOffice(raft: RaftState): void {
   raft.becomeLeader();
   const isAppended = raft.appendProposals([emptyProposal]);
-  assert(isAppended, "an empty entry is never too much");
+  assert(isAppended, "an empty entry never exceeds the uncommitted size limit");
   broadcastAppend(raft);
 }

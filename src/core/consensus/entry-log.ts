@@ -52,7 +52,7 @@ export class EntryLog {
     this.#persistFrom = this.lastIndex + 1;
     this.#applied = Math.max(stored.applied, this.#snapshot.index);
     this.#committed = Math.max(stored.hardState.commit, this.#applied);
-    assert(this.#committed <= this.lastIndex, "L1: what was committed is stored");
+    assert(this.#committed <= this.lastIndex, "L1: committed entries are stored");
   }
 
   get firstIndex(): number {
@@ -109,13 +109,13 @@ export class EntryLog {
 
   /** Entries in [from, to]. */
   slice(from: number, to: number): Entry[] {
-    assert(from >= this.firstIndex, "entries are read after the compaction");
+    assert(from >= this.firstIndex, "compacted entries are not read");
     return this.#entries.slice(from - this.firstIndex, Math.max(to + 1, from) - this.firstIndex);
   }
 
   /** Returns as many entries starting at `from` as fit in `bytesMax`, but at least one if any exists. */
   batch(from: number, bytesMax: number): Entry[] {
-    assert(from >= this.firstIndex, "entries are read after the compaction");
+    assert(from >= this.firstIndex, "compacted entries are not read");
     const result: Entry[] = [];
     let bytes = 0;
     for (let i = from - this.firstIndex; i < this.#entries.length; i++) {
@@ -131,7 +131,7 @@ export class EntryLog {
   append(entries: readonly Entry[]): void {
     for (const entry of entries) {
       assert(entry.index === this.lastIndex + 1, "L2: entries have no gaps");
-      assert(entry.term >= this.lastTerm, "L3: terms never fall");
+      assert(entry.term >= this.lastTerm, "L3: terms never decrease");
       this.#entries.push(entry);
     }
   }
@@ -176,7 +176,7 @@ export class EntryLog {
 
   commitTo(index: number): void {
     if (index <= this.#committed) return;
-    assert(index <= this.lastIndex, "L1: only entries at hand are committed");
+    assert(index <= this.lastIndex, "L1: the commit index is within the log");
     this.#committed = index;
   }
 
@@ -195,7 +195,7 @@ export class EntryLog {
   }
 
   appliedTo(index: number): void {
-    assert(index >= this.#applied, "what was applied stays applied");
+    assert(index >= this.#applied, "the applied index never decreases");
     assert(index <= this.#committed, "L1: only committed entries are applied");
     this.#applied = index;
   }
@@ -209,7 +209,7 @@ export class EntryLog {
 
   /** Replaces the log with a snapshot from the leader. */
   restore(snapshot: Snapshot): void {
-    assert(snapshot.index > this.#committed, "L4: a snapshot never takes back what was committed");
+    assert(snapshot.index > this.#committed, "L4: a snapshot never lowers the commit index");
     this.#compacted = { index: snapshot.index, term: snapshot.term };
     this.#entries = [];
     this.#snapshot = snapshot;
@@ -229,7 +229,7 @@ export class EntryLog {
   /** Stores a local snapshot to send to followers. The snapshot must not be older than the current one. */
   keepSnapshot(snapshot: Snapshot): void {
     assert(snapshot.index <= this.#applied, "a snapshot holds applied entries only");
-    assert(snapshot.index >= this.#snapshot.index, "snapshots get newer");
+    assert(snapshot.index >= this.#snapshot.index, "the snapshot index never decreases");
     this.#snapshot = snapshot;
   }
 

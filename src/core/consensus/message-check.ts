@@ -3,18 +3,18 @@ import type { RaftState } from "./raft-state.ts";
 
 /** Validates a message. Returns the reason why no correct peer would send it, or undefined if it is valid. */
 export function findFault(raft: RaftState, message: Message): string | undefined {
-  if (message.to !== raft.id) return "it is meant for another member";
+  if (message.to !== raft.id) return "the message is addressed to another member";
   switch (message.kind) {
     case "append":
       return findRivalLeader(raft, message) ?? findBrokenEntries(message);
     case "heartbeat":
       return findRivalLeader(raft, message);
     case "snapshot":
-      if (message.snapshot.conf.voters.length === 0) return "its snapshot has no voters";
-      if (message.snapshot.term > message.term) return "its snapshot is from a later term";
+      if (message.snapshot.conf.voters.length === 0) return "the snapshot has no voters";
+      if (message.snapshot.term > message.term) return "the snapshot's term is later than the message's";
       return findRivalLeader(raft, message);
     case "append-response":
-      return knowsMore(raft, message) ? "it acknowledges entries that do not exist" : undefined;
+      return knowsMore(raft, message) ? "the response acknowledges entries that do not exist" : undefined;
     default:
       return undefined;
   }
@@ -59,8 +59,8 @@ function findBrokenEntries(message: Append): string | undefined {
   let index = message.prevIndex;
   let term = message.prevTerm;
   for (const entry of message.entries) {
-    if (entry.index !== index + 1) return "its entries have gaps";
-    if (entry.term < term || entry.term > message.term) return "its entries' terms are out of order";
+    if (entry.index !== index + 1) return "the entries have gaps";
+    if (entry.term < term || entry.term > message.term) return "the terms of the entries are out of order";
     index = entry.index;
     term = entry.term;
   }

@@ -245,7 +245,7 @@ export class RaftState {
   }
 
   #reset(term: number): void {
-    assert(term >= this.term, "R1: the term never falls");
+    assert(term >= this.term, "R1: the term never decreases");
     if (term !== this.term) {
       this.term = term;
       this.vote = undefined;

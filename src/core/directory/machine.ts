@@ -150,7 +150,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       return;
     }
     const held = this.#replicator.merge({ record, gone: [] }, now);
-    assert(held !== undefined, "a fresh record has no tombstone past its time");
+    assert(held !== undefined, "a new record has no expired tombstone");
     const sequence = this.#replicator.nextSequence();
     const waitingFor = this.#otherGuardians(record.key);
     const endsAt = now + this.#options.putTimeoutMs + this.#leewayMs;
@@ -162,7 +162,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
   }
 
   #claim(requestId: number, record: DirectoryRecord, now: Instant): void {
-    assert(foundingOf(record) !== undefined, "its kind is one that is claimed");
+    assert(foundingOf(record) !== undefined, "the record's kind supports claims");
     const sequence = this.#replicator.nextSequence();
     const waitingFor = this.#otherGuardians(record.key);
     const isGuardian = this.guardiansOf(record.key).includes(this.#id);
@@ -242,7 +242,11 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     const { copy } = message;
     const isOther = copy !== undefined && refText(copy.record) !== refText(get.ref);
     const fault =
-      copy === undefined ? undefined : isOther ? "it is not what was asked for" : recordFault(copy.record);
+      copy === undefined
+        ? undefined
+        : isOther
+          ? "the response has a different record than requested"
+          : recordFault(copy.record);
     if (fault === undefined) get.answers.set(from, copy);
     else this.#outbox.event({ kind: "message-rejected", from, reason: fault });
   }

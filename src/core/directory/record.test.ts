@@ -41,7 +41,7 @@ for (const kind of recordKinds) {
   });
 }
 
-test("of two creations in one epoch, the one that saw more nodes wins, then the lower lineage, regardless of version", () => {
+test("of two creations in one epoch, the one that saw more nodes wins, then the lower node ID, regardless of version", () => {
   const charter = {
     deployment: key,
     namespace: "shop",

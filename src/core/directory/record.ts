@@ -52,7 +52,7 @@ export function recordFault<K extends RecordKind>(record: DirectoryRecord<K>): s
   if (entries.length > entriesMax) return `a record has at most ${entriesMax} entries`;
   const names = namesOf(record);
   if (names.some((name, at) => at > 0 && (names[at - 1] ?? "") >= name))
-    return "names are in order, and each is there once";
+    return "entry names must be sorted and unique";
   return entries.map((entry) => kinds[kind].fault?.(entry, key)).find((fault) => fault !== undefined);
 }
 

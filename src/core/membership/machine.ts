@@ -240,11 +240,15 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
 
   #takeDatagram(from: string, message: Message, now: Instant): void {
     if (message.from.id === this.self.id) {
-      this.#outbox.event({ kind: "message-rejected", from, reason: "it claims to come from this node" });
+      this.#outbox.event({
+        kind: "message-rejected",
+        from,
+        reason: "the message has this node's ID as its sender",
+      });
       return;
     }
     if (this.#roster.isShutOut(message.from.id)) {
-      this.#outbox.event({ kind: "message-rejected", from, reason: "the fleet has forgotten its sender" });
+      this.#outbox.event({ kind: "message-rejected", from, reason: "the sender was removed from the fleet" });
       return;
     }
     // Apply the updates first, so that the ack already carries any refutation.
@@ -265,7 +269,11 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     switch (message.kind) {
       case "ping":
         if (message.target !== this.self.id) {
-          this.#outbox.event({ kind: "message-rejected", from, reason: "a ping for another member" });
+          this.#outbox.event({
+            kind: "message-rejected",
+            from,
+            reason: "the ping is addressed to another member",
+          });
           return;
         }
         this.#mailer.send(from, message.from.id, { kind: "ack", sequence: message.sequence });
@@ -292,7 +300,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       this.#outbox.event({
         kind: "message-rejected",
         from: address,
-        reason: "it claims to come from this node",
+        reason: "the message has this node's ID as its sender",
       });
     } else {
       const notices = this.#roster.applyState(input.state, now);

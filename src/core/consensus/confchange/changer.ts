@@ -200,12 +200,15 @@ function checkInvariants(config: GroupConfig, progress: ReadonlyMap<MemberId, Pr
   const voters = config.incoming.union(config.outgoing);
   assert(config.learners.isDisjointFrom(voters), "T1: learners and voters are disjoint");
   assert(config.learnersNext.isSubsetOf(config.outgoing), "T2: next learners are outgoing voters");
-  assert(config.outgoing.size > 0 || !config.autoLeave, "T3: only a joint configuration is left by itself");
+  assert(config.outgoing.size > 0 || !config.autoLeave, "T3: only a joint configuration has autoLeave set");
   const members = voters.union(config.learners);
-  assert(members.size === progress.size, "T4: every member has progress, and nobody else");
+  assert(members.size === progress.size, "T4: progress is tracked for exactly the members");
   for (const member of members) {
     const known = progress.get(member);
     assert(known !== undefined, "T4: every member has progress");
-    assert(known.isLearner === config.learners.has(member), "T5: progress knows learners from voters");
+    assert(
+      known.isLearner === config.learners.has(member),
+      "T5: isLearner in the progress matches the configuration",
+    );
   }
 }

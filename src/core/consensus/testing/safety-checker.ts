@@ -40,7 +40,7 @@ export class SafetyChecker {
   /** Log matching: an index and a term identify one entry, with one predecessor. */
   observeStored(member: MemberId, stored: PersistEffect): void {
     const term = this.#terms.get(member) ?? 0;
-    assert(stored.hardState.term >= term, `C6: the term of ${member} falls`);
+    assert(stored.hardState.term >= term, `C6: the term of ${member} decreased`);
     this.#terms.set(member, stored.hardState.term);
     stored.entries.forEach((entry, i) => {
       const before = stored.entries[i - 1]?.term;

@@ -148,13 +148,13 @@ export class SimulatedGroup {
     if (members.length === 1) return;
     const isResting = (): boolean =>
       this.#inTransit.length === 0 && members.every(({ machine }) => machine?.isResting === true);
-    this.#runUntil("the group rests", 10_000, isResting);
+    this.#runUntil("the group quiesces", 10_000, isResting);
     const before = this.#sent;
     const until = this.#now + 10_000;
-    this.#runUntil("the group rests on", 10_020, () => this.#now >= until || !isResting());
-    assert(isResting() && this.#sent === before, "a group that rests sends nothing");
+    this.#runUntil("the group stays quiesced", 10_020, () => this.#now >= until || !isResting());
+    assert(isResting() && this.#sent === before, "a quiesced group sends nothing");
 
-    const leader = defined(this.#leader(), "a leader that rests");
+    const leader = defined(this.#leader(), "a quiesced leader");
     const ways = [
       () => this.#crash(leader),
       () => {
@@ -172,7 +172,7 @@ export class SimulatedGroup {
     if (conf.voters.length < 3) return;
     const others = members.filter((member) => member !== leader);
     const leads = ({ machine }: Member): boolean => machine?.status().role === "leader";
-    this.#runUntil("another one leads", 5_000, () => others.some(leads) || leads(leader));
+    this.#runUntil("the group has a leader again", 5_000, () => others.some(leads) || leads(leader));
   }
 
   #runUntil(what: string, limitMs: number, isSo: () => boolean): void {
@@ -393,7 +393,7 @@ export class SimulatedGroup {
         return;
       case "read-ready":
         this.#checker.checkRead(Number(effect.context), effect.index);
-        assert(lastApplied(member) >= effect.index, "a read sees what it must");
+        assert(lastApplied(member) >= effect.index, "a read is served only after its index is applied");
         return;
       case "event":
         assert(effect.event.kind !== "bad-message", `peers are correct: ${JSON.stringify(effect.event)}`);

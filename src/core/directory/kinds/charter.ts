@@ -14,7 +14,8 @@ export const charter: Kind<Charter> = {
     return order >= 0 ? a : b;
   },
   text,
-  fault: ({ deployment }, key) => (deployment === key ? undefined : "the charter is of another deployment"),
+  fault: ({ deployment }, key) =>
+    deployment === key ? undefined : "the directory record belongs to another deployment",
   isTombstone: ({ deleted }) => deleted,
   founding: ({ epoch, group }) => ({ epoch, lineage: group }),
 };
