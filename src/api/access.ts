@@ -4,17 +4,23 @@ import type { Problem } from "../model/problem.ts";
 import type { AccessChange, Grant, WantedGrant } from "../model/rights/access.ts";
 
 export interface AccessApi {
-  /** By name, as the guardians and this node know them. */
+  /** Returns the grants known to the directory nodes and to this node, sorted by name. */
   list(): Promise<readonly Grant[]>;
-  /** Names that have no access any more, as this node knows them. */
+  /** Returns the names whose access this node knows to be revoked. */
   takenBack(): readonly string[];
-  /** Replaces what the person had. `by` is the caller's name. */
+  /** Replaces the user's grant. `by` is the caller's name. */
   add(wanted: WantedGrant, options: { readonly by: string }): Promise<Outcome<AccessChange, Problem>>;
   remove(name: string): Promise<Outcome<AccessChange, Problem>>;
-  /** What this node goes by, by name, without expired tokens. None after its start, until it has asked the others or found nobody to ask. */
+  /**
+   * Returns the grants that this node enforces, sorted by name, without expired tokens. After a start, the
+   * list is empty until the node has synced with its peers or found that it has none.
+   */
   current(): readonly Grant[];
-  /** False while `current` has none for that reason. */
+  /** Returns false until that first sync is done. */
   hasCaughtUp(): boolean;
-  /** Called when `current` may have changed; a change is confirmed only after the listeners have returned. */
+  /**
+   * Registers a listener that is called when `current` may have changed. A change is acknowledged only after
+   * all listeners have returned.
+   */
   listen(listener: () => void): void;
 }

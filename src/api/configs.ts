@@ -17,17 +17,17 @@ export type ConfigWriteOptions = WriteOptions & DiscardOption;
 
 export interface ConfigsApi {
   list(kind: ConfigKind, namespace: string): Asked<readonly ConfigView[]>;
-  /** The newest first. */
+  /** Returns the versions, newest first. */
   history(key: KindedKey): Asked<readonly ConfigVersion[]>;
-  /** Of a config, never of a secret. */
+  /** Returns a config's content. A secret's content cannot be read. */
   content(key: ConfigKey, version: number | undefined): Asked<FileContent & { readonly version: number }>;
-  /** `again`: a new version also where the content is the same. */
+  /** With `again`, creates a new version even if the content is unchanged. */
   set(
     key: KindedKey,
     given: FileContent & { readonly again: boolean },
     options: ConfigWriteOptions,
   ): Asked<ConfigAnswer>;
-  /** A new version with the content of an earlier one: `versionToUndoTo`, unless `to` names another. */
+  /** Creates a new version with the content of version `to`, which defaults to `versionToUndoTo`. */
   undo(key: KindedKey, to: number | undefined, options: ConfigWriteOptions): Asked<ConfigAnswer>;
   remove(key: KindedKey, confinement?: Confinement): Asked<undefined>;
 }

@@ -9,61 +9,71 @@ import type { UsageView } from "../model/usage/usage.ts";
 import type { DeploymentKey } from "./deployments.ts";
 
 export interface LogQuery {
-  /** Undefined: all replicas, lines marked with theirs. */
+  /** If undefined, the logs of all replicas are returned, and each line names its replica. */
   readonly replica?: number;
-  /** By name; undefined: the first of the spec. */
+  /** Container name. Defaults to the first container in the spec. */
   readonly container?: string;
   readonly follow: boolean;
   readonly tail?: number;
-  /** Only lines of then or later; wall clock, milliseconds since 1970. */
+  /** Skips lines older than this time, in milliseconds since the Unix epoch. */
   readonly sinceMs?: number;
-  /** The last lines of the run that failed last, also of a replica that is gone; of any container unless one is named. */
+  /**
+   * Returns the last lines of the most recent failed run, even if its replica is gone. Covers all containers
+   * unless one is named.
+   */
   readonly previous?: boolean;
-  /** Of a job: the run of this number; undefined: the newest. */
+  /** For jobs: the run number. Defaults to the latest run. */
   readonly run?: number;
-  /** With `previous`: among the runs of this version. */
+  /** With `previous`: considers only runs of this version. */
   readonly version?: number;
   readonly signal: AbortSignal;
 }
 
 export interface ReplicaLogLine extends LogLine {
   readonly replica: number;
-  /** No program wrote it: it says which try of a job follows, or which lines are missing. */
+  /** Marks a line that Muster inserted, to announce a job's next try or to report missing lines. */
   readonly isNote?: true;
 }
 
-/** Of a deployment; without a replica one that runs, without a container the first of the spec. */
+/**
+ * Selects a container of a deployment. The defaults are any running replica and the first container in the
+ * spec.
+ */
 export interface ContainerChoice {
   readonly replica?: number;
   readonly container?: string;
 }
 
-/** What concerns single containers, wherever they run. */
+/** Operations on individual containers, on any node. */
 export interface ContainersApi {
-  /** Lines of all replicas or of one; with `follow` they go on through restarts and moves. */
+  /**
+   * Streams the logs of one or all replicas. With `follow`, the stream continues across restarts and moves.
+   */
   logs(key: DeploymentKey, query: LogQuery): Promise<Outcome<AsyncIterable<ReplicaLogLine>, Problem>>;
-  /** Runs a command beside the program of a container. */
+  /** Runs an additional command in a container. */
   exec(
     key: DeploymentKey,
     choice: ContainerChoice,
     request: ExecRequest,
     confinement?: Confinement,
   ): Promise<Outcome<ExecSession, Problem>>;
-  /** Joins the program of a container, see `ContainerRuntime.attach`. */
+  /** Attaches to a container's main process. See `ContainerRuntime.attach`. */
   attach(
     key: DeploymentKey,
     choice: ContainerChoice,
     terminal: TerminalSize | undefined,
     confinement?: Confinement,
   ): Promise<Outcome<ExecSession, Problem>>;
-  /** Connects to a port of a replica: its output and input are the connection's. */
+  /**
+   * Opens a TCP connection to a replica's port. The session's input and output carry the connection's bytes.
+   */
   forward(
     key: DeploymentKey,
     choice: Omit<ContainerChoice, "container">,
     port: number,
     confinement?: Confinement,
   ): Promise<Outcome<ExecSession, Problem>>;
-  /** A file or directory of a container as a tar archive. */
+  /** Returns a file or directory of a container as a tar archive. */
   copyOut(
     key: DeploymentKey,
     choice: ContainerChoice,
@@ -77,15 +87,15 @@ export interface ContainersApi {
     copy: { readonly path: string; readonly archive: AsyncIterable<Uint8Array> },
     confinement?: Confinement,
   ): Promise<Outcome<void, Problem>>;
-  /** New runs of one replica's containers, or of one of them, on the node that holds it. */
+  /** Restarts one or all containers of a replica in place, on the same node. */
   restart(
     key: DeploymentKey,
     replica: number,
     container?: string,
     confinement?: Confinement,
   ): Promise<Outcome<void, Problem>>;
-  /** What runs uses, on every reachable node or only on this one. */
+  /** Returns the current resource usage of containers, on all reachable nodes or only on this one. */
   usage(scope: "fleet" | "node"): Promise<UsageView>;
-  /** The last hour of it. `within`: without a namespace in the query, only these. */
+  /** Returns the usage of the last hour. If the query names no namespace, `within` limits the namespaces. */
   pastUsage(query: PastUsageQuery, within?: readonly string[]): Promise<PastUsageView>;
 }

@@ -12,21 +12,24 @@ import type { DeclaredOrder } from "../model/version-order.ts";
 import type { CohortView, DeploymentView } from "../model/views.ts";
 import type { WriteAnswer, WriteOptions } from "./writes.ts";
 
-/** Which deployment, as users name it. */
+/** The user-facing identifier of a deployment. */
 export interface DeploymentKey {
   readonly namespace: string;
   readonly name: string;
 }
 
 export interface VersionOptions extends WriteOptions {
-  /** What tags of the spec mean now; the others keep their meaning. */
+  /** Newly resolved digests for image tags in the spec. Tags that are not listed keep their digests. */
   readonly pins?: readonly Pin[];
 }
 
 export interface DeclareOptions extends VersionOptions, DeclaredOrder {
   /** Refuse with `already-exists` when the deployment exists (`run`); otherwise update it (`apply`). */
   readonly createOnly: boolean;
-  /** Refuse with `changed` unless the deployment is still declared so; with `not-found` when it is gone. */
+  /**
+   * Expected current version. The write fails with `changed` if the deployment has another version, or with
+   * `not-found` if it is gone.
+   */
   readonly basis?: SpecVersion;
 }
 
@@ -34,34 +37,42 @@ export interface HistoryQuery {
   readonly follow: boolean;
   /** The log index to begin at. */
   readonly sinceIndex: number;
-  /** Of the events that there are from there on, only the last so many. */
+  /** Returns only this many of the most recent matching events. */
   readonly tail?: number | undefined;
   readonly signal: AbortSignal;
 }
 
 export type RolloutChange =
-  /** To the last version that ran, or to that with the number. */
+  /** Rolls back to version `to`, or by default to the last version that ran. */
   { readonly kind: "undo"; readonly to?: number } | { readonly kind: "pause" } | { readonly kind: "resume" };
 
-/** What users declare, and what its cohort knows of it. */
+/** Creates, changes and inspects deployments. */
 export interface DeploymentsApi {
   declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteAnswer, Problem>>;
-  /** The spec as it would be declared: secret files sealed, and those without content as they are now. Changes nothing. */
+  /**
+   * Returns the spec as it would be stored: secret files are sealed, and those without content get their
+   * current content. Changes nothing.
+   */
   sealed(spec: DeploymentSpec, confinement?: Confinement): Promise<Outcome<DeploymentSpec, Problem>>;
   scale(key: DeploymentKey, replicas: number, options: WriteOptions): Promise<Outcome<WriteAnswer, Problem>>;
-  /** New replicas of what is declared, one after the other; declaring the same again undoes nothing of it. */
+  /**
+   * Starts a rolling restart with the current spec. Applying the same spec again does not undo the restart.
+   */
   restart(key: DeploymentKey, options: VersionOptions): Promise<Outcome<WriteAnswer, Problem>>;
-  /** What their registries say that tags mean now, within two seconds. Refused while no write could bring that. */
+  /**
+   * Resolves image tags to digests at their registries, within two seconds. Fails while no write could carry
+   * the digests.
+   */
   tags(references: readonly string[]): Promise<Outcome<readonly TagAnswer[], Problem>>;
-  /** Holds the version that comes out, lets it go on, or goes back to a former one. */
+  /** Pauses, resumes or rolls back an update. */
   steer(
     key: DeploymentKey,
     change: RolloutChange,
     options: WriteOptions,
   ): Promise<Outcome<WriteAnswer, Problem>>;
   /**
-   * Founds its cohort anew from what is left of it, when most of its voters are lost. `mayRunTwice`: an exclusive one, too, which a machine
-   * that is taken for lost may still run.
+   * Recovers the cohort from its surviving members after quorum loss. `mayRunTwice` allows this for an
+   * exclusive deployment, which may still run on a node that is presumed lost.
    */
   recover(
     key: DeploymentKey,
@@ -70,25 +81,27 @@ export interface DeploymentsApi {
   ): Promise<Outcome<WriteAnswer, Problem>>;
   delete(key: DeploymentKey, options: WriteOptions): Promise<Outcome<WriteAnswer, Problem>>;
   /**
-   * Gives up what a node that is not there any more has of the deployment, also of one that is deleted: its replicas start
-   * elsewhere. `node` is a name, or the start of an id.
+   * Abandons the deployment's data on a lost node, so that its replicas start elsewhere. Also works for a
+   * deleted deployment. `node` is a name or an id prefix.
    */
   forgetData(key: DeploymentKey, node: string, options: WriteOptions): Promise<Outcome<undefined, Problem>>;
-  /** The kept runs of a job, with the end of their output. Refused with `invalid-request` for a service. */
+  /**
+   * Returns a job's retained runs with the tail of their output. Fails with `invalid-request` for a service.
+   */
   runs(key: DeploymentKey): Promise<Outcome<RunsView, Problem>>;
-  /** Begins or ends a run of a job; the answer's `run` has its number. */
+  /** Starts or stops a run of a job. The response has the run number in `run`. */
   steerRun(
     key: DeploymentKey,
     change: RunChange,
     options: WriteOptions,
   ): Promise<Outcome<WriteAnswer, Problem>>;
-  /** Those of a namespace, or of all namespaces. */
+  /** Lists the deployments of one namespace, or of all namespaces. */
   list(namespace: string | undefined): Promise<readonly ListedDeployment[]>;
   /** Like `inspect`, but returns an unknown deployment instead of refusing. */
   find(key: DeploymentKey): Promise<Outcome<ListedDeployment, Problem>>;
   /** Refuses with `no-steward` when no member of the cohort responds. */
   inspect(key: DeploymentKey): Promise<Outcome<DeploymentView, Problem>>;
   cohort(key: DeploymentKey): Promise<Outcome<CohortView, Problem>>;
-  /** History, oldest first; with `follow` it goes on until the signal aborts. */
+  /** Streams the history, oldest first. With `follow`, the stream stays open until the signal aborts. */
   events(key: DeploymentKey, query: HistoryQuery): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem>>;
 }

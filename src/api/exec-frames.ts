@@ -1,11 +1,11 @@
 /**
- * What travels over the exec WebSocket. The client opens it and sends one text message, the request
- * (`{"args": [...], "env": [...], "terminal"?, "user"?, "workingDirectory"?}`). The server answers with
- * one text message, `{"started": true}` or `{"problem": {...}}`. Then both send binary frames: one tag byte and
- * a payload.
+ * The protocol of the exec WebSocket. The client opens it and sends the request as one text message
+ * (`{"args": [...], "env": [...], "terminal"?, "user"?, "workingDirectory"?}`). The server responds with one
+ * text message, `{"started": true}` or `{"problem": {...}}`. Then both send binary frames: one tag byte and a
+ * payload.
  *
  * Input is flow controlled: the client keeps at most `inputWindowBytes` unacknowledged, and the server
- * gives credit back as the process takes the input.
+ * returns credit as the process consumes the input.
  */
 export type ExecFrame =
   | { readonly kind: "stdin"; readonly data: Uint8Array }
@@ -14,12 +14,12 @@ export type ExecFrame =
   | { readonly kind: "resize"; readonly columns: number; readonly rows: number }
   | { readonly kind: "exit"; readonly code: number }
   | { readonly kind: "stdin-end" }
-  /** For the program of a one-off. */
+  /** Sends a signal to the process of a one-off. */
   | { readonly kind: "signal"; readonly signal: number }
-  /** So many bytes of input were taken. */
+  /** Acknowledges that the process has consumed this many bytes of input. */
   | { readonly kind: "credit"; readonly bytes: number };
 
-/** The tag byte of each kind: part of the API, never given another meaning. */
+/** The tag byte of each frame kind. The values are part of the API and must never be reused. */
 const tags = {
   stdin: 0,
   stdout: 1,
@@ -68,7 +68,7 @@ export function encodeFrame(frame: ExecFrame): Uint8Array<ArrayBuffer> {
   }
 }
 
-/** Undefined for bytes that are no frame. The data of a frame is a view of `bytes`. */
+/** Returns undefined if the bytes are not a valid frame. The frame's data shares memory with `bytes`. */
 export function decodeFrame(bytes: Uint8Array): ExecFrame | undefined {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   switch (bytes[0]) {
@@ -94,7 +94,7 @@ export function decodeFrame(bytes: Uint8Array): ExecFrame | undefined {
   }
 }
 
-/** Cuts data so that each piece fits into one frame. */
+/** Splits data into pieces that each fit into one frame. */
 export function* framePieces(data: Uint8Array): Generator<Uint8Array> {
   const size = frameBytesMax - 1;
   for (let start = 0; start < data.length; start += size) yield data.subarray(start, start + size);

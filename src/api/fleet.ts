@@ -11,80 +11,90 @@ import type { WriteOptions } from "./writes.ts";
 export interface InviteWanted {
   /** At most 30 days. */
   readonly ttlMs: number;
-  /** Good for one machine, and only at this node. */
+  /** A single-use invite admits one machine, and only through this node. */
   readonly isSingle: boolean;
 }
 
 export interface NodeAvailability {
-  /** Its id. */
+  /** The node's id. */
   readonly node: string;
   readonly name: string;
   readonly availability: Availability;
 }
 
-/** What a node is known by, after a change. */
+/** A node's labels and taints after a change. */
 export interface MarkedNode extends NodeMarks {
-  /** Its id. */
+  /** The node's id. */
   readonly node: string;
   readonly name: string;
 }
 
 export interface ForgetOptions extends WriteOptions {
-  /** Also when most of the machines that stay are down. */
+  /** Proceeds even if most of the remaining nodes are down. */
   readonly force: boolean;
 }
 
 export interface ForgottenView {
-  /** Its id. */
+  /** The node's id. */
   readonly node: string;
   readonly name: string;
-  /** Names of nodes that have the fleet's new keys still to come. */
+  /** Names of the nodes that have not received the fleet's new keys yet. */
   readonly untold: readonly string[];
-  /** Deployments that may still wait for data on it, because no steward answered. */
+  /** Deployments that may still wait for data on the node, because their leader did not respond. */
   readonly waiting: readonly string[];
 }
 
-/** This node, and what it knows of the others. */
+/** Operations on this node and on the fleet's membership. */
 export interface FleetApi {
   status(): StatusView;
-  /** What is counted and measured of this node. */
+  /** Returns this node's metrics. */
   metrics(): Promise<readonly MetricFamily[]>;
-  /** The machines and replicas of the whole fleet that serve metrics. */
+  /** Returns the scrape targets of the whole fleet: the nodes and replicas that serve metrics. */
   targets(): Promise<readonly TargetGroup[]>;
   nodes(): readonly NodeView[];
-  /** A signed, expiring token that lets machines join. */
+  /** Creates a signed, expiring token that lets machines join. */
   invite(
     wanted: InviteWanted,
   ): Promise<{ readonly token: string; readonly expiresAtMs: number; readonly join: readonly string[] }>;
   readonly invites: {
     list(): Promise<InvitesView>;
     /**
-     * No machine is let in by it any more. `wanted` is its id, or the start of it. Nodes that were not told are named; they
-     * ask others first. Rejects with ProblemError.
+     * Revokes an invite. `wanted` is its id or an id prefix. The result names the unreachable nodes, which
+     * check with their peers before they accept an invite. Rejects with ProblemError.
      */
     takeBack(wanted: string): Promise<{ readonly id: string; readonly unreachable: readonly string[] }>;
   };
   readonly availabilities: {
-    /** Whether a node takes replicas, and keeps what it has; by its name, or the start of its id. It holds until it is changed again. */
+    /**
+     * Cordons, drains or uncordons a node, given by name or id prefix. The setting persists until it is
+     * changed.
+     */
     set(node: string, availability: Availability): Promise<Outcome<NodeAvailability, Problem>>;
   };
   readonly marks: {
-    /** Labels and taints of a node, by its name or the start of its id. */
+    /** Changes the labels and taints of a node, given by name or id prefix. */
     change(node: string, change: MarksChange): Promise<Outcome<MarkedNode, Problem>>;
   };
   /**
-   * Shuts a machine out that never comes back, by its name or the start of its id: the fleet's keys change on all others, and nothing waits for
-   * what it has. Refused while it lives.
+   * Permanently removes a node, given by name or id prefix. The fleet's keys are rotated on all other nodes,
+   * and deployments stop waiting for its data. Fails while the node is alive.
    */
   forget(node: string, options: ForgetOptions): Promise<Outcome<ForgottenView, Problem>>;
-  /** Promises in every reachable node's book, or only in this node's. Unreachable nodes are named. */
+  /**
+   * Lists the promise tables of all reachable nodes, or only of this one. The result names the unreachable
+   * nodes.
+   */
   promises(
     scope: "fleet" | "node",
   ): Promise<{ readonly promises: readonly PromiseView[]; readonly unreachable: readonly string[] }>;
   /**
-   * Leaves the fleet: tells the others, stops what runs here, and ends the agent. With `keep`, only the agent ends and containers go on.
-   * Rejects with ProblemError `no-quorum`, and stays, when a deployment could not be changed any more without this node; not with `force`.
-   * With `halt` the node stays a member, and its containers are stopped before the agent ends; the next agent starts them again.
+   * Leaves the fleet: notifies the peers, stops the local containers, and exits the agent.
+   * - With `keep`, only the agent exits, and the containers keep running.
+   * - With `halt`, the node stays a member. Its containers stop before the agent exits, and the next agent
+   *   restarts them.
+   *
+   * Unless `force` is set, rejects with ProblemError `no-quorum` and stays if a deployment would lose its
+   * quorum.
    */
   down(options: { readonly keep: boolean; readonly force: boolean; readonly halt?: boolean }): Promise<void>;
 }

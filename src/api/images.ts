@@ -2,24 +2,24 @@
 import type { Image, ImageDetails, PruneReport, PullProgress, StoredImage } from "../model/images/image.ts";
 import type { PullPolicy } from "../model/spec.ts";
 
-/** One step of work that is watched: how far it is, and each image as it is done. */
+/** An event of a long-running image operation: a progress report, or a finished image. */
 export type ImageEvent =
   | { readonly kind: "progress"; readonly progress: PullProgress }
   | { readonly kind: "done"; readonly image: Image };
 
-/** Rejects with ProblemError throughout. It concerns the node that is asked, never another one. */
+/** All methods act only on the node that receives the request, and reject with ProblemError. */
 export interface ImagesApi {
   list(): Promise<readonly StoredImage[]>;
   inspect(reference: string): Promise<ImageDetails>;
   /** Returns the ports of `EXPOSE`, from the registry if the image is not here. */
   exposedPorts(reference: string): Promise<readonly string[]>;
-  /** Ends with `done`; leaving it early gives the pull up. */
+  /** The last event is `done`. Closing the generator early cancels the pull. */
   pull(reference: string, options: { readonly pull: PullPolicy }): AsyncGenerator<ImageEvent>;
   remove(reference: string): Promise<PruneReport>;
   prune(options: { readonly all: boolean }): Promise<PruneReport>;
-  /** Takes the images of an archive that the node can see at `path`; one `done` for each. */
+  /** Imports the images of the archive at `path` on the node. Yields one `done` per image. */
   load(path: string, options: { readonly name?: string }): AsyncGenerator<ImageEvent>;
-  /** An archive as its pieces. */
+  /** Streams an archive of the images. */
   save(references: readonly string[]): AsyncGenerator<Uint8Array>;
   push(reference: string, destination: string): AsyncGenerator<ImageEvent>;
 }

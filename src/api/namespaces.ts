@@ -6,21 +6,24 @@ import type { Intent, Quota } from "../model/quota/quota.ts";
 import type { QuotaOrder } from "../model/quota/verdict.ts";
 
 export interface NamespacesApi {
-  /** Those with a deployment, and those that are open. Rejects with ProblemError. */
+  /** Lists the namespaces that have a deployment or are open. Rejects with ProblemError. */
   list(): Promise<readonly NamespaceView[]>;
-  /** Opens it to all others that are open, or closes it. Other nodes go by it within `heardWithinMs`. Rejects with ProblemError. */
+  /**
+   * Opens the namespace to all other open namespaces, or closes it. Other nodes apply the change within
+   * `heardWithinMs`. Rejects with ProblemError.
+   */
   set(namespace: string, isOpen: boolean): Promise<Outcome<NamespaceChange, Problem>>;
 }
 
 export interface QuotasApi {
-  /** All namespaces, those with a quota with their use. Rejects with ProblemError. */
+  /** Lists all namespaces, with the usage of those that have a quota. Rejects with ProblemError. */
   namespaces(): Promise<readonly NamespaceView[]>;
-  /** Undefined: the namespace has none. */
+  /** Returns undefined if the namespace has no quota. */
   of(namespace: string): Promise<Quota | undefined>;
   /** Returns the wildcard hosts that the namespace's editors may add. */
   wildcards(namespace: string): Promise<readonly string[]>;
-  /** Replaces the quota; an empty one takes it away. Nothing that runs is stopped. */
+  /** Replaces the quota. An empty quota removes it. Running replicas are not stopped. */
   set(namespace: string, quota: Quota): Promise<Outcome<NamespaceChange, Problem>>;
-  /** In which order the quota would let all of it through. Changes nothing. */
+  /** Returns an order in which all of the changes fit within the quota. Changes nothing. */
   plan(namespace: string, intent: Intent): Promise<Outcome<QuotaOrder, Problem>>;
 }

@@ -3,20 +3,20 @@ import type { NameView, NetworkView, TraceView, PacketPort } from "../model/netw
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problem.ts";
 
-/** Who sends or gets it, as people write it: `web/1`, `shop/web/1`, `web`, or a node's name. */
+/** A packet to trace. `from` and `to` are `web/1`, `shop/web/1`, `web`, or a node name. */
 export interface TraceRequest {
   readonly from: string;
   readonly to: string;
-  /** Of names without one. */
+  /** The default namespace for `from` and `to`. */
   readonly namespace: string;
   readonly port?: PacketPort;
 }
 
 export interface NetworkApi {
-  /** How this node stands in the network between machines, or every one that answers. */
+  /** Returns the overlay network status of this node, or of every node that responds. */
   view(scope: "fleet" | "node"): Promise<NetworkView>;
-  /** What a replica of a namespace hears that asks for a name. */
+  /** Resolves a DNS name as a replica in the namespace `from` would. */
   resolve(query: string, from: string): Promise<Outcome<NameView, Problem>>;
-  /** How far a packet gets, and what stops it. */
+  /** Traces a packet's path and reports where it is dropped. */
   trace(request: TraceRequest): Promise<Outcome<TraceView, Problem>>;
 }

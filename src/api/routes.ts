@@ -56,7 +56,7 @@ import type { StoreReading } from "./stores.ts";
 import type { VolumeKey } from "./volumes.ts";
 import type { WriteAnswer } from "./writes.ts";
 
-/** A route whose request has a path and nothing else. */
+/** A route whose request has no query and no body. */
 interface Bare<Response> {
   readonly request: object;
   readonly response: Response;

@@ -1,12 +1,12 @@
-/** Where the sockets of people are: the agent makes them there, and the command line looks there. */
+/** The directory of the per-user sockets. The agent creates them there, and the CLI looks for them there. */
 import { join } from "node:path";
 
 export const peopleDirectoryDefault = "/run/muster/people";
 
-/** In place of a directory: the agent serves no people. */
+/** The directory value that disables per-user sockets. */
 export const noPeopleDirectory = "off";
 
-/** In the directory, and the agent's own. It stays when the agent ends. */
+/** The agent's private entry in that directory. It remains after the agent exits. */
 export const privateName = ".agent";
 
 export const socketEnding = ".sock";

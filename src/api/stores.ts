@@ -15,7 +15,7 @@ import type {
 import type { WriteOptions } from "./writes.ts";
 
 export interface StoreReading {
-  /** Without a majority, what a member knew last will do. */
+  /** Without a quorum, accepts a member's last known state. */
   readonly stale?: boolean;
 }
 
@@ -23,9 +23,9 @@ type StoreAnswer<T> = Promise<Outcome<T, Problem>>;
 
 export interface LockRequest {
   readonly lock: string;
-  /** The caller's name, for those who wait. */
+  /** The caller's name, which is shown to waiters. */
   readonly by: string;
-  /** A holder that leaves keeps the lock until it is released or its lease is over. */
+  /** If set, a holder that disconnects keeps the lock until it is released or its lease expires. */
   readonly keep: boolean;
   /** The lease is renewed only while the holder calls `confirmLock`. */
   readonly confirm?: boolean;
@@ -33,18 +33,18 @@ export interface LockRequest {
 }
 
 export interface StoresApi {
-  /** Lines until the signal aborts. The first lock founds the store. */
+  /** Requests a lock, and streams its state until the signal aborts. The first lock creates the store. */
   lock(store: StoreKey, request: LockRequest): StoreAnswer<AsyncIterable<LockLine>>;
-  /** `holder` is that of a line. */
+  /** Confirms that the holder is alive. `holder` comes from a line of the lock's stream. */
   confirmLock(store: StoreKey, lock: string, holder: string): StoreAnswer<Readonly<Record<never, never>>>;
-  /** Harmless when the lock has another holder by now. */
+  /** Releases a lock. Does nothing if the lock already has another holder. */
   unlock(store: StoreKey, holding: Holding): StoreAnswer<Readonly<Record<never, never>>>;
-  /** Those of a namespace, or of all namespaces. */
+  /** Lists the stores of one namespace, or of all namespaces. */
   list(namespace: string | undefined): Promise<readonly StoreView[]>;
-  /** `not-found` for a store that is not there. */
+  /** Fails with `not-found` if the store does not exist. */
   values(store: StoreKey, options: StoreReading & { readonly prefix?: string }): StoreAnswer<ValuesView>;
   get(store: StoreKey, key: string, options: StoreReading): StoreAnswer<ReadValue>;
-  /** The first write founds the store. */
+  /** The first write creates the store. */
   put(
     store: StoreKey,
     value: { readonly key: string; readonly bytes: Uint8Array; readonly secret: boolean },
@@ -57,13 +57,13 @@ export interface StoresApi {
     conditions: ValueConditions,
     options: WriteOptions,
   ): StoreAnswer<ValueWritten>;
-  /** With all that it has. */
+  /** Deletes the store with all its contents. */
   delete(store: StoreKey, options: WriteOptions): StoreAnswer<{ readonly changed: boolean }>;
-  /** For a backup. */
+  /** Returns a snapshot of the store for a backup. */
   saved(
     store: StoreKey,
     options: StoreReading,
   ): StoreAnswer<{ readonly store: SavedStore; readonly isStale: boolean }>;
-  /** Founds it anew from the newest log that is left. */
+  /** Recovers the store after quorum loss, from the newest surviving log. */
   recover(store: StoreKey, consent: RecoveryConsent): StoreAnswer<StoreView>;
 }

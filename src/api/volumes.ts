@@ -6,19 +6,19 @@ import type { Problem } from "../model/problem.ts";
 import type { Confinement } from "../model/rights/confinement.ts";
 import type { VolumesView, VolumeView } from "../model/views.ts";
 
-/** Rejects with ProblemError throughout. */
+/** All methods reject with ProblemError. */
 export interface VolumesApi {
-  /** Of this node. */
+  /** Lists the volumes of this node. */
   list(): Promise<readonly VolumeView[]>;
-  /** Of every node that answers. */
+  /** Lists the volumes of every node that responds. */
   listAll(): Promise<VolumesView>;
-  /** One of this node, with all that it holds. Refuses with `conflict` what a replica of this node uses. */
+  /** Deletes a volume on this node, with its data. Fails with `conflict` if a local replica uses it. */
   remove(key: VolumeKey, volume: string): Promise<void>;
-  /** The copies of it that moves have left on this node, and never the volume itself. */
+  /** Deletes the old copies that moves left on this node. Never deletes the volume itself. */
   removeOld(key: VolumeKey, volume: string): Promise<void>;
 }
 
-/** A deployment's, or without a name the volumes that a namespace shares. */
+/** Identifies the volumes of a deployment or, without `name`, the shared volumes of a namespace. */
 export interface VolumeKey {
   readonly namespace: string;
   readonly name?: string;
@@ -30,11 +30,14 @@ export interface Asker extends Confinement {
 }
 
 export interface MovesApi {
-  /** Answers when a target has agreed. A request for data that is moving there already gets that move. */
+  /**
+   * Starts a move, and resolves once a target node has accepted it. If the data is already moving there,
+   * returns that move.
+   */
   begin(request: MoveRequest, asker: Asker): Promise<Outcome<MoveView, Problem>>;
-  /** Those that go on, and the last ones that are over; `from` is the id of the only node to ask. */
+  /** Lists the active and recently finished moves. `from` limits the query to the node with that id. */
   list(from?: NodeId): Promise<MovesView>;
-  /** Refuses with `conflict` when it is too late. */
+  /** Fails with `conflict` if the move can no longer be cancelled. */
   cancel(
     move: { readonly from: NodeId; readonly id: string },
     asker: Asker,

@@ -12,16 +12,25 @@ export interface RoutesQuery {
 
 export interface WatchQuery extends Omit<WatchRequest, "kinds" | "program"> {
   readonly kinds?: readonly WatchKind[];
-  /** The namespaces that the caller may see; absent: all. Of the others the stream says nothing, whatever `have` names. */
+  /**
+   * The namespaces that the caller may see; all if absent. The stream reveals nothing about other namespaces,
+   * even if `have` names them.
+   */
   readonly within?: readonly string[];
   readonly signal: AbortSignal;
 }
 
 export interface WatchApi {
-  /** Lines, several at a time, until the signal aborts or the agent ends. Refused with `too-many-requests`. */
+  /**
+   * Streams batches of lines until the signal aborts or the agent exits. Fails with `too-many-requests` if
+   * too many streams are open.
+   */
   open(query: WatchQuery): Outcome<AsyncIterable<readonly WatchLine[]>, Problem>;
-  /** The same for the routes of one program. */
+  /** Like `open`, but streams the routes of one program. */
   routes(query: RoutesQuery): Outcome<AsyncIterable<readonly WatchLine[]>, Problem>;
-  /** False when no open stream of the program, or of any where it is undefined, has told this number. */
+  /**
+   * Acknowledges the route line `n`. Returns false if no open stream of `program` (of any program, if
+   * undefined) has sent that number.
+   */
   took(n: number, program: string | undefined): boolean;
 }

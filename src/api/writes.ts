@@ -3,29 +3,32 @@ import type { Advice } from "../model/advice.ts";
 import type { DeploymentId } from "../model/ids.ts";
 import type { Confinement } from "../model/rights/confinement.ts";
 
-/** The answer to a write that is durable on a majority of its cohort. */
+/** The response to a write, sent once the write is durable on a majority of the cohort. */
 export interface WriteAnswer {
   readonly deployment: DeploymentId;
   readonly templateHash: string;
   readonly desired: number;
-  /** False when the deployment already was exactly so. */
+  /** False if the write changed nothing. */
   readonly changed: boolean;
   /** The epoch and log index at which it is durable. */
   readonly epoch: number;
   readonly index: number;
-  /** Of a job: the number of the run that this write began or ended. */
+  /** For jobs: the number of the run that this write started or stopped. */
   readonly run?: number;
-  /** What the user should know, such as "two nodes: no loss is tolerated". */
+  /** Warnings and remarks for the user, such as that two nodes tolerate no failure. */
   readonly notes: readonly string[];
-  /** The commands that the notes name, as data. */
+  /** The commands that the notes suggest, in structured form. */
   readonly helps?: readonly Advice[];
 }
 
 export interface WriteOptions extends Confinement {
-  /** Repeating a request with the same id changes nothing twice; 1 to 64 characters. */
+  /** Idempotency key of 1 to 64 characters. A repeated request with the same id is applied only once. */
   readonly requestId: string;
-  /** The caller's name, for the history; without one it says "user". */
+  /** The caller's name, for the history. Defaults to "user". */
   readonly by?: string;
-  /** Whether the caller has stopped waiting, and may have asked for something else since: then no change begins. */
+  /**
+   * Returns true if the caller has stopped waiting. The change is then not started, because the caller may
+   * have sent a newer request.
+   */
   readonly isGivenUp?: () => Promise<boolean>;
 }

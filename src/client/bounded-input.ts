@@ -1,8 +1,8 @@
-/** Reading what may be a pipe or a device: silent for ever, or without an end. */
+/** Bounded, interruptible reads from a pipe or device, which may block forever or never end. */
 import { createReadStream } from "node:fs";
 import { CommandFailure } from "./failures.ts";
 
-/** Throws CommandFailure at the first signal, also while nothing comes. */
+/** Yields the chunks. Throws CommandFailure as soon as the signal aborts, even during a blocked read. */
 export async function* untilInterrupted(
   chunks: AsyncIterable<Uint8Array>,
   interrupted: AbortSignal,
@@ -23,12 +23,12 @@ export async function* untilInterrupted(
     }
   } finally {
     interrupted.removeEventListener("abort", onAbort);
-    // Not awaited: it waits for the read that is under way.
+    // This is not awaited, because it would wait for the pending read.
     void iterator.return?.().catch(() => undefined);
   }
 }
 
-/** To the end, or undefined when that is further than `bytesMax`. `source` is a path, or what is open already. */
+/** Reads all input, or returns undefined if it exceeds `bytesMax`. `source` is a path or an open stream. */
 export async function readAtMost(
   source: string | AsyncIterable<Uint8Array>,
   bytesMax: number,

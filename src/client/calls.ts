@@ -2,7 +2,7 @@
 import type { DeploymentKey } from "../api/deployments.ts";
 import type { Route, RouteTable } from "../api/routes.ts";
 
-/** What the path, the query and the body are made of. */
+/** The parameters from which a request's path, query and body are built. */
 export type Sent<R extends Route> = Carried &
   (R extends `${string}:namespace/:name${string}` ? { readonly key: DeploymentKey } : object) &
   (R extends `${string}:namespace${string}` ? { readonly key: Pick<DeploymentKey, "namespace"> } : object) &
@@ -10,7 +10,7 @@ export type Sent<R extends Route> = Carried &
 
 export type Answered<R extends Route> = RouteTable[R]["response"];
 
-/** Of an answer that goes on: one value of it. */
+/** The type of one item of a streaming response. */
 export type Item<R extends Route> = Answered<R> extends AsyncIterable<infer Value> ? Value : never;
 
 interface Carried {

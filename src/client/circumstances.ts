@@ -1,4 +1,4 @@
-/** Asks for what the judgement of deployments needs beside their views. */
+/** Fetches the fleet state that is needed, besides the deployments' views, to diagnose their problems. */
 import type { NetworkView } from "../model/network/network-views.ts";
 import { ProblemError } from "../model/problem.ts";
 import type { DeploymentSpec } from "../model/spec.ts";
@@ -20,8 +20,8 @@ export function isPublished({ template }: Pick<DeploymentSpec, "template">): boo
 }
 
 /**
- * How all machines stand, where it `isNeeded` or one of them tells of a firewall. Not otherwise: every machine is asked for it, and one
- * that has just fallen silent is waited for.
+ * Returns the network status of all nodes, but only if `isNeeded` is set or a node reports a firewall. The
+ * query is expensive: it goes to every node, and waits for any that has just become unresponsive.
  */
 export async function fleetNetworkView(
   client: MusterClient,
@@ -31,7 +31,7 @@ export async function fleetNetworkView(
     const matters = isNeeded || (await client.nodes()).some(({ hasFirewall }) => hasFirewall);
     return matters ? await client.network("fleet") : undefined;
   } catch (error) {
-    // An agent that does not know the request.
+    // An older agent does not support the request.
     if (error instanceof ProblemError) return undefined;
     throw error;
   }

@@ -1,4 +1,4 @@
-/** The requests about configs and secrets. */
+/** The client for configs and secrets. */
 import type { DeploymentKey } from "../api/deployments.ts";
 import type { Route } from "../api/routes.ts";
 import type { ConfigKind } from "../model/config.ts";
@@ -28,7 +28,7 @@ export class ConfigsClient {
     return this.#json("GET /v1/configs/:namespace/content", { key: { namespace }, query });
   }
 
-  /** `again`: a new version also where the content is the same. */
+  /** With `again`, creates a new version even if the content is unchanged. */
   set(
     kind: ConfigKind,
     { namespace, name }: DeploymentKey,

@@ -1,4 +1,4 @@
-/** The caller's end of an exec session: the same ExecSession the agent has, over a WebSocket. */
+/** The client side of an exec session: an ExecSession over a WebSocket. */
 import { resolve } from "node:path";
 import type { ExecSession } from "../model/container/exec.ts";
 import { ProblemError, type Problem } from "../model/problem.ts";
@@ -17,8 +17,8 @@ interface OutputChunk {
 }
 
 /**
- * Opens the session; resolves when the process has begun, rejects with its problem when it cannot.
- * It rejects with what `unreachable` makes only while the request has not been sent.
+ * Opens the session. Resolves when the process has started, and rejects with the agent's problem if it cannot
+ * start. Rejects with the error from `unreachable` only if the request has not been sent.
  */
 export function openSession(
   { socketPath, headers = {} }: Way,
@@ -26,7 +26,7 @@ export function openSession(
   request: object,
   unreachable: () => Error,
 ): Promise<ExecSession> {
-  // The beginning of a relative path would be read as the URL's host.
+  // The first segment of a relative path would be parsed as the URL's host.
   const socket = new WebSocket(`ws+unix://${resolve(socketPath)}:${path}`, { headers });
   socket.binaryType = "arraybuffer";
   const started = Promise.withResolvers<ExecSession>();
@@ -75,7 +75,7 @@ class RemoteExec implements ExecSession {
   constructor(socket: WebSocket) {
     this.#socket = socket;
     this.exitCode = this.#exit.promise;
-    // Whoever never asks for the code must not end the program by not asking.
+    // Avoid an unhandled rejection if the caller never awaits the exit code.
     this.exitCode.catch(() => undefined);
   }
 
@@ -145,7 +145,7 @@ class RemoteExec implements ExecSession {
     this.#send({ kind: "signal", signal });
   }
 
-  /** The agent kills the process when the connection goes. */
+  /** The agent kills the process when the connection closes. */
   kill(): void {
     this.#socket.close();
   }

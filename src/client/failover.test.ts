@@ -1,4 +1,4 @@
-/** The client over machines that are sockets of this test. */
+/** Tests the client's failover against fake agents on local sockets. */
 import { afterEach, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { createServer, type Socket } from "node:net";
@@ -18,7 +18,10 @@ const whole = (body: string, status = 200): string =>
 const cut = (body: string): string => `HTTP/1.1 200 X\r\ncontent-length: 9999\r\n\r\n${body}`;
 const held = (body: string): string => cut(body).replace(" X", " Held");
 
-/** Each machine takes a request, says its bytes and hangs up, unless they are `held`; one without bytes is dead. */
+/**
+ * Each fake agent reads a request, sends its bytes and closes the connection, unless the bytes are `held`. An
+ * agent without bytes is dead.
+ */
 function machines(
   answers: readonly (string | undefined)[],
   { staysWithFirst = false, callers = ["ann"] } = {},
@@ -57,13 +60,13 @@ function machines(
   return { client: new MusterClient(ways), heard, opened };
 }
 
-test("requests at the same time share one search for a machine", async () => {
+test("concurrent requests share one search for a reachable machine", async () => {
   const { client, opened } = machines([undefined, cut("["), whole("[]")]);
   expect(await Promise.all([client.nodes(), client.nodes()])).toEqual([[], []]);
   expect(opened).toEqual(["n1", "n2", "n3"]);
 });
 
-test("when all are dead, each one's reason is told", async () => {
+test("the error lists each machine's failure when all are dead", async () => {
   await expect(machines([undefined, undefined]).client.nodes()).rejects.toMatchObject({
     problem: { places: [{ message: "n1 is dead" }, { message: "n2 is dead" }] },
   });
@@ -76,7 +79,7 @@ test("a write goes to the next machine with the same request id", async () => {
   expect([heard.length, second]).toEqual([2, first ?? "none"]);
 });
 
-test("a write goes to no machine that takes the caller for another person, whose request ids are others", async () => {
+test("a write is not retried on a machine where the caller is another user, because request ids are per user", async () => {
   const { client, heard } = machines(["", whole("{}")], { callers: ["ann", "root"] });
   await expect(client.scale(key, 3)).rejects.toMatchObject({
     problem: { next: expect.stringContaining("may have been done") },
@@ -84,39 +87,39 @@ test("a write goes to no machine that takes the caller for another person, whose
   expect(heard.map(({ at }) => at)).toEqual(["n1"]);
 });
 
-test("a write that no machine has answered may have been done", async () => {
+test("the error for an unanswered write says that it may have been applied", async () => {
   await expect(machines(["", ""]).client.scale(key, 3)).rejects.toMatchObject({
     problem: { next: expect.stringContaining("went to ssh://n1 first, and may have been done") },
   });
 });
 
-test("a followed log ends when each machine has cut it off", async () => {
+test("a followed log fails after every machine has dropped it", async () => {
   const { client, heard } = machines([cut(""), cut("")]);
   const lines = client.logs(key, { follow: true, signal: new AbortController().signal });
   await expect(Array.fromAsync(lines)).rejects.toThrow();
   expect(heard.map(({ at }) => at)).toEqual(["n1", "n2", "n1"]);
 });
 
-test("the refusal of a write that was sent before says so", async () => {
+test("the error for a retried write mentions the first attempt", async () => {
   const { client } = machines(["", whole('{"problem":{"code":"not-found","message":"gone"}}', 404)]);
   await expect(client.delete(key)).rejects.toMatchObject({
     problem: { code: "not-found", next: expect.stringContaining("went to ssh://n1 first") },
   });
 });
 
-test("a write without a request id goes to no second machine", async () => {
+test("a write without a request id is not retried on another machine", async () => {
   const { client, heard } = machines(["", whole("{}")]);
   await expect(client.restartReplica(key, 0)).rejects.toThrow("ssh://n1 broke off before its answer");
   expect(heard.map(({ at }) => at)).toEqual(["n1"]);
 });
 
-test("work that is about one machine stays with the first that answered", async () => {
+test("a machine-specific request stays with the first machine that responded", async () => {
   const { client, opened } = machines([undefined, "", whole("[]")], { staysWithFirst: true });
   await expect(client.images()).rejects.toThrow("ssh://n2 broke off");
   expect(opened).not.toContain("n3");
 });
 
-test("a followed log goes on where each replica was, also among lines of one time", async () => {
+test("a followed log resumes at each replica's position, even among lines with equal timestamps", async () => {
   const line = (replica: number, atMs: number, text: string): ReplicaLogLine => ({
     replica,
     atMs,

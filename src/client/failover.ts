@@ -1,14 +1,17 @@
-/** When a far agent falls silent, a request goes to the next machine: but only one that cannot be done twice by that. */
+/**
+ * Failover between remote agents. If one stops responding, a request is retried on the next, but only if it
+ * is idempotent.
+ */
 import type { Route } from "../api/routes.ts";
 import { ProblemError, withNext, type ProblemCode } from "../model/problem.ts";
 import { AgentSilent, AgentUnreachable } from "./failures.ts";
 import type { Resuming } from "./streams/resumed.ts";
 import type { Way, Ways } from "./ways.ts";
 
-/** `keyed`: a write with a request id, which every machine takes for the same one. `once`: any other write. */
+/** `keyed` is a write with a request id, which every node deduplicates. `once` is any other write. */
 export type Repetition = "read" | "keyed" | "once";
 
-/** They change nothing, and are sent by POST for their bodies. */
+/** Read-only routes that use POST because they have a body. */
 const questions: ReadonlySet<Route> = new Set([
   "POST /v1/deployments/:namespace/:name/sealed",
   "POST /v1/images/tags",
@@ -21,13 +24,13 @@ export function repetitionOf(route: Route, headers: Readonly<Record<string, stri
   return "idempotency-key" in headers ? "keyed" : "once";
 }
 
-/** `ask` is called for one way after the other, each of them once and the first one twice at most. */
+/** Calls `ask` with one connection after another. Each is tried once, and the first at most twice. */
 export async function withFailover<T>(
   ways: Ways,
   repetition: Repetition,
   ask: (way: Way) => Promise<T>,
 ): Promise<T> {
-  /** Where the write may have been done, and for whom. */
+  /** The connection on which the write may already have been applied, including its user. */
   let unsure: Way | undefined;
   try {
     for (let tries = 1; ; tries++) {
@@ -36,7 +39,8 @@ export async function withFailover<T>(
       try {
         return await ask(way);
       } catch (error) {
-        // Behind an entrance the program that passes requests on may have lost its agent, and another replica has not.
+        // Behind an ingress, the replica that forwards requests may have lost its agent while other replicas
+        // still work.
         const isLost = way.refusalOf !== undefined && repetition !== "once" && hasCode(error, "unreachable");
         if (way.host === undefined || !(isGone(error) || isLost)) throw error;
         if (repetition === "once") throw isRefusal(error) ? error : notSentAgain(way, error);
@@ -46,22 +50,25 @@ export async function withFailover<T>(
       }
     }
   } catch (error) {
-    // Also a refusal may follow from the first attempt: a deletion that is sent again finds nothing.
+    // The first attempt may also be the cause of a refusal: a repeated deletion finds nothing to delete.
     throw unsure?.host === undefined ? error : afterAttemptAt(unsure.host, error);
   }
 }
 
-/** A stream that has lasted so long was well, and its end is a new failure. */
+/** A stream that lasted this long was healthy, so its end counts as a new failure. */
 const steadyMs = 6_000;
 
-/** For a stream that goes on at the next machine, and waits for none to come back. */
+/**
+ * Returns an `onBreak` handler that tries each machine once and then throws, without waiting for any to
+ * return.
+ */
 export function oneRoundOf(ways: Ways): NonNullable<Resuming["onBreak"]> {
   let breaks = 0;
   let lastMs = performance.now();
   return (failure, way) => {
     breaks = performance.now() - lastMs > steadyMs ? 1 : breaks + 1;
     lastMs = performance.now();
-    // AgentUnreachable comes when all machines have been tried already.
+    // AgentUnreachable means that all machines have already been tried.
     const isOver = failure instanceof AgentUnreachable || !isGone(failure) || breaks > ways.count;
     if (way?.host === undefined || isOver) throw failure;
   };

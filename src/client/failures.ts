@@ -1,17 +1,17 @@
-/** How a call to an agent fails other than by an answer. */
+/** Errors for API calls that fail without a response. */
 import { accessSync, constants } from "node:fs";
 import { ProblemError, type Problem } from "../model/problem.ts";
 
-/** Who asked does not want the answer any more. What was asked for may have been done, or be done yet. */
+/** The caller cancelled the request. The request may have been applied, or may still be. */
 export class Interrupted extends Error {
   override readonly name = "Interrupted";
 }
 
-/** Nobody answers on the socket, or not this user. */
+/** No agent listens on the socket, or this user may not open it. */
 export class AgentUnreachable extends Error {
   override readonly name = "AgentUnreachable";
   readonly problem: Problem;
-  /** `why` is the problem, or the path of a socket of this machine. */
+  /** `why` is the problem, or the path of a local socket. */
   constructor(why: Problem | string, options?: { cause?: unknown }) {
     const problem = typeof why === "string" ? socketProblem(why) : why;
     super(problem.message, options);
@@ -19,7 +19,7 @@ export class AgentUnreachable extends Error {
   }
 }
 
-/** An agent had taken the request, and has ended or hangs. */
+/** The agent accepted the request, and then exited or hung. */
 export class AgentSilent extends ProblemError {}
 
 function socketProblem(socketPath: string): Problem {
@@ -36,7 +36,10 @@ function socketProblem(socketPath: string): Problem {
       };
 }
 
-/** A problem as commands report it: the agent's codes, and four of the command line's own. `failed`: a program that was waited for. */
+/**
+ * A problem as the CLI reports it, with an agent's code or one of four CLI codes. `failed` means that an
+ * awaited workload failed.
+ */
 export type ReportedProblem = Omit<Problem, "code"> & {
   readonly code: Problem["code"] | "usage" | "timeout" | "interrupted" | "failed";
 };
@@ -51,7 +54,9 @@ export class CommandFailure extends Error {
   }
 }
 
-/** The failure to connect itself does not say why. */
+/**
+ * Returns whether the user lacks permission to open the socket. The connection error does not reveal this.
+ */
 export function isForbidden(path: string): boolean {
   try {
     accessSync(path, constants.W_OK);

@@ -15,7 +15,7 @@ afterEach(() => rmSync(directory, { recursive: true }));
 
 const never = (): Promise<never> => new Promise(() => {});
 
-test("an agent that answers nobody is not waited for", async () => {
+test("a request fails when the agent responds to nothing", async () => {
   const silent = Bun.listen({ unix: socketPath, socket: { data() {} } });
   try {
     await expect(unlessHung({ socketPath }, never(), patienceMs)).rejects.toThrow("does not answer");
@@ -24,7 +24,7 @@ test("an agent that answers nobody is not waited for", async () => {
   }
 });
 
-test("a long answer is waited for while the agent answers others", async () => {
+test("a slow request keeps waiting while the agent responds to other requests", async () => {
   const answer = Promise.withResolvers<string>();
   let asked = 0;
   const server = Bun.serve({
@@ -43,7 +43,7 @@ test("a long answer is waited for while the agent answers others", async () => {
   }
 });
 
-test("a stream ends when its agent falls silent, after all that had come", async () => {
+test("a stream delivers the received data and then fails when its agent hangs", async () => {
   const silent = Bun.listen({ unix: socketPath, socket: { data() {} } });
   try {
     const body = new ReadableStream<Uint8Array>({

@@ -1,18 +1,18 @@
 /**
- * An agent that stands still, because a signal stopped it or its machine has no breath left,
- * takes connections and never answers.
+ * Detects a hung agent. An agent that is stopped by a signal, or whose machine is overloaded, accepts
+ * connections but never responds.
  */
 import { AgentSilent } from "./failures.ts";
 import type { Way } from "./ways.ts";
 import { unqueuedFetch } from "./unqueued-fetch.ts";
 
 /**
- * Some answers take long, such as that of a machine which leaves.
- * From then on the agent is asked whether it is there at all.
+ * Time after which a pending request triggers a liveness probe. It is not a timeout, because some requests
+ * are slow, such as leaving the fleet.
  */
 const patienceMsDefault = 5_000;
 
-/** The answer; rejects with `unreachable` when the agent says nothing to anybody. */
+/** Returns the response, or rejects with `unreachable` if the agent also ignores a liveness probe. */
 export async function unlessHung<T>(
   way: Way,
   answer: Promise<T>,
@@ -36,7 +36,7 @@ export async function unlessHung<T>(
   }
 }
 
-/** A stream may be quiet for any time, but only while its agent answers others. */
+/** Wraps a stream so that it may be idle for any time, but fails if its agent stops responding to probes. */
 export function whileAwake(
   way: Way,
   body: ReadableStream<Uint8Array>,
@@ -56,7 +56,10 @@ export function whileAwake(
   });
 }
 
-/** By socket. Hundreds of quiet logs share a question, and its answer for a fifth of the patience. */
+/**
+ * Liveness probes by socket. Hundreds of idle log streams share one probe, whose result is cached for a fifth
+ * of the probe timeout.
+ */
 const questions = new Map<string, Promise<boolean>>();
 
 function isAwake(way: Way, patienceMs: number): Promise<boolean> {
@@ -72,11 +75,12 @@ function isAwake(way: Way, patienceMs: number): Promise<boolean> {
 async function answers({ socketPath, headers = {} }: Way, patienceMs: number): Promise<boolean> {
   const signal = AbortSignal.timeout(patienceMs);
   try {
-    // Behind hundreds of slow requests this one would wait too, and call a busy agent hung.
+    // Bypass the fetch queue. Behind hundreds of slow requests, the probe would time out and report a busy
+    // agent as hung.
     await (await unqueuedFetch("http://muster/v1/status", { unix: socketPath, headers, signal })).text();
     return true;
   } catch {
-    // One that is gone breaks the connection, and with it the answer that is waited for.
+    // An agent that exited is not hung. Its connection breaks, which also fails the pending request.
     return !signal.aborted;
   }
 }

@@ -1,4 +1,4 @@
-/** Moves data from a client's side: begins each move, follows it, and waits until the replicas run again. */
+/** The client side of a volume move: starts the move, tracks it, and waits until the replicas run again. */
 import { joined } from "../format/counting.ts";
 import { errorMessage } from "../model/error-message.ts";
 import { isOver, type MoveRequest, type MoveView } from "../model/move.ts";
@@ -10,14 +10,17 @@ import type { MusterClient } from "./muster-client.ts";
 import { poll } from "./waiting/wait.ts";
 
 export interface Moved extends MoveView {
-  /** From the stop until the replicas were ready again, as this client saw it. Absent when none ran. */
+  /**
+   * Downtime as this client observed it, from the stop until the replicas were ready again. Absent if none
+   * was running.
+   */
   readonly outageMs?: number;
 }
 
 export interface MoveWatch {
-  /** Gives up the move, unless it is decided. */
+  /** Cancels the move, unless it is already committed. */
   readonly signal: AbortSignal;
-  /** How long the replicas may take to be ready again, and the source to answer again. */
+  /** Timeout for the replicas to become ready, and for an unresponsive source node to respond again. */
   readonly timeoutMs: number;
   readonly onView: (view: MoveView) => Promise<void>;
   readonly onState: (state: string) => void;
@@ -26,10 +29,10 @@ export interface MoveWatch {
 const lookMs = 100;
 const beforeStop: readonly string[] = ["preparing", "copying", "waiting"];
 
-/** The move was given up, and the replicas run where they were. */
+/** The move was aborted, and the replicas run on their original node. */
 export class Stayed extends CommandFailure {}
 
-/** Rejects with Stayed when the data stays where it was. */
+/** Rejects with Stayed if the data was not moved. */
 export async function moveData(client: MusterClient, request: MoveRequest, watch: MoveWatch): Promise<Moved> {
   const begun = await client.beginMove(request);
   try {
@@ -80,14 +83,17 @@ async function followed(
   return { view, stoppedAt };
 }
 
-/** The agent that is asked may be restarted meanwhile, and may be the source. */
+/** Tolerates errors, because the queried agent may restart during the move, and may itself be the source. */
 function ignoringAgents(error: unknown): { moves: readonly MoveView[]; unreachable: readonly string[] } {
   if (error instanceof Interrupted || (error instanceof ProblemError && error.problem.code === "forbidden"))
     throw error;
   return { moves: [], unreachable: ["the agent"] };
 }
 
-/** Of a move that the source has forgotten with its last agent: the volumes tell. */
+/**
+ * Infers a move's result from the volume lists, after the source has lost track of the move in an agent
+ * restart.
+ */
 async function endOf(client: MusterClient, view: MoveView): Promise<MoveView> {
   const { nodes } = await client.allVolumes();
   // A source that did not list its volumes may still have them.
@@ -134,7 +140,10 @@ async function partiesOf(
   );
 }
 
-/** Those that serve for good: a replica that failed before the move is not waited for after it. */
+/**
+ * Returns the ready, long-running replicas. A replica that was failing before the move is not awaited
+ * afterwards.
+ */
 async function readyReplicas(client: MusterClient, move: MoveView): Promise<readonly Replica[]> {
   return (await partiesOf(client, move)).filter(isKnown).flatMap(({ name, replicas, spec }) => {
     const moving = move.deployments.find((one) => one.name === name)?.replicas ?? [];
@@ -165,7 +174,7 @@ async function untilReady(
         ({ node, ready, replica }) =>
           node === move.to && ready && awaited.some((one) => one.name === name && one.replica === replica),
       );
-      // It may have been scaled down meanwhile.
+      // The deployment may have been scaled down in the meantime.
       const isWhole =
         there.length >= wanted ||
         replicas.filter(({ ready, node }) => ready && node !== move.from).length >= desired;

@@ -1,6 +1,6 @@
 /**
- * The typed client of the API. It mirrors NodeApi; what NodeApi refuses with a value arrives here as
- * a thrown ProblemError, and a missing agent as AgentUnreachable.
+ * The typed API client, which mirrors NodeApi. Errors that NodeApi returns as values are thrown as
+ * ProblemError, and a missing agent as AgentUnreachable.
  */
 import type { ContainerChoice, LogQuery, ReplicaLogLine } from "../api/containers.ts";
 import type { DeploymentKey, HistoryQuery, RolloutChange } from "../api/deployments.ts";
@@ -46,18 +46,26 @@ export class MusterClient {
   readonly #ways: Ways;
   readonly #untilInterrupted: { readonly signal?: AbortSignal };
 
-  /** `ways`, or the path of a socket. When `interrupted` aborts, calls that wait for an answer reject with Interrupted. */
+  /**
+   * `ways` is a set of connections or a socket path. When `interrupted` aborts, pending calls reject with
+   * Interrupted.
+   */
   constructor(ways: Ways | string, interrupted?: AbortSignal) {
     this.#ways = typeof ways === "string" ? oneSocket(ways) : ways;
     this.#untilInterrupted = interrupted === undefined ? {} : { signal: interrupted };
   }
 
-  /** The way that requests take now. Opening one may take seconds; rejects with AgentUnreachable when none opens. */
+  /**
+   * Returns the current connection. Opening one may take seconds. Rejects with AgentUnreachable if none
+   * opens.
+   */
   way(): Promise<Way> {
     return this.#ways.open();
   }
 
-  /** For a caller that finds the agent of `way` silent: later requests take the next way, or the same one anew. */
+  /**
+   * Marks the agent of `way` as unresponsive. Later requests use the next connection, or reopen the same one.
+   */
   passOver(way: Way): void {
     this.#ways.passOver(way);
   }
@@ -84,22 +92,22 @@ export class MusterClient {
     return this.#json("GET /v1/nodes", {});
   }
 
-  /** `node` is its name, or the start of its id. */
+  /** `node` is a name or an id prefix. */
   setAvailability(node: string, availability: Availability) {
     return this.#json("PUT /v1/nodes", { body: { node, availability } });
   }
 
-  /** `node` is its name, or the start of its id. */
+  /** `node` is a name or an id prefix. */
   changeMarks(node: string, { labels, taints }: MarksChange) {
     return this.#json("POST /v1/nodes/labels", { body: { node, labels, taints } });
   }
 
-  /** `node` is its name, or the start of its id. */
+  /** `node` is a name or an id prefix. */
   forgetNode(node: string, force: boolean) {
     return this.#json("DELETE /v1/nodes", { query: { node, force } });
   }
 
-  /** `once`: for one machine. */
+  /** With `once`, the invite admits only one machine. */
   invite(ttlMs: number, once = false) {
     return this.#json("POST /v1/invites", { body: { ttlMs, ...(once ? { once } : {}) } });
   }
@@ -108,7 +116,7 @@ export class MusterClient {
     return this.#json("GET /v1/invites", {});
   }
 
-  /** `invite` is its id, or the start of it. */
+  /** `invite` is an id or an id prefix. */
   takeInviteBack(invite: string) {
     return this.#json("DELETE /v1/invites", { query: { invite } });
   }
@@ -127,7 +135,10 @@ export class MusterClient {
     return this.#json("PUT /v1/deployments/:namespace/:name", { key: spec, body: spec }, { headers });
   }
 
-  /** As it would be declared: its secret files sealed, those without content as they are now. */
+  /**
+   * Returns the spec as it would be stored: secret files are sealed, and those without content get their
+   * current content.
+   */
   sealed(spec: DeploymentSpec) {
     return this.#json("POST /v1/deployments/:namespace/:name/sealed", { key: spec, body: spec });
   }
@@ -137,29 +148,29 @@ export class MusterClient {
     return this.#json("PUT /v1/deployments/:namespace/:name/scale", sent, { headers: writeHeaders() });
   }
 
-  /** Back to a former version, or whether an update goes on. */
+  /** Pauses, resumes or rolls back an update. */
   steer(key: DeploymentKey, change: RolloutChange) {
     const sent = { key, body: change };
     return this.#json("POST /v1/deployments/:namespace/:name/rollout", sent, { headers: writeHeaders() });
   }
 
-  /** Anew from what is left, when most of its voters are lost. */
+  /** Recovers the deployment from its surviving members after quorum loss. */
   recover(key: DeploymentKey, mayRunTwice: boolean) {
     const sent = { key, body: { mayRunTwice } };
     return this.#json("POST /v1/deployments/:namespace/:name/recovery", sent);
   }
 
-  /** New replicas, one after the other. */
+  /** Starts a rolling restart. */
   async restart(key: DeploymentKey, pins?: readonly Pin[]): Promise<WriteAnswer> {
     const sent = { key, query: {} };
     const options = { headers: { ...writeHeaders(), ...pinsHeaders(pins) } };
     const text = await this.#text("POST /v1/deployments/:namespace/:name/restart", sent, options);
-    // Without a replica it is a write.
+    // Without a replica in the query, the route responds with a WriteAnswer.
     const answer: WriteAnswer = JSON.parse(text);
     return answer;
   }
 
-  /** New runs of one replica's containers, or of one of them. */
+  /** Restarts one or all containers of a replica in place. */
   async restartReplica(key: DeploymentKey, replica: number, container?: string): Promise<void> {
     const query = { replica, ...(container === undefined ? {} : { container }) };
     await this.#text("POST /v1/deployments/:namespace/:name/restart", { key, query });
@@ -169,7 +180,7 @@ export class MusterClient {
     return this.#json("DELETE /v1/deployments/:namespace/:name", { key }, { headers: writeHeaders() });
   }
 
-  /** Like `inspect`, but returns an unknown deployment at once. */
+  /** Like `inspect`, but returns an unknown deployment immediately. */
   async find(key: DeploymentKey) {
     return withoutPlaceholders(await this.#json("GET /v1/deployments/:namespace/:name", { key }));
   }
@@ -195,13 +206,17 @@ export class MusterClient {
     return this.#json("GET /v1/deployments/:namespace/:name/cohort", { key });
   }
 
-  /** Resolves when the agent has done it, or is gone before it could say so. `force`: also where deployments stand still without it. */
+  /**
+   * Resolves when the agent confirms, or exits before it can confirm. `force` proceeds even if deployments
+   * would lose their quorum.
+   */
   async down(keep: boolean, force = false): Promise<void> {
-    // The upgrade of an outdated machine stops its agent by this request, and that agent refuses unknown fields.
+    // Omit `force` when unset. An upgrade stops an outdated agent with this request, and that agent refuses
+    // unknown fields.
     await this.#end(force ? { keep, force } : { keep });
   }
 
-  /** The containers stop and the agent ends; the node stays a member. */
+  /** Stops the containers and the agent. The node stays a member. */
   halt(): Promise<void> {
     return this.#end({ keep: false, halt: true });
   }
@@ -231,7 +246,7 @@ export class MusterClient {
     }
   }
 
-  /** One stream of one agent; `watchFleet` goes on when that breaks. */
+  /** Opens one stream to one agent. Use `watchFleet` to reconnect automatically. */
   watch(request: WatchRequest, signal: AbortSignal) {
     return this.#values("POST /v1/watch", { body: request }, signal);
   }
@@ -244,7 +259,7 @@ export class MusterClient {
     return this.#json("POST /v1/watch/took", { body: { n } });
   }
 
-  /** Lines that are followed go on at the next machine when theirs dies. */
+  /** Streams logs. With `follow`, the stream resumes on the next machine if the current one dies. */
   async *logs(key: DeploymentKey, query: LogQuery): AsyncGenerator<ReplicaLogLine> {
     if (!query.follow) return yield* this.#logs(key, query);
     const told = new ResumedLogs(query);
@@ -271,7 +286,7 @@ export class MusterClient {
     return this.#session("GET /v1/deployments/:namespace/:name/attach", { key, query: choice }, request);
   }
 
-  /** A connection to a port of a replica, or of any that runs. */
+  /** Opens a connection to a port of the given replica, or of any running replica. */
   forward(
     key: DeploymentKey,
     query: { readonly replica?: number; readonly port: number },
@@ -279,7 +294,7 @@ export class MusterClient {
     return this.#session("GET /v1/deployments/:namespace/:name/forward", { key, query }, {});
   }
 
-  /** A tar archive; breaks off with an error when not all of it came. */
+  /** Streams a tar archive. The stream throws if the archive is truncated. */
   async copyOut(
     key: DeploymentKey,
     choice: ContainerChoice,
@@ -296,7 +311,7 @@ export class MusterClient {
         throw brokenCopy(error);
       });
     } catch (error) {
-      // The answer had begun, and broke before its first bytes were through.
+      // A reset means that the response had started, but broke before its first bytes arrived.
       throw isReset(error) ? brokenCopy(error) : error;
     }
   }
@@ -342,22 +357,22 @@ export class MusterClient {
     return this.#json("DELETE /v1/access", { query: { name } });
   }
 
-  /** Replaces the whole quota; `{}` takes it away. */
+  /** Replaces the whole quota. `{}` removes it. */
   setQuota(name: string, quota: Quota) {
     return this.#json("PUT /v1/namespaces", { body: { name, quota } });
   }
 
-  /** In which order the namespace's quota lets these declarations through. */
+  /** Returns an order in which the changes fit within the namespace's quota. */
   planQuota(namespace: string, intent: Intent) {
     return this.#json("POST /v1/namespaces/:namespace/quota-plan", { key: { namespace }, body: intent });
   }
 
-  /** What a replica of the namespace hears that asks for the name. */
+  /** Resolves a DNS name as a replica in the namespace would. */
   resolve(name: string, namespace: string) {
     return this.#json("GET /v1/names", { query: { name, namespace } });
   }
 
-  /** How far a packet gets; what is no replica, deployment or node is refused. */
+  /** Traces a packet's path. Both ends must be a replica, a deployment or a node. */
   trace({ port, ...ends }: TraceRequest) {
     const { number, protocol = "tcp" } = port ?? {};
     const query = { ...ends, protocol, ...(number === undefined ? {} : { port: number }) };
@@ -372,12 +387,12 @@ export class MusterClient {
     return this.#json("GET /v1/volumes/all", {});
   }
 
-  /** Gives up what a lost node has of a deployment. */
+  /** Abandons a deployment's data on a lost node. */
   async forgetData(key: DeploymentKey, node: string): Promise<void> {
     await this.#text("DELETE /v1/deployments/:namespace/:name/data", { key, query: { node } });
   }
 
-  /** Is not interrupted: the caller needs the answer to give the move up. */
+  /** Ignores interrupts, because the caller needs the response to cancel the move. */
   beginMove(body: MoveRequest) {
     return this.#json("POST /v1/volumes/moves", { body }, { signal: AbortSignal.timeout(60_000) });
   }
@@ -386,7 +401,7 @@ export class MusterClient {
     return this.#json("GET /v1/volumes/moves", { query: { from } });
   }
 
-  /** Also after an interrupt. */
+  /** Works even after an interrupt. */
   cancelMove({ from, id }: MoveView) {
     const signal = AbortSignal.timeout(10_000);
     return this.#json("DELETE /v1/volumes/moves", { query: { from, id } }, { signal });
@@ -413,7 +428,7 @@ export class MusterClient {
     return this.#json("DELETE /v1/images", { query: { reference } });
   }
 
-  /** What their registries say that these mean now. */
+  /** Resolves image tags to digests at their registries. */
   tags(references: readonly string[]) {
     return this.#json("POST /v1/images/tags", { body: { references: [...references] } });
   }
@@ -429,12 +444,12 @@ export class MusterClient {
     return this.#values("POST /v1/images/pull", { body: { reference, pull } }, signal);
   }
 
-  /** `path` is absolute, on the agent's machine. */
+  /** `path` is an absolute path on the agent's machine. */
   loadImages(path: string, { signal, ...rest }: { readonly name?: string; readonly signal: AbortSignal }) {
     return this.#values("POST /v1/images/load", { body: { path, ...rest } }, signal);
   }
 
-  /** The same from the caller's machine. */
+  /** Like `loadImages`, but uploads the archive from the caller's machine. */
   uploadImages(
     archive: ReadableStream<Uint8Array>,
     { signal, ...query }: { readonly name?: string; readonly signal: AbortSignal },
@@ -466,13 +481,13 @@ export class MusterClient {
     );
   }
 
-  /** One JSON value a line; a problem on the way is thrown. */
+  /** Yields one JSON value per line. Throws if a line contains a problem. */
   async *#values<const R extends Route>(
     route: R,
     sent: Sent<R>,
     signal: AbortSignal,
   ): AsyncGenerator<Item<R>> {
-    // Empty lines keep a silent stream open at the entrance.
+    // Empty lines are keepalives, which stop the ingress from closing an idle stream.
     for await (const text of this.#lines(route, sent, signal)) if (text !== "") yield valueIn<Item<R>>(text);
   }
 
@@ -488,7 +503,7 @@ export class MusterClient {
     return wholeAnswer(this.#ways, route, sent, { ...this.#untilInterrupted, ...options });
   }
 
-  /** Ends quietly when the caller's signal aborts. */
+  /** Ends without an error when the caller's signal aborts. */
   async *#lines<const R extends Route>(route: R, sent: Sent<R>, signal: AbortSignal): AsyncGenerator<string> {
     try {
       const { body } = await this.#fetch(route, sent, { signal });

@@ -1,4 +1,4 @@
-/** The socket of the person who runs a command, and what that person is told when it fails. */
+/** Finds the current user's API socket, and explains failures to connect to it. */
 import { accessSync, constants, lstatSync, readdirSync, type Stats } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { accountFault } from "../model/rights/access.ts";
@@ -8,14 +8,20 @@ import { isForbidden, type ReportedProblem } from "./failures.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-/** The usual socket for root, and for whoever can open it. For everybody else their own, where an agent serves people. */
+/**
+ * Returns the default socket for root and for any user who can open it. Other users get their own socket, if
+ * the agent serves per-user sockets.
+ */
 export function socketForUser(usual: string, env: Environment): string {
   const directory = directoryOf(env);
   if (process.geteuid?.() === 0 || canOpen(usual) || !found(join(directory, privateName))) return usual;
   return ownSocket(env) ?? personSocket(directory, accountName());
 }
 
-/** A connection that fails does not say why. For a person the sockets do. */
+/**
+ * Refines an `unreachable` problem by inspecting the per-user sockets, because the connection error gives no
+ * reason.
+ */
 export function withOwnSocket(problem: ReportedProblem, path: string, env: Environment): ReportedProblem {
   if (problem.code !== "unreachable") return problem;
   const own = isForbidden(path) ? ownSocket(env) : undefined;
@@ -38,7 +44,8 @@ export function withOwnSocket(problem: ReportedProblem, path: string, env: Envir
       message: `${name} has no access on this machine: there is no socket ${path}`,
       next: `${help}; or run this as root, such as with sudo`,
     };
-  // The agent is older than this command, and the socket is younger.
+  // If the agent started before this command and the socket was created after it, the user's access has
+  // changed.
   const startedMs = performance.timeOrigin;
   if (root.ctimeMs > startedMs || socket.ctimeMs < startedMs) return problem;
   return {
@@ -52,7 +59,7 @@ function directoryOf(env: Environment): string {
   return env["MUSTER_PEOPLE_DIR"] || peopleDirectoryDefault;
 }
 
-/** Known by its owner. $USER only chooses among several accounts of one uid. */
+/** Finds the user's socket by its owner's uid. $USER only breaks ties between accounts that share a uid. */
 function ownSocket(env: Environment): string | undefined {
   const directory = directoryOf(env);
   if (rootSocketIn(directory) === undefined) return undefined;
@@ -63,7 +70,7 @@ function ownSocket(env: Environment): string | undefined {
   return own.find((path) => basename(path, socketEnding) === env["USER"]) ?? own[0];
 }
 
-/** An agent that serves people has one. */
+/** Root's socket exists whenever the agent serves per-user sockets. */
 function rootSocketIn(directory: string): Stats | undefined {
   return found(personSocket(directory, rootCaller.name));
 }
@@ -85,7 +92,7 @@ function canOpen(path: string): boolean {
   }
 }
 
-/** As the system has it: $USER may still be that of whoever changed the user. */
+/** Returns the account name from the system, because $USER may be stale after a change of user. */
 function accountName(): string {
   const id = Bun.which("id");
   const name = id === null ? "" : Bun.spawnSync([id, "-un"]).stdout.toString().trim();

@@ -6,7 +6,7 @@ import { ProblemReporter, type ProgramProblem } from "./problem-reporter.ts";
 
 const disk = { id: "disk", message: "the disk is full" };
 
-/** A reporter whose agent refuses the first `refusals` requests. */
+/** Returns a reporter whose agent refuses the first `refusals` requests. */
 function harness(renewMs: number, refusals = 0) {
   const sent: (readonly ProgramProblem[])[] = [];
   const lines: string[] = [];
@@ -36,7 +36,7 @@ test("a list is renewed, also after refusals, which are logged once", async () =
   expect(test.lines).toEqual(["the agent refuses problem reports: no route"]);
 });
 
-test("long texts are cut, long ids stay distinct, and surplus problems become one", () => {
+test("long texts are truncated, long ids stay distinct, and excess problems are merged into one", () => {
   using test = harness(3_600_000);
   const many = Array.from({ length: 20 }, (_, at) => ({
     id: `${"x".repeat(200)}${at}`,

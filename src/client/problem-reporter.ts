@@ -13,9 +13,9 @@ import type { MusterClient } from "./muster-client.ts";
 export type { ProgramProblem };
 
 export interface ProblemReporterOptions {
-  /** Ends the renewals. */
+  /** Stops the renewals. */
   readonly signal: AbortSignal;
-  /** Gets one line when the agent begins to refuse the reports. */
+  /** Called once when the agent starts to refuse the reports. */
   readonly log?: (line: string) => void;
   /** The time between two renewals. */
   readonly renewMs?: number;
@@ -37,9 +37,10 @@ export class ProblemReporter {
   }
 
   /**
-   * Replaces this replica's whole list, and renews it in the background; an empty list clears it. Never throws, and an unchanged
-   * list costs nothing. Texts are cut to the API's limits, and problems beyond its count become one. Each change of a text is an
-   * entry in the deployment's log, so leave counters and ages out of it.
+   * Replaces this replica's whole list, and renews it in the background. An empty list clears it. Never
+   * throws, and sends nothing if the list is unchanged. Texts are truncated to the API's limits, and excess
+   * problems are merged into one. Each change of a text adds an entry to the deployment's log, so do not
+   * include counters or ages.
    */
   report(problems: readonly ProgramProblem[]): void {
     const fitting = withinLimits(problems);

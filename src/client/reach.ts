@@ -1,18 +1,21 @@
-/** What each command is about, and so what it does with other machines. A command that is not listed is about the fleet. */
+/**
+ * The scope of each command, which determines how it behaves with remote hosts. Unlisted commands have fleet
+ * scope.
+ */
 
 export type Reach =
-  /** Any machine gives the same answer. */
+  /** Every node gives the same result. */
   | "fleet"
-  /** The machine that answers: the command says which one that is. */
+  /** The command acts on the node that responds, and prints which node that is. */
   | "machine"
-  /** The same, and it destroys something there: the machine has to be named. */
+  /** Like `machine`, but destructive, so the user must name the node. */
   | "named-machine"
-  /** The files, processes or kernel of the computer that runs it. */
+  /** The command uses the files, processes or kernel of the local computer. */
   | "here"
-  /** It asks no agent, or only those of a lab. */
+  /** The command contacts no agent, or only the agents of a lab. */
   | "nobody";
 
-/** By the first words of a command, or by those with a flag; the longest entry holds. */
+/** Scopes by command prefix, optionally with a flag. The longest match wins. */
 const reaches: Readonly<Record<string, Reach>> = {
   status: "machine",
   doctor: "machine",

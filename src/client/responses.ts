@@ -1,4 +1,4 @@
-/** Reading what an agent answers, and the words for an answer that breaks off. */
+/** Parses an agent's responses, and builds the errors for truncated ones. */
 import { ProblemError, type Problem } from "../model/problem.ts";
 import { AgentSilent, AgentUnreachable } from "./failures.ts";
 import type { Way } from "./ways.ts";
@@ -9,7 +9,7 @@ export function valueIn<T>(line: string): T {
   return value;
 }
 
-/** Undefined where these are not the agent's own words. */
+/** Returns the problem in a response body, or undefined if the body is not an agent's error. */
 export function ownProblemIn(text: string): Problem | undefined {
   try {
     const { problem }: { problem?: Problem } = JSON.parse(text);
@@ -19,7 +19,7 @@ export function ownProblemIn(text: string): Problem | undefined {
   }
 }
 
-/** What to throw for an answer that is no success. */
+/** Returns the error to throw for an unsuccessful response. */
 export async function refusalIn(way: Way, response: Response): Promise<Error> {
   const text = await response.text();
   const problem = ownProblemIn(text);
@@ -28,7 +28,9 @@ export async function refusalIn(way: Way, response: Response): Promise<Error> {
   return new ProblemError(problem ?? { code: "internal", message });
 }
 
-/** A body that breaks off says so in our words: `fail` throws them. */
+/**
+ * Yields the body. If it is truncated, calls `fail`, which throws a Muster error instead of the runtime's.
+ */
 export async function* wholeOf(
   body: AsyncIterable<Uint8Array>,
   fail: (cause: unknown) => never,

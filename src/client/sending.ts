@@ -1,4 +1,4 @@
-/** One request to one agent. */
+/** Sends one request to one agent. */
 import type { Route } from "../api/routes.ts";
 import type { ExecSession } from "../model/container/exec.ts";
 import { ProblemError } from "../model/problem.ts";
@@ -21,7 +21,7 @@ interface Through {
   readonly ways: Ways;
 }
 
-/** Resolves when the answer begins; a refusal is thrown as ProblemError. */
+/** Resolves when the response headers arrive. Throws a refusal as ProblemError. */
 export async function send<const R extends Route>(
   { way, ways }: Through,
   route: R,
@@ -37,11 +37,11 @@ export async function send<const R extends Route>(
       {
         unix: way.socketPath,
         method,
-        // A stream may be silent for as long as it likes.
+        // A stream may be idle indefinitely.
         timeout: false,
         headers: { ...options.headers, ...way.headers },
         redirect: "manual",
-        // Bun sends a PUT or DELETE again by itself when a connection that it has used before breaks.
+        // Bun automatically resends a PUT or DELETE when a reused connection breaks.
         keepalive: repetitionOf(route, options.headers) !== "once",
         ...(body === undefined ? {} : { body: JSON.stringify(body) }),
         ...(archive === undefined ? {} : { body: archive }),
@@ -57,12 +57,12 @@ export async function send<const R extends Route>(
       : ways.unreachable(way, error);
   }
   if (!response.ok) throw await refusalIn(way, response);
-  // A reader of this machine's agent has no other one to go to, and waits.
+  // A client of the local agent has no other agent to fail over to, so it keeps waiting.
   if (way.host === undefined || !isFollowed(sent) || response.body === null) return response;
   return new Response(whileAwake(way, response.body), { headers: response.headers });
 }
 
-/** `request` is the first message of the session. */
+/** Opens a WebSocket session, and sends `request` as its first message. */
 export async function enter<const R extends Route>(
   through: Through,
   route: R,
@@ -76,7 +76,8 @@ export async function enter<const R extends Route>(
     );
   } catch (error) {
     if (!(error instanceof AgentUnreachable)) throw error;
-    // A WebSocket does not tell why it was refused. The same request without the upgrade does, and opens nothing.
+    // A failed WebSocket handshake gives no reason. The same request without the upgrade returns the reason,
+    // and opens no session.
     const refusal = await send(through, route, sent, options).catch((cause: unknown) => cause);
     if (way.refusalOf !== undefined && refusal instanceof AgentUnreachable) throw refusal;
     throw refusal instanceof ProblemError &&

@@ -1,4 +1,4 @@
-/** The difference between a machine that is dead and one that only failed to respond. */
+/** Distinguishes dead nodes from nodes that only failed to respond. */
 import type { NodeView } from "../model/views.ts";
 import type { MusterClient } from "./muster-client.ts";
 

@@ -1,4 +1,7 @@
-/** `client.stores`: small versioned values. Refusals are thrown as ProblemError; an unmet condition has the code `changed`. */
+/**
+ * The client for stores (`client.stores`), which hold small versioned values. Refusals are thrown as
+ * ProblemError. A failed condition has the code `changed`.
+ */
 import type { Route } from "../api/routes.ts";
 import type { Holding, LockLine } from "../model/lock.ts";
 import { ProblemError } from "../model/problem.ts";
@@ -17,7 +20,7 @@ import type { Answered, Item, Sent } from "./calls.ts";
 import type { CallOptions } from "./sending.ts";
 import { writeHeaders } from "./write-headers.ts";
 
-/** The client's ways to ask, with its failover. */
+/** The request functions of MusterClient, which include failover. */
 export interface Asking {
   json<const R extends Route>(route: R, sent: Sent<R>, options?: CallOptions): Promise<Answered<R>>;
   lines<const R extends Route>(route: R, sent: Sent<R>, signal: AbortSignal): AsyncIterable<Item<R>>;
@@ -28,7 +31,7 @@ export interface Asking {
 }
 
 interface Reading {
-  /** Without a majority, what a member knew last will do. */
+  /** Without a quorum, accepts a member's last known state. */
   readonly stale?: boolean;
 }
 
@@ -44,12 +47,12 @@ export class StoreClient {
       .stores;
   }
 
-  /** Throws `not-found` for a store that is not there. */
+  /** Throws `not-found` if the store does not exist. */
   values(store: StoreKey, query: Reading & { readonly prefix?: string } = {}): Promise<ValuesView> {
     return this.#ask.json("GET /v1/stores/:namespace/:name/values", { key: store, query });
   }
 
-  /** Undefined where the value is not there, or the store. */
+  /** Returns undefined if the value or the store does not exist. */
   async get(store: StoreKey, key: string, query: Reading = {}): Promise<ReadValue | undefined> {
     try {
       const sent = { key: valueAt(store, key), query };
@@ -63,7 +66,7 @@ export class StoreClient {
     }
   }
 
-  /** A text is stored as UTF-8. The first write founds the store. */
+  /** A string is stored as UTF-8. The first write creates the store. */
   async put(
     store: StoreKey,
     key: string,
@@ -80,7 +83,7 @@ export class StoreClient {
     return this.#ask.json("DELETE /v1/stores/:namespace/:name/values/:key", sent, writing(conditions));
   }
 
-  /** Lines until `signal` aborts. `withLock` makes a safe holder of them. */
+  /** Streams the lock's state until `signal` aborts. Use `withLock` to hold a lock safely. */
   lock(
     store: StoreKey,
     lock: string,
@@ -101,12 +104,12 @@ export class StoreClient {
     return this.#ask.json("DELETE /v1/stores/:namespace/:name/locks/:lock", sent, { signal });
   }
 
-  /** With all that it has. Throws `not-found` for a store that is not there. */
+  /** Deletes the store with all its contents. Throws `not-found` if the store does not exist. */
   delete(store: StoreKey): Promise<{ readonly changed: boolean }> {
     return this.#ask.json("DELETE /v1/stores/:namespace/:name", { key: store }, writing({}));
   }
 
-  /** All its values at one moment, the secret ones sealed. */
+  /** Returns a consistent snapshot of all values, with secret values sealed. */
   saved(store: StoreKey, query: Reading = {}) {
     return this.#ask.json("GET /v1/stores/:namespace/:name/backup", { key: store, query });
   }
@@ -116,7 +119,10 @@ export class StoreClient {
   }
 }
 
-/** Checked here as well: a URL with `..` or with no key at all would be another request. */
+/**
+ * Validates the key on the client too, because `..` or an empty key would turn the URL into a different
+ * request.
+ */
 function valueAt({ namespace, name }: StoreKey, key: string) {
   if (valueKeyPattern.test(key)) return { namespace, name, key };
   throw new ProblemError({

@@ -1,9 +1,11 @@
-/** Which stores stand still without a machine. */
+/** Finds the stores that would lose their quorum without a given node. */
 import { ProblemError } from "../model/problem.ts";
 import { storeName } from "../model/store.ts";
 import type { MusterClient } from "./muster-client.ts";
 
-/** The names of the stores in which the machine votes, and whose other voters that are up are no majority. */
+/**
+ * Returns the names of the stores in which the node is a voter and the other live voters are not a majority.
+ */
 export async function storesNeeding(client: MusterClient, machine: string): Promise<readonly string[]> {
   const stores = await client.stores.list().catch((error: unknown) => {
     // A machine with a failing disk must still be able to leave.

@@ -1,4 +1,4 @@
-/** The lines of a byte stream as they arrive, without their newlines; the last one even if none ends it. */
+/** Yields the lines of a byte stream as they arrive, without newlines. Includes an unterminated last line. */
 export async function* textLines(body: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
   const decoder = new TextDecoder();
   let rest = "";

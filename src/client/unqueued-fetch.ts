@@ -1,6 +1,7 @@
 /**
- * Bun's `fetch` has 256 requests under way at most, and queues the others; only a variable at the start of the process changes that.
- * A stream that is followed never gives its place up, so it takes a connection of `node:http`, which has no such bound.
+ * A `fetch` that bypasses Bun's limit of 256 concurrent requests, which only an environment variable at
+ * startup can raise. A followed stream would occupy a slot forever, so it uses `node:http`, which has no such
+ * limit.
  */
 export interface UnqueuedRequest {
   readonly unix: string;
@@ -9,9 +10,11 @@ export interface UnqueuedRequest {
   readonly signal?: AbortSignal;
 }
 
-/** For requests without a body. Rejects as `fetch` does when nobody answers, or when the signal aborts. */
+/**
+ * Supports only requests without a body. Rejects like `fetch` if the connection fails or the signal aborts.
+ */
 export async function unqueuedFetch(url: string, { unix, ...rest }: UnqueuedRequest): Promise<Response> {
-  // Most commands follow nothing, and start faster without these.
+  // Import lazily: most commands follow no stream, and start faster without these modules.
   const [{ request }, { Readable }] = await Promise.all([import("node:http"), import("node:stream")]);
   const { pathname, search } = new URL(url);
   const { method = "GET", headers, signal } = rest;

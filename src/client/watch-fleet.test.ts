@@ -14,7 +14,7 @@ afterEach(async () => {
   for (const step of undo.splice(0).toReversed()) await step();
 });
 
-/** A machine for each answer, taken one after the other. `asked`: the bodies of their requests. */
+/** Starts one fake agent per response. They are used in order, and `asked` collects the request bodies. */
 function fleetThatAnswers(...answers: readonly (() => Response)[]) {
   const directory = mkdtempSync(join(tmpdir(), "muster-watch-"));
   undo.push(() => rmSync(directory, { recursive: true }));
@@ -49,7 +49,7 @@ const staying = (text: string) => () =>
 const refusing = (problem: Problem) => () => Response.json({ problem }, { status: 400 });
 const { signal } = new AbortController();
 
-test("a reader shows the next machine what it has, whether the last one ended or fell silent", async () => {
+test("a reader sends its versions to the next machine after a stream closes or stalls", async () => {
   const synced = { synced: true, unsure: ["shop/db"] };
   const state = (name: string, version: string) => ({ deployment: `shop/${name}`, version, is: {} });
   const first = [state("web", "1"), state("old", "1"), { event: "shop/web", version: "1.4" }];
@@ -83,12 +83,12 @@ test("a reader shows the next machine what it has, whether the last one ended or
   ]);
 });
 
-test("a refusal that no other machine would mend ends the reading", async () => {
+test("a permanent error ends the watch", async () => {
   const invalid = fleetThatAnswers(refusing({ code: "invalid-request", message: "no such kind" }));
   await expect(watchFleet(invalid.client, {}, { signal }).next()).rejects.toThrow("no such kind");
 });
 
-test("one deployment's events go on at the next machine, also in the middle of an entry", async () => {
+test("a deployment's events resume on the next machine, even in the middle of a log entry", async () => {
   const all = [
     [1, 1],
     [1, 2],
@@ -107,7 +107,7 @@ test("one deployment's events go on at the next machine, also in the middle of a
   expect((await Array.fromAsync(events)).map(({ cause }) => cause)).toEqual(["1", "2", "3", "4"]);
 });
 
-test("300 logs are followed at a time, and other requests pass them", async () => {
+test("300 followed logs do not block other requests", async () => {
   const { client } = fleetThatAnswers(staying('{"text":"hello"}\n'));
   const abort = new AbortController();
   undo.push(() => abort.abort());

@@ -1,6 +1,7 @@
 /**
- * The reader of `/v1/watch` for programs. It keeps `have` and shows it to the next agent when the stream breaks or falls silent,
- * so its lines are one stream, whoever answers. A name is gone only by a line that says so: a deployment that is `unsure` stays.
+ * The `/v1/watch` client for programs. It tracks the received versions and sends them as `have` when it
+ * reconnects, so the caller sees one continuous stream across agents. An object is deleted only by an
+ * explicit `gone` line: an `unsure` deployment stays.
  */
 import { ProblemError } from "../model/problem.ts";
 import { watchSilenceMs, type Have, type WatchLine, type WatchRequest } from "../model/watch.ts";
@@ -8,13 +9,12 @@ import type { MusterClient } from "./muster-client.ts";
 import { resumed, type Resuming } from "./streams/resumed.ts";
 
 export interface WatchOptions extends Resuming {
-  /** For a line that is slower than the usual four seconds allow. */
+  /** Idle timeout, for connections that need more than the default of four seconds. */
   readonly silenceMs?: number;
 }
 
 /**
- * Goes on until the signal aborts. `synced` comes again after each break.
- * Throws what no other attempt would mend.
+ * Yields lines until the signal aborts. `synced` is repeated after each reconnect. Throws permanent errors.
  */
 export async function* watchFleet(
   client: Pick<MusterClient, "watch" | "way" | "passOver">,
@@ -24,7 +24,7 @@ export async function* watchFleet(
   const had = new Had(given);
   let isSynced = false;
   async function* open(signal: AbortSignal): AsyncGenerator<WatchLine> {
-    // A history that is unknown after `synced` began later, and all of it is news.
+    // Omit `tail` after `synced`: an unknown history started later, so all of its events are new.
     const request = {
       ...wanted,
       have: had.shown(isSynced),
@@ -45,7 +45,7 @@ function unreachable(message: string, next: string): ProblemError {
   return new ProblemError({ code: "unreachable", message, next });
 }
 
-/** The version of the last line about each name. */
+/** The last received version of each object. */
 class Had {
   readonly #versions: Readonly<Record<keyof Have, Map<string, string>>>;
 
@@ -67,7 +67,10 @@ class Had {
     if ("gone" in line) this.#versions[kind].delete(name);
   }
 
-  /** `isWhole`: also the kinds of which there is nothing, for a node tells a returning reader more than a new one. */
+  /**
+   * Returns the `have` field. With `isWhole` it includes empty kinds, because a node sends more to a
+   * returning reader than to a new one.
+   */
   shown(isWhole: boolean): Have {
     const kinds = Object.entries(this.#versions).filter(
       ([kind, versions]) => (isWhole && kind !== "route" && kind !== "value") || versions.size > 0,

@@ -1,37 +1,45 @@
-/** How a client gets to an agent: by one socket, or by the first of several machines that answers. */
+/**
+ * Connections from a client to an agent: one local socket, or the first of several machines that responds.
+ */
 import { ProblemError, type Problem } from "../model/problem.ts";
 import { tokenHeader, tokenPattern, unknownTokenProblem } from "../model/rights/token.ts";
 import { AgentUnreachable } from "./failures.ts";
 
-/** An open way to one agent. */
+/** An open connection to one agent. */
 export interface Way {
-  /** On this machine. */
+  /** The path of the local socket. */
   readonly socketPath: string;
-  /** The far machine as the user names it, such as `ssh://ann@n1`; undefined for an agent of this machine. */
+  /** The remote machine as the user named it, such as `ssh://ann@n1`. Undefined for a local agent. */
   readonly host?: string;
-  /** Whose socket it is on the far machine. Each person has request ids of their own. */
+  /** The user who owns the remote socket. Request ids are scoped per user. */
   readonly caller?: string;
-  /** Go with every request, such as a token. */
+  /** Headers to send with every request, such as a token. */
   readonly headers?: Readonly<Record<string, string>>;
-  /** For a way with proxies on it: what to throw for an answer that is no success. Without `problem`, that is none of the API's. */
+  /**
+   * For connections through proxies: returns the error to throw for an unsuccessful response. `problem` is
+   * undefined if the response is not from the API.
+   */
   readonly refusalOf?: (response: Response, problem: Problem | undefined) => Error;
 }
 
 export interface Ways {
-  /** How many agents there are to try. */
+  /** The number of agents to try. */
   readonly count: number;
   /**
-   * The way in use, the same for all callers; without one, the next that opens.
-   * Rejects with AgentUnreachable when none does, and a later call tries all of them anew.
+   * Returns the current connection, which all callers share, or opens the next one. Rejects with
+   * AgentUnreachable if none opens; a later call tries all of them again.
    */
   open(): Promise<Way>;
-  /** Its agent is silent or gone: `open` takes the next way. A way that is out of use already stays so. */
+  /**
+   * Marks the connection's agent as unresponsive or gone, so that `open` uses the next one. Does nothing if
+   * the connection is already out of use.
+   */
   passOver(way: Way): void;
-  /** What to tell when no agent answers on the way. */
+  /** Returns the error to report when no agent responds on the connection. */
   unreachable(way: Way, cause: unknown): AgentUnreachable;
 }
 
-/** There is no other way, so the next one is the same again. */
+/** Returns a single local connection, which is reused after a failure. */
 export function oneSocket(socketPath: string, headers: Way["headers"] = {}): Ways {
   const way = { socketPath, headers };
   return {
@@ -42,9 +50,12 @@ export function oneSocket(socketPath: string, headers: Way["headers"] = {}): Way
   };
 }
 
-/** For a program with `api: fleet`: each request has the rights of the token's holder. Throws the agent's refusal for a text that is no token. */
+/**
+ * For a program with `api: fleet`: returns a connection whose requests have the permissions of the token's
+ * owner. Throws the same error as the agent if the token is malformed.
+ */
 export function forHolderOf(socketPath: string, token: string): Ways {
-  // Else the complaint of `fetch` about the header would quote it.
+  // Validate first, because the error from `fetch` for an invalid header would quote the token.
   if (!tokenPattern.test(token)) throw new ProblemError(unknownTokenProblem);
   return oneSocket(socketPath, { [tokenHeader]: token });
 }

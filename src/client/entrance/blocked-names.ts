@@ -1,4 +1,7 @@
-/** Messages about a host name that belongs to somebody else, for `muster entrance`, `plan` and `apply`. */
+/**
+ * Messages about a host name that another deployment or namespace owns, for `muster ingress`, `plan` and
+ * `apply`.
+ */
 import type { Blocked } from "../../model/entrance/owners.ts";
 import { hostReleaseMs } from "../../model/entrance/status.ts";
 import { formatAge } from "../../format/duration.ts";

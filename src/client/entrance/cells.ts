@@ -1,4 +1,4 @@
-/** The table of names, in the same words for the command line and both views. */
+/** Formats the table of ingress hosts for the CLI and both dashboards. */
 import { joined } from "../../format/counting.ts";
 import type { Counters } from "../../model/entrance/status.ts";
 import { formatAge } from "../../format/duration.ts";
@@ -24,7 +24,7 @@ export function withDown(ready: string, down = 0): string {
   return down === 0 ? ready : `${ready} (${down} down)`;
 }
 
-/** `2027-03-26`, in UTC. */
+/** Formats a UTC date, such as `2027-03-26`. */
 export function dayWords(atMs: number): string {
   return new Date(atMs).toISOString().slice(0, "YYYY-MM-DD".length);
 }
@@ -47,7 +47,7 @@ export function certificateWords(
   );
 }
 
-/** One for each of `counterTitles`; empty where nothing is known. */
+/** Returns one cell for each of `counterTitles`. Cells with unknown values are empty. */
 export function counterWords(counters: Counters | undefined): readonly string[] {
   if (counters === undefined) return counterTitles.map(() => "");
   const { requests, clientErrors, errors, meanMs, longestMs } = counters;
@@ -56,7 +56,7 @@ export function counterWords(counters: Counters | undefined): readonly string[] 
   return [`${requests}`, `${clientErrors}`, `${errors}`, time(meanMs), time(longestMs)];
 }
 
-/** Columns without which the table says the same are left out: a viewer gets no row of dashes. */
+/** Builds the table. Columns without any data are omitted, so that a viewer does not get rows of dashes. */
 export function namesTable(names: readonly NameRow[], nowMs: number) {
   const hasCertificates = names.some(({ certificate }) => certificate !== undefined);
   const hasCounters = names.some(({ counters }) => counters !== undefined);

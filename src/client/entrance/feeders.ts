@@ -1,4 +1,7 @@
-/** Asks the feeder of each machine for its status, by the API's `forward`. That needs neither a steward nor the store. */
+/**
+ * Queries the status of each node's ingress controller through the API's `forward`, which works without a
+ * leader or the store.
+ */
 import * as v from "valibot";
 import { entranceKey, statusPort, type FeederStatus } from "../../model/entrance/status.ts";
 import { errorMessage } from "../../model/error-message.ts";
@@ -7,7 +10,7 @@ import type { MusterClient } from "../muster-client.ts";
 import type { FeederReading } from "./overview.ts";
 
 const count = v.pipe(v.number(), v.finite(), v.minValue(0));
-/** A `Date` holds no later time. */
+/** The maximum is the latest time that a `Date` can represent. */
 const time = v.pipe(count, v.maxValue(8.64e15));
 const words = { message: v.string(), next: v.exactOptional(v.string()) };
 
@@ -55,7 +58,10 @@ const statusSchema: v.GenericSchema<unknown, FeederStatus> = v.object({
 const answerMsDefault = 4_000;
 const answerBytesMax = 16 * 1024 * 1024;
 const askedAtOnce = 32;
-/** The agent logs each `forward` of a person, so a view keeps its connections; a person has only so many. */
+/**
+ * Limit on cached connections. Dashboards reuse connections because the agent logs each `forward` by a user,
+ * but a user's connections are limited.
+ */
 const keptMax = 64;
 
 type Session = Awaited<ReturnType<MusterClient["forward"]>>;
@@ -73,7 +79,7 @@ export function deadMachine(node: string): FeederReading {
 export class Feeders {
   readonly #client: Pick<MusterClient, "forward">;
   readonly #answerMs: number;
-  /** By promise. */
+  /** Cached connections, keyed by promise id. */
   readonly #kept = new Map<string, Connection>();
   #isClosed = false;
 
@@ -82,7 +88,7 @@ export class Feeders {
     this.#answerMs = answerMs;
   }
 
-  /** One reading for each machine with a replica of the entrance. `dead` has names of machines, which are not asked. */
+  /** Returns one reading for each node with an ingress replica. The nodes named in `dead` are not queried. */
   async read(replicas: readonly Feeder[], dead: ReadonlySet<string>): Promise<readonly FeederReading[]> {
     const feeders = [...Map.groupBy(replicas, ({ nodeName }) => nodeName).values()].flatMap(
       (all) => all.find(({ phase }) => phase === "running") ?? all.slice(0, 1),
@@ -128,7 +134,7 @@ export class Feeders {
         });
         return this.#ask(promise, { session, output: session.output[Symbol.asyncIterator]() }, signal);
       };
-      // A kept connection may have ended with a restart of the feeder or of an agent.
+      // A restart of the ingress controller or of an agent may have closed the cached connection.
       const asking = kept === undefined ? anew() : this.#ask(promise, kept, signal).catch(anew);
       return { node, status: await Promise.race([asking, late.promise]) };
     } catch (error) {
@@ -160,7 +166,7 @@ export class Feeders {
   }
 }
 
-/** A feeder sends nothing behind the line that it was asked for. */
+/** Reads one response line. The ingress controller sends nothing after that line. */
 async function lineOf(output: Connection["output"]): Promise<string> {
   const parts: Uint8Array[] = [];
   for (let bytes = 0; bytes <= answerBytesMax;) {

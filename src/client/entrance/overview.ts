@@ -1,6 +1,7 @@
 /**
- * The entrance as people are shown it: what deployments declare, and what the feeders say of it, summed over the machines.
- * The command line and the views share it, so it needs no runtime. All texts are harmless.
+ * The ingress overview: the hosts that deployments declare, combined with the status from the ingress
+ * controllers of all nodes. The CLI and the dashboards share this file, so it uses no runtime API. All text
+ * is stripped of control characters.
  */
 import { joined } from "../../format/counting.ts";
 import type { Blocked } from "../../model/entrance/owners.ts";
@@ -22,19 +23,25 @@ import { harmless } from "../../model/unseen.ts";
 import type { WatchedDeployment } from "../../model/watch.ts";
 import { formatAge } from "../../format/duration.ts";
 
-/** `silence` says why there is no status. `isExpected`: its machine is dead or its replica does not run, so it was not asked. */
+/**
+ * `silence` is the reason for a missing status. `isExpected` means that the controller was not queried,
+ * because its node is dead or its replica is not running.
+ */
 export type FeederReading =
   | { readonly node: string; readonly status: FeederStatus }
   | { readonly node: string; readonly silence: string; readonly isExpected?: true };
 
 export type EntranceReading =
   | { readonly kind: "absent" }
-  /** Only operators reach the feeders. `isSeen`: the caller has the entrance's namespace, and it exists. */
+  /**
+   * Only operators can query the ingress controllers. `isSeen` means that the ingress exists and the caller
+   * has access to its namespace.
+   */
   | { readonly kind: "withheld"; readonly isSeen: boolean; readonly storeFault?: StoreFault }
   | { readonly kind: "failed"; readonly message: string }
   | { readonly kind: "read"; readonly feeders: readonly FeederReading[]; readonly storeFault?: StoreFault };
 
-/** A deployment that names the entrance. */
+/** A deployment that declares ingress hosts. */
 export interface Declarer extends Sites {
   readonly deployment: DeploymentName;
   readonly running: number;
@@ -50,7 +57,10 @@ export function declarerOf(
   return { deployment: deploymentName(is), running, desired, ...readSites(withHashes(settings), ports) };
 }
 
-/** A viewer gets no hash, which is no fault of the item: any well-formed one stands in. */
+/**
+ * Substitutes a well-formed dummy for each redacted password hash, so that a viewer sees no false validation
+ * error.
+ */
 function withHashes(settings: Json): Json {
   const hash = `$2b$05$${".".repeat(53)}`;
   return JSON.parse(JSON.stringify(settings).replaceAll(`:${withheld}`, () => `:${hash}`));
@@ -61,24 +71,24 @@ export interface NameRow extends Blocked {
   readonly name: string;
   readonly host: string;
   readonly kind: Site["kind"];
-  /** Absent for a wildcard, and where the entrance passes TLS on. */
+  /** Absent for a wildcard and for TLS passthrough. */
   readonly url?: string;
   readonly deployment: DeploymentName;
   readonly port?: number;
   readonly redirectTo?: string;
-  /** Of a name that leads to replicas. */
+  /** Set only if the name routes to replicas. */
   readonly replicas?: { readonly ready: number; readonly desired: number };
-  /** Absent: the name needs none, or no feeder has told of it. */
+  /** Absent if the name needs no certificate, or no ingress controller has reported one. */
   readonly certificate?: Certificate;
-  /** The sum of `machines`. */
+  /** The sum over `machines`. */
   readonly counters?: Counters;
-  /** Those that have answered, and know the name. */
+  /** The nodes that responded and know the name. */
   readonly machines: readonly NameOnMachine[];
 }
 
-/** `served` is the one that ends first. */
+/** `served` is the certificate that expires first. */
 export interface Certificate extends Omit<CertificateStatus, "host"> {
-  /** Machines that serve none while others do. */
+  /** Nodes that serve no certificate although others do. */
   readonly missingOn?: readonly string[];
 }
 
@@ -92,7 +102,7 @@ export function answersOf(reading: EntranceReading | undefined) {
   return reading?.kind === "read" ? reading.feeders.filter((one) => "status" in one) : [];
 }
 
-/** By host, then by path. */
+/** Returns the table's rows, sorted by host and then by path. */
 export function nameRows(
   declarers: readonly Declarer[],
   reading: EntranceReading | undefined,
@@ -103,7 +113,7 @@ export function nameRows(
     names: Map.groupBy(status.names, ({ deployment, host }) => `${deployment} ${host}`),
     certificates: new Map(status.certificates.map((one) => [one.host, one])),
   }));
-  // The one that orders has the newest reasons.
+  // The controller that requests certificates has the most recent errors.
   const byNews = feeders.toSorted((a, b) => Number(b.status.isOrdering) - Number(a.status.isOrdering));
   const rowOf = ({ deployment, running, desired }: Declarer, site: Site): NameRow => {
     const { host, kind } = site;
@@ -178,7 +188,7 @@ function harmlessBackend({ node, address, reason, ...rest }: BackendStatus): Bac
   });
 }
 
-/** As a manifest writes it: `/api*` also takes `/apiary`. */
+/** Returns the path in manifest notation, where `/api*` also matches `/apiary`. */
 function pathOf({ path, prefix }: Exclude<Site, { readonly kind: "tls" }>): string {
   return prefix.endsWith("/") ? path : `${path}*`;
 }
@@ -234,7 +244,7 @@ function sumOf(all: readonly Counters[]): Counters | undefined {
   };
 }
 
-/** What the table does not show, and over which time it counts. */
+/** Returns the footnotes of the table: which data is missing, and which period the counters cover. */
 export function notesOf(reading: EntranceReading | undefined): readonly string[] {
   if (reading === undefined || reading.kind === "absent") return [];
   if (reading.kind === "failed") return [harmless(`only what is declared is shown: ${reading.message}`)];

@@ -1,4 +1,7 @@
-/** The owners of hosts as one value of the entrance's store. Each feeder writes what it has settled, by compare-and-set. */
+/**
+ * Persists host ownership as one value in the ingress store. Each ingress controller writes its result with
+ * compare-and-set.
+ */
 import * as v from "valibot";
 import type { Owners } from "../../model/entrance/owners.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -19,7 +22,7 @@ const schema = v.array(
   ]),
 );
 
-/** The same owners give the same text. */
+/** Serializes the owners deterministically. */
 export function ownersText(owners: Owners): string {
   const byName = (a: readonly [string, unknown], b: readonly [string, unknown]) => (a[0] < b[0] ? -1 : 1);
   const rows = [...owners].toSorted(byName).map(([host, { namespace, places, unnamedSinceMs, priority }]) => {
@@ -29,7 +32,7 @@ export function ownersText(owners: Owners): string {
   return JSON.stringify(rows);
 }
 
-/** Anything else than `ownersText` gives is no claim. */
+/** Parses the output of `ownersText`. Any other text yields no owners. */
 export function ownersIn(text: string): Owners {
   try {
     return new Map(v.parse(schema, JSON.parse(text)));
@@ -42,7 +45,7 @@ export class OwnersStore {
   readonly #stores: Pick<StoreClient, "get" | "put">;
   readonly #store: StoreKey;
   #version: number | undefined;
-  /** Undefined until the first reading. */
+  /** Undefined until the first read. */
   owners: Owners | undefined;
 
   constructor(stores: Pick<StoreClient, "get" | "put">, store: StoreKey) {
@@ -50,7 +53,7 @@ export class OwnersStore {
     this.#store = store;
   }
 
-  /** Without a majority a member's copy will do, unless it is older than this one. */
+  /** Without a quorum, accepts a member's stale copy unless it is older than the cached one. */
   async read(): Promise<void> {
     const value = await this.#stores.get(this.#store, key, { stale: true });
     const had = this.#version ?? -1;
@@ -59,14 +62,14 @@ export class OwnersStore {
     this.#version = value?.version;
   }
 
-  /** Throws `changed` when another feeder has written since the last reading. */
+  /** Throws `changed` if another ingress controller has written since the last read. */
   async write(owners: Owners): Promise<void> {
     const condition = this.#version === undefined ? { ifAbsent: true } : { ifVersion: this.#version };
     this.#version = (await this.#stores.put(this.#store, key, ownersText(owners), condition)).version;
     this.owners = owners;
   }
 
-  /** Reads, applies `change` and writes, again if a feeder has written meanwhile. */
+  /** Reads, applies `change` and writes. Retries if an ingress controller wrote in between. */
   async update(change: (owners: Owners) => Owners): Promise<void> {
     for (let attempt = 1; ; attempt += 1) {
       await this.read();

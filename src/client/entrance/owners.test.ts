@@ -40,7 +40,7 @@ test.each<[Json, string, Json, string | undefined]>([
     expect(all.map((claim) => rivalOf(owners, claim))).toEqual([rival, undefined]);
 });
 
-test("claims that come together are settled alike in any order, and the store beats a feeder's own result", () => {
+test("simultaneous claims resolve the same in any order, and stored owners override a controller's own result", () => {
   const all = [...claims("b/web", "x.test", "a.y.test"), ...claims("a/web", "x.test", "*.y.test")];
   const owners = after(none, all);
   expect(ownersText(after(none, all.toReversed()))).toBe(ownersText(owners));
@@ -49,7 +49,7 @@ test("claims that come together are settled alike in any order, and the store be
   expect(after(stored, all, { before: owners }).get("x.test")?.namespace).toBe("b");
 });
 
-test("a host is released after a while, a path at once, and nothing of a deployment that is not heard of", () => {
+test("a host is released after a delay, a path immediately, and neither while the deployment's state is unknown", () => {
   const [stranger, neighbour] = [claims("a/web", "x.test"), claims("z/new", "x.test")];
   const owned = after(none, claims("z/web", "x.test"));
   const left = after(owned, stranger, { nowMs: 5 });
@@ -81,7 +81,7 @@ test.each<[string, readonly Claim[], readonly Claim[]]>([
   ["a TLS port", withApi("z/ui", "x.test"), claims("z/mine", { ...passed, listen: 993 })],
   ["the host in another namespace", withApi("z/ui", "x.test"), claims("a/mine", "x.test")],
   ["the host of an add-on without api", claims("muster/page", "x.test"), claims("a/mine", "x.test")],
-])("an operator's deployment keeps out %s, whichever came first", (_name, operators, editors) => {
+])("an operator's deployment blocks %s, whichever came first", (_name, operators, editors) => {
   const all = [...editors, ...operators];
   for (const first of [operators, editors, []]) {
     const owners = ownersIn(ownersText(after(after(none, first), all)));
@@ -108,7 +108,7 @@ test("an operator's deployment gets a name below the wildcard of another namespa
   expect([...owners.values()].map(({ namespace }) => namespace)).toEqual(["a", "z"]);
 });
 
-test("an operator's wildcard keeps out new names of its own namespace", () => {
+test("an operator's wildcard blocks new names in its own namespace", () => {
   const [wildcard, name] = [withApi("z/ui", "*.x.test"), claims("z/mine", "a.x.test")];
   expect([...after(after(none, wildcard), [...wildcard, ...name]).keys()]).toEqual(["*.x.test"]);
 });

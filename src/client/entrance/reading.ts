@@ -1,11 +1,11 @@
-/** All that a caller's rights let them learn of the entrance beside the declarations. It asks nothing that would be refused. */
+/** Reads as much ingress status as the caller's permissions allow. Sends no request that would be refused. */
 import { entranceKey, type StoreFault } from "../../model/entrance/status.ts";
 import { ProblemError } from "../../model/problem.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { deadMachine, type Feeders } from "./feeders.ts";
 import type { EntranceReading, FeederReading } from "./overview.ts";
 
-/** With `namespace`, the reading has nothing of other namespaces' names. */
+/** With `namespace`, the result omits the hosts of other namespaces. */
 export async function readEntrance(
   client: MusterClient,
   feeders: Feeders,
@@ -22,7 +22,8 @@ export async function readEntrance(
       dead.size > 0 ? storeFaultAt(client) : undefined,
     ]);
     if (readings === undefined) return { kind: "withheld", isSeen: true, ...(storeFault && { storeFault }) };
-    // The deployment soon forgets the replica of a dead machine, and the sums still lack what that had counted.
+    // The deployment soon drops the replica of a dead node, but that node's counters are still missing from
+    // the sums.
     const forgotten = [...dead].filter((node) => !readings.some((one) => one.node === node));
     return {
       kind: "read",
@@ -38,14 +39,16 @@ export async function readEntrance(
   }
 }
 
-/** A feeder with nothing to order may not have noticed. */
+/**
+ * Probes the store, because a controller with no certificate to request may not have noticed a quorum loss.
+ */
 async function storeFaultAt(client: MusterClient): Promise<StoreFault | undefined> {
   try {
     await client.stores.values(entranceKey, { prefix: "-" });
     return undefined;
   } catch (error) {
     if (!(error instanceof ProblemError)) throw error;
-    // The API's own advice begins with a stale read, which renews nothing.
+    // Drop the API's hint: it suggests a stale read first, which does not help to renew certificates.
     const { code, message } = error.problem;
     return code === "no-quorum"
       ? { code, message: `no certificate is ordered or renewed: ${message}` }

@@ -1,4 +1,6 @@
-/** What of the entrance needs a person, and what helps. All texts are harmless. */
+/**
+ * Ingress problems that need user action, with suggested fixes. All text is stripped of control characters.
+ */
 import { joined } from "../../format/counting.ts";
 import { faultWords } from "../../model/entrance/site.ts";
 import { entranceName } from "../../model/entrance/status.ts";
@@ -23,18 +25,18 @@ export interface EntranceTrouble {
     | "no-certificate"
     | "not-renewed"
     | "certificate-ends";
-  /** Whose owner has to act: the one that declares the name, or the entrance itself. */
+  /** The deployment whose owner has to act: the one that declares the host, or the ingress itself. */
   readonly deployment: DeploymentName;
   readonly host?: string;
   readonly what: string;
   readonly next: string;
-  /** The command within `next`, where that is known. */
+  /** The command within `next`, if known. */
   readonly command?: string;
 }
 
 type Helping = Pick<EntranceTrouble, "next" | "command">;
 
-/** `words` has `%` in the place of the command. */
+/** Builds a hint by replacing `%` in `words` with the command. */
 function helping(command: string, words: string): Helping {
   return { command, next: words.replace("%", () => command) };
 }
@@ -43,7 +45,7 @@ export const addingHelp = helping("muster add entrance mail=YOU@EXAMPLE.ORG", "a
 const inspectingHelp = helping(`muster inspect ${entranceName}`, "% shows its replicas");
 const loggedHelp = (what: string): Helping => helping(`muster logs ${entranceName}`, `% shows ${what}`);
 
-/** Renewal is due with a third of the life left, so with a sixth it is long overdue. */
+/** Renewal is due when a third of the lifetime remains, so at a sixth it is long overdue. */
 const endingShare = 1 / 6;
 const endingMsMax = 30 * 24 * 3_600_000;
 
@@ -60,7 +62,7 @@ export function entranceTroubles(
     ...invalidItems(declarers, reading),
     ...names.flatMap((row) => [...ofTarget(row), ...ofBackends(row), ...ofCertificate(row, nowMs)]),
   ].map((one) => ({ ...one, what: harmless(one.what), next: harmless(one.next) }));
-  // The paths of a host share its certificate.
+  // Remove duplicates, which arise because all paths of a host share one certificate.
   return [...new Map(all.map((one) => [`${one.deployment} ${one.what}`, one])).values()];
 }
 
@@ -119,7 +121,8 @@ function invalidItems(
     ({ deployment }) => deployment,
   );
   return declarers.flatMap(({ deployment, faults }) => {
-    // A feeder knows more than the declaration, such as the ports of the entrance.
+    // An ingress controller can find more errors than the spec shows, because it also knows the ingress
+    // ports.
     const more = (told.get(deployment) ?? [])
       .map(({ fault }) => fault)
       .filter((fault) => !faults.some(({ message }) => fault.includes(message)));
@@ -193,7 +196,7 @@ function ofCertificate(
   const leftMs = notAfterMs - nowMs;
   const ends = `the certificate of ${host} ${leftMs > 0 ? `ends in ${formatAge(leftMs)}` : `has ended on ${dayWords(notAfterMs)}`}`;
   const unrenewed = `${ends}, and ${isOwn ? "is your own, which nothing renews" : "has not been renewed"}`;
-  // The obstacle of one's own certificate is its end.
+  // For an uploaded certificate, `obstacle` only reports its expiry.
   if (obstacle !== undefined && isOwn)
     return [{ kind: "certificate-ends", ...about, what: unrenewed, ...help }];
   if (obstacle !== undefined)

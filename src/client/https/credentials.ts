@@ -1,4 +1,4 @@
-/** What the environment gives a command for HTTPS: the token that it shows, and the authorities that it trusts. */
+/** Reads the API token and the trusted certificate authorities for HTTPS from the environment. */
 import { readFileSync } from "node:fs";
 import { createSecureContext, getCACertificates, type SecureContext } from "node:tls";
 import { errorMessage } from "../../model/error-message.ts";
@@ -10,7 +10,10 @@ type Env = Readonly<Record<string, string | undefined>>;
 
 export const newTokenWords = "an operator makes one: muster access add NAME --role ROLE --token";
 
-/** Throws CommandFailure. No message has a part of the variable: it may be a secret for something else. */
+/**
+ * Returns `$MUSTER_TOKEN`, or throws CommandFailure. Messages never quote the variable, because it may hold
+ * an unrelated secret.
+ */
 export function tokenIn(env: Env, url: string, note: (line: string) => void): string {
   const given = env["MUSTER_TOKEN"];
   const token = given?.trim() ?? "";
@@ -37,7 +40,10 @@ function faultOf(text: string): string {
     : `has none: a token is ${tokenPrefix} and ${digits} hex digits`;
 }
 
-/** As OpenSSL and Node.js read their variables: one file takes the place of the usual authorities, the other adds to them. */
+/**
+ * Returns the trusted CAs. As in OpenSSL and Node.js, `SSL_CERT_FILE` replaces the default CAs and
+ * `NODE_EXTRA_CA_CERTS` adds to them.
+ */
 export function trustIn(env: Env): SecureContext {
   const usual = authoritiesIn(env, "SSL_CERT_FILE") ?? [
     ...getCACertificates("bundled"),

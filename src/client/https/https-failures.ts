@@ -1,4 +1,7 @@
-/** Why the API was not reached by HTTPS, and what helps. Nothing of a stranger's answer is repeated but its status and where it leads. */
+/**
+ * Error messages and hints for HTTPS connections to the API. They quote only the status and redirect target
+ * of an untrusted response.
+ */
 import type { Problem } from "../../model/problem.ts";
 import { newTokenWords } from "./credentials.ts";
 import type { HttpsHost } from "./https-host.ts";
@@ -20,7 +23,7 @@ export function noAddress({ name }: HttpsHost, error: unknown): Problem {
 
 const onMachine = "on a machine of the fleet, muster entrance";
 
-/** `where` is the host, with the address where it has several. Without an error nothing came in time. */
+/** `where` is the host, plus the address if the host has several. An undefined `error` means a timeout. */
 export function notConnected({ name, port }: HttpsHost, where: string, error: Error | undefined): Problem {
   const code = codeOf(error);
   const wrong = (why: string, next: string) =>
@@ -48,12 +51,12 @@ export function notConnected({ name, port }: HttpsHost, where: string, error: Er
   );
 }
 
-/** A proxy says so of the server behind it. */
+/** Returns whether the status is a proxy's report that its upstream server failed. */
 export function isOfGateway(status: number): boolean {
   return status >= 502 && status <= 504;
 }
 
-/** An answer that is not the API's. */
+/** Returns the problem for a response that did not come from Muster's API. */
 export function foreignAnswer({ name }: HttpsHost, where: string, { status, headers }: Response): Problem {
   if (status >= 300 && status < 400) {
     const target = URL.parse(headers.get("location") ?? "", `https://${name}`)?.host ?? name;

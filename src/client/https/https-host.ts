@@ -1,10 +1,10 @@
-/** The name of a fleet's API at its entrance, as `--host` says it. */
+/** Parses a `--host` value that names a fleet's API behind its ingress. */
 import { isIPv6 } from "node:net";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 
 export interface HttpsHost {
   readonly scheme: "https";
-  /** Without a slash at its end, and without the usual port. */
+  /** The URL without a trailing slash or the default port. */
   readonly url: string;
   /** A name, or an address without brackets. */
   readonly name: string;
@@ -13,12 +13,12 @@ export interface HttpsHost {
 
 export const httpsHostForm = "https://NAME[:PORT]";
 
-/** Whether `parseHttpsHost` is the one to read it, or to refuse it. */
+/** Returns whether the URL is HTTP or HTTPS, and so is for `parseHttpsHost` to parse or reject. */
 export function isOfWeb(url: string): boolean {
   return /^\s*https?:/i.test(url);
 }
 
-/** The refusal repeats nothing but the origin: any other part may be a token. */
+/** Errors quote only the origin, because any other part of the URL may contain a token. */
 export function parseHttpsHost(text: string): Outcome<HttpsHost, string> {
   const url = URL.parse(text);
   if (url === null || url.port === "0") return refused(`the host is not of the form ${httpsHostForm}`);

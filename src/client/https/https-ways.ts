@@ -1,4 +1,7 @@
-/** The addresses of one name: the first at which the API answers is taken, and one that fails goes to the end. */
+/**
+ * Failover between the addresses of one host name. The first address at which the API responds is used, and a
+ * failed address moves to the end of the list.
+ */
 import { lookup } from "node:dns/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -17,17 +20,17 @@ import { foreignAnswer, isOfGateway, noAddress, notConnected, tokenRefused } fro
 import type { HttpsHost } from "./https-host.ts";
 import { Tunnel } from "./tunnel.ts";
 
-/** An address has so long alone, then the next one is tried beside it (RFC 8305, section 5). */
+/** Delay before the next address is tried in parallel (Happy Eyeballs, RFC 8305, section 5). */
 const headStartMs = 250;
 const answerMs = 9_000;
 const selfSchema = v.pipe(v.string(), v.parseJson(), v.object({ caller: v.string(), role: v.string() }));
 
 export interface HttpsOptions {
   readonly env: Readonly<Record<string, string | undefined>>;
-  /** Ends an opening that is under way. */
+  /** Cancels a pending connection attempt. */
   readonly signal: AbortSignal;
   readonly note: (line: string) => void;
-  /** In place of the machine's resolver. */
+  /** Replaces the system resolver. */
   readonly addressesOf?: (name: string) => Promise<readonly string[]>;
 }
 
@@ -38,9 +41,12 @@ interface OpenWay extends Way {
 export class HttpsWays implements Ways {
   readonly #host: HttpsHost;
   readonly #options: HttpsOptions;
-  /** By address. Each stays to the end: a request that fails is no reason to cut the sessions beside it. */
+  /**
+   * Tunnels by address. They stay open until `close`, because one failed request must not break other
+   * sessions.
+   */
   readonly #tunnels = new Map<string, Tunnel>();
-  /** The latest is last. */
+  /** Failed addresses, with the most recent failure last. */
   readonly #failed = new Set<string>();
   #count = 1;
   #near:
@@ -62,7 +68,9 @@ export class HttpsWays implements Ways {
     return this.#way !== undefined;
   }
 
-  /** Also rejects with the API's refusal of the token, and with CommandFailure for a fault of the environment. */
+  /**
+   * Also rejects if the API refuses the token, and with CommandFailure if an environment variable is invalid.
+   */
   async open(): Promise<Way> {
     if (this.#way !== undefined) return this.#way;
     this.#opening ??= this.#openNext().finally(() => (this.#opening = undefined));
@@ -85,7 +93,7 @@ export class HttpsWays implements Ways {
     );
   }
 
-  /** Resolves when no connection and no file is left. Abort the signal first. */
+  /** Resolves when all connections are closed and all files are removed. Abort the signal first. */
   async close(): Promise<void> {
     await this.#opening?.catch(() => {});
     for (const tunnel of this.#tunnels.values()) tunnel.close();
@@ -118,7 +126,7 @@ export class HttpsWays implements Ways {
       turn = begun
         .then(() => Promise.race([attempt, delay(headStartMs, undefined, { signal: over })]))
         .then(
-          // The answer has to win before the next attempt begins.
+          // Yield, so that a successful attempt wins the race before the next one starts.
           () => sleep(0),
           () => {},
         );
@@ -134,7 +142,7 @@ export class HttpsWays implements Ways {
     return first;
   }
 
-  /** Asked anew at each opening: a dead machine may have been taken out of DNS. */
+  /** Resolves the name again for each connection, because a dead node may have been removed from DNS. */
   async #addresses(): Promise<readonly string[]> {
     const { addressesOf = resolved } = this.#options;
     const found = await addressesOf(this.#host.name).catch((error: unknown) => {
@@ -147,7 +155,10 @@ export class HttpsWays implements Ways {
     return addresses;
   }
 
-  /** The way, or a refusal that no other address would mend. Rejects with AgentUnreachable. */
+  /**
+   * Probes one address. Returns the connection, or a refusal that would be the same at every address. Rejects
+   * with AgentUnreachable.
+   */
   async #greet(
     tunnel: Tunnel,
     address: string,

@@ -1,15 +1,16 @@
 /**
- * A socket on this machine whose connections go on by TLS to one address of a name, as those of ssh's forwarding go on by ssh.
- * So requests, streams and WebSockets have one check of the certificate, and no byte of theirs leaves before it.
+ * A local Unix socket that forwards connections over TLS to one address of a host, like ssh's socket
+ * forwarding. Requests, streams and WebSockets thus share one certificate check, and no data is sent before
+ * it passes.
  */
 import { once } from "node:events";
 import { createServer, isIP, type Server, type Socket } from "node:net";
 import { connect, type SecureContext } from "node:tls";
 import type { HttpsHost } from "./https-host.ts";
 
-/** Longer than the patience of hung-agent.ts, which takes a closed connection for an answer. */
+/** Must exceed the timeout in hung-agent.ts, which treats a closed connection as a response. */
 const handshakeMs = 10_000;
-/** The kernel finds a machine that has lost its power under a silent session. */
+/** TCP keepalive lets the kernel detect a node that lost power during an idle session. */
 const keepAliveMs = 5_000;
 
 export interface FarEnd {
@@ -21,7 +22,7 @@ export interface FarEnd {
 export class Tunnel {
   readonly socketPath: string;
   readonly listening: Promise<unknown>;
-  /** Why the last connection was not made; undefined when it was. */
+  /** The error of the last connection attempt, or undefined if it succeeded. */
   failure: Error | undefined;
   readonly #far: FarEnd;
   readonly #server: Server;
@@ -44,10 +45,11 @@ export class Tunnel {
     const far = connect({
       host: address,
       port: host.port,
-      // The certificate is held to this name, or without one to the address, which is no name for SNI (RFC 6066, section 3).
+      // The certificate is verified against this name. An IP address is verified directly, because SNI does
+      // not allow it (RFC 6066, section 3).
       ...(isIP(host.name) === 0 ? { servername: host.name.replace(/\.$/, "") } : {}),
       secureContext: trust,
-      // Whatever $NODE_TLS_REJECT_UNAUTHORIZED says.
+      // This overrides $NODE_TLS_REJECT_UNAUTHORIZED.
       rejectUnauthorized: true,
       ALPNProtocols: ["http/1.1"],
     });
@@ -64,7 +66,7 @@ export class Tunnel {
       if (!isJoined) this.failure = error;
     });
     near.on("error", () => near.destroy());
-    // The far side's last words are still passed on, such as a refusal of an upload that it has not read.
+    // Flush the server's last bytes, which may be the refusal of an upload that it did not read.
     far.on("close", () => (isJoined ? near.destroySoon() : near.destroy()));
     near.on("close", () => far.destroy());
     for (const socket of [near, far]) {

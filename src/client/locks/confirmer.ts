@@ -1,4 +1,4 @@
-/** The confirmations by which a lock's holder shows its agent that it is not frozen. */
+/** Sends the heartbeats by which a lock holder shows its agent that it is not frozen. */
 import { lockConfirmMs } from "../../model/lock.ts";
 import { sleep } from "../sleep.ts";
 
@@ -14,12 +14,15 @@ export class Confirmer {
     this.#send = send;
   }
 
-  /** Confirms at once. Called for each renewal, so that the agent's clock sets the pace. */
+  /** Confirms immediately. Called for each renewal, so that the agent's clock sets the pace. */
   wake(): void {
     this.#woken.abort();
   }
 
-  /** Runs until the signal aborts. A failure needs no handling: without confirmations the lease ends. */
+  /**
+   * Runs until the signal aborts. A failure needs no handling, because the lease expires without
+   * confirmations.
+   */
   async run(signal: AbortSignal): Promise<void> {
     const wake = (): void => this.wake();
     signal.addEventListener("abort", wake, { once: true });

@@ -7,7 +7,10 @@ import { LockLost, withLock, type HeldLock, type LockSource } from "./with-lock.
 const target = { store: { namespace: "shop", name: "web" }, lock: "leader" };
 const held = (fence: number, afterMs: number): LockLine => ({ held: true, fence, forMs: 10_000, afterMs });
 
-/** Each request gets the next script: lines, with the reader's time when they are read. */
+/**
+ * Returns a fake agent. Each request gets the next script: lines, each with the client's time at which it is
+ * read.
+ */
 function agent(...scripts: (readonly (readonly [atMs: number, line: LockLine])[])[]) {
   let time = 0;
   const released: number[] = [];
@@ -33,13 +36,13 @@ function aborted({ signal }: { readonly signal: AbortSignal }): Promise<unknown>
   return new Promise((resolve) => signal.addEventListener("abort", resolve));
 }
 
-test("a first line that comes after its lease starts no work", async () => {
+test("the work does not start if the first lease has expired on arrival", async () => {
   const { run, released } = agent([[20_000, held(1, 0)]], [[20_000, held(2, 0)]]);
   expect(await run(async ({ fence }) => fence)).toBe(2);
   expect(released).toEqual([1, 2]);
 });
 
-test("a late renewal counts from when the agent wrote it, and silence aborts the work before the end", async () => {
+test("a late renewal counts from when the agent sent it, and missing renewals abort the work before expiry", async () => {
   const { run, leases, setTime } = agent([
     [0, held(1, 0)],
     [7_000, held(1, 2_000)],
@@ -71,7 +74,7 @@ test("a holder confirms a renewal, and retries a confirmation that fails", async
   expect(new Set(confirmed)).toEqual(new Set(["id"]));
 });
 
-test("an agent that refuses confirm is asked without it", async () => {
+test("the request is repeated without confirm if the agent refuses that option", async () => {
   const source: LockSource = {
     async *lock(_store, _lock, signal, { confirm }) {
       if (confirm === true)
@@ -86,7 +89,7 @@ test("an agent that refuses confirm is asked without it", async () => {
   expect(await withLock(source, target, options, async ({ fence }) => fence)).toBe(7);
 });
 
-test("another fence is a loss", async () => {
+test("a different fencing token means that the lock is lost", async () => {
   const { run } = agent([
     [0, held(1, 0)],
     [1, held(2, 1)],

@@ -1,4 +1,4 @@
-/** A piece of work that runs while a lock is held, and is told in time when it has to stop. */
+/** Runs a function while holding a lock, and aborts it in time before the lease expires. */
 import { errorMessage } from "../../model/error-message.ts";
 import type { Holding, LockLine } from "../../model/lock.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -11,7 +11,7 @@ interface Store {
   readonly name: string;
 }
 
-/** `client.stores` is one. */
+/** The lock operations that `withLock` needs. `client.stores` implements them. */
 export interface LockSource {
   lock(
     store: Store,
@@ -29,13 +29,13 @@ export interface HeldLock extends Holding {
 }
 
 export interface LockOptions {
-  /** Ends the wait with `Interrupted`, and later asks the work to stop. */
+  /** Cancels the wait with `Interrupted`. Once the lock is held, it asks the work to stop. */
   readonly signal: AbortSignal;
-  /** What the work needs to stop. */
+  /** The time that the work needs to stop. */
   readonly graceMs?: number;
-  /** Told again and again while another one has the lock. What it throws ends the wait. */
+  /** Called repeatedly while another client holds the lock. Throwing cancels the wait. */
   readonly onWaiting?: (by: string | undefined) => void;
-  /** Told the end of each lease by `now`, the first one before the work begins. */
+  /** Called with each lease's expiry on the `now` clock. The first call precedes the work. */
   readonly onLease?: (until: number) => void;
   readonly now?: () => number;
 }
@@ -46,14 +46,17 @@ export class LockLost extends Error {
 }
 
 export const lockGraceMs = 2_000;
-/** Timers stand still while a machine sleeps, so the clock is read so often. */
+/** Interval for polling the clock, because timers do not advance while a machine is suspended. */
 const lookMs = 100;
-/** How much slower than the reader's clock that of an agent on another machine may go. */
+/** The fraction by which a remote agent's clock may run slower than the client's. */
 const drift = 0.01;
-/** The lease ends by itself, so a release is not worth a long wait. */
+/** Timeout for a release. It is short, because the lease expires anyway. */
 const releaseMs = 3_000;
 
-/** Waits for the lock, runs `work`, and hands the lock over when `work` has ended: a broken connection alone hands nothing over. */
+/**
+ * Acquires the lock, runs `work`, and releases the lock when `work` has finished. A broken connection alone
+ * does not release it.
+ */
 export async function withLock<T>(
   source: LockSource,
   { store, lock }: { readonly store: Store; readonly lock: string },
@@ -74,7 +77,7 @@ export async function withLock<T>(
       );
       fence = first?.fence;
       if (first === undefined && !signal.aborted) throw new ProblemError(endedProblem);
-      // A lease that comes too late to be of use is given back.
+      // Release a lease that arrived too late to be useful, and try again.
       if (first === undefined || signal.aborted || first.until - graceMs <= now()) continue;
       const { holder } = first;
       const confirmer =
@@ -125,7 +128,10 @@ interface Lease {
 
 type Told = Lease | { readonly by: string | undefined };
 
-/** A line may have waited in a buffer or in a stopped agent. So its time counts from the request, which left before the agent began to count. */
+/**
+ * Converts lease durations to local deadlines. A line may have been delayed in a buffer or a stopped agent,
+ * so time counts from the request, which was sent before the agent started counting.
+ */
 async function* timed(lines: AsyncIterable<LockLine>, now: () => number): AsyncGenerator<Told> {
   let origin = now();
   let lastMs = 0;

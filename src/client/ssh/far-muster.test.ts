@@ -1,4 +1,4 @@
-/** The script runs in a real shell, with a stand-in for the far program. */
+/** These tests run the script in a real shell, with a fake remote `muster`. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -25,7 +25,7 @@ function ask(program: string | undefined, words = ["doctor"]): Promise<string> {
   return askFarMuster({ run }, host, { words, bySudo: "doctor", read: String });
 }
 
-test("words arrive as they are, without the account's greeting and its context", async () => {
+test("arguments arrive unchanged, and the account's greeting and context are ignored", async () => {
   const words = ["doctor", "it's $HOME; `id` \\", "two\nlines", ""];
   expect(await ask(`printf '%s|' "$MUSTER_CONTEXT" "$@"`, words)).toBe(`|--json|${words.join("|")}|`);
 });
@@ -38,7 +38,7 @@ test.each([
     "ssh://ann@n1: no",
     "ssh ann@n1 sudo muster doctor",
   ],
-])("the failure of %j is told", async (program, message, next) => {
+])("the failure of %j is reported", async (program, message, next) => {
   await expect(ask(program)).rejects.toMatchObject({
     problem: { message: expect.stringContaining(message), next: expect.stringContaining(next) },
   });

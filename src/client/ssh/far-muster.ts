@@ -1,4 +1,7 @@
-/** The machine's own `muster`, for work that needs its disk or kernel. It has the rights of the account that logged in. */
+/**
+ * Runs the remote machine's own `muster` over ssh, for work that needs its disk or kernel. The command has
+ * the permissions of the login account.
+ */
 import { basename, dirname } from "node:path";
 import * as v from "valibot";
 import { AgentUnreachable, CommandFailure } from "../failures.ts";
@@ -6,17 +9,17 @@ import { loginWords, type Host } from "./host.ts";
 import type { Login, Ran } from "./login.ts";
 
 export interface FarCommand<T> {
-  /** What follows `muster`. */
+  /** The arguments after `muster`. */
   readonly words: readonly string[];
-  /** What a person types behind `sudo muster` when the account lacks the right. */
+  /** The arguments to suggest after `sudo muster` if the account lacks permission. */
   readonly bySudo: string;
-  /** Undefined: this is not what the command prints. */
+  /** Parses the output. Returns undefined if the output is not from this command. */
   readonly read: (out: Buffer) => T | undefined;
 }
 
 /** The largest output is a backup. */
 const limits = { timeoutMs: 120_000, bytesMax: 64 * 1024 * 1024 };
-/** The start-up files of an account may print something before it. */
+/** Marks the start of the output, because an account's shell startup files may print before it. */
 const mark = "-- muster begins --";
 const notFound = 127;
 const sshFailed = 255;
@@ -41,14 +44,14 @@ const failureSchema = v.pipe(
   }),
 );
 
-/** Throws CommandFailure or AgentUnreachable when the command printed nothing that `read` takes. */
+/** Throws CommandFailure or AgentUnreachable if `read` cannot parse the output. */
 export async function askFarMuster<T>(
   login: Pick<Login, "run">,
   host: Host,
   command: FarCommand<T>,
 ): Promise<T> {
   const words = ["--json", ...agentFlags(host), ...command.words].map(quoted).join(" ");
-  // The variable comes before a current context of that account.
+  // Setting MUSTER_DATA_DIR overrides the remote account's current context.
   const script = `unset MUSTER_HOST MUSTER_CONTEXT
     export MUSTER_DATA_DIR="\${MUSTER_DATA_DIR:-/var/lib/muster}"
     echo '${mark}'
@@ -61,7 +64,10 @@ export async function askFarMuster<T>(
   throw failureOf({ ...ran, hasBegun: at >= 0 }, host, command);
 }
 
-/** A socket of that name lies in the agent's data directory, unless it is a person's. */
+/**
+ * Returns the flags that select the agent. `muster.sock` is in the data directory, unless it is a per-user
+ * socket.
+ */
 function agentFlags({ socketPath }: Host): readonly string[] {
   if (socketPath === undefined) return [];
   const directory = dirname(socketPath);
@@ -119,7 +125,7 @@ function failureOf(
       message,
       next: `log in as root, or use sudo there: ${ssh} sudo muster ${bySudo}`,
     });
-  // `--data-dir` and `--host` exclude each other.
+  // Rewrite the hint, because `--data-dir` cannot be combined with `--host`.
   const next = problem.next?.replace(
     /directory with --data-dir$/,
     "socket in the host: ssh://USER@MACHINE/DATA-DIR/muster.sock",

@@ -1,6 +1,6 @@
 /**
- * The socket of a far agent on this machine. One `ssh -N -L` carries all connections of a command, and none of them counts among
- * the sessions of sshd.
+ * Forwards a remote agent's socket to this machine. One `ssh -N -L` carries all connections of a command, and
+ * they do not count towards sshd's session limit.
  */
 import { basename } from "node:path";
 import * as v from "valibot";
@@ -12,9 +12,9 @@ import { noSocketName, notAnswering, notForwarded, type SocketState } from "./ss
 
 export interface Forwarding extends Way, Pick<Login, "run" | "isOpen" | "close"> {
   readonly host: string;
-  /** The machine, with the socket that answered. */
+  /** The remote host, with the socket that responded. */
   readonly far: Host;
-  /** As `muster status` shows it; undefined when the agent refused the question. */
+  /** The fleet id as `muster status` shows it, or undefined if the agent refused the request. */
   readonly fleet: string | undefined;
 }
 
@@ -22,7 +22,10 @@ const answerMs = 5_000;
 const lookBytesMax = 1024 * 1024;
 const statusSchema = v.pipe(v.string(), v.parseJson(), v.object({ fleet: v.string() }));
 
-/** Resolves once an agent has answered through it. Rejects with AgentUnreachable or Interrupted, and leaves nothing then. */
+/**
+ * Resolves once an agent has responded through the forwarding. On failure, cleans up and rejects with
+ * AgentUnreachable or Interrupted.
+ */
 export async function openForwarding(host: Host, options: LoginOptions): Promise<Forwarding> {
   const login = await logIn(host, options, (user) => farSockets(host, user));
   try {
@@ -55,12 +58,18 @@ function farSockets(host: Host, user: string): readonly [string, ...string[]] {
   return user === "root" ? [own, "/var/lib/muster/muster.sock"] : [own];
 }
 
-/** A person's socket has their name, and the socket in a data directory is root's. */
+/**
+ * Returns the socket's user. A per-user socket is named after its user, and the socket in a data directory
+ * belongs to root.
+ */
 function ownerOf(far: string): string {
   return /(?<!\/people)\/muster\.sock$/.test(far) ? "root" : basename(far, ".sock");
 }
 
-/** Any answer will do, a refusal too. ssh closes a connection that sshd does not lead on. */
+/**
+ * Probes the socket. Any response counts, even a refusal. Returns undefined if ssh closes the connection, as
+ * it does when sshd does not forward it.
+ */
 async function answerOf(
   socketPath: string,
   host: Host,
@@ -78,8 +87,8 @@ async function answerOf(
 }
 
 /**
- * sshd refuses a forbidden forwarding in the same words as one to a socket that is missing. So a shell there looks at the
- * sockets. The kernel lists a person's socket under the path at which the agent made it.
+ * Inspects the sockets with a remote shell, because sshd gives the same error for forbidden forwarding and
+ * for a missing socket. The kernel lists a per-user socket under the path at which the agent created it.
  */
 async function lookAt(
   paths: readonly [string, ...string[]],

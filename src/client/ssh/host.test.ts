@@ -32,7 +32,7 @@ test.each([
   expect(parseHost(url).ok).toBe(false);
 });
 
-test("a refusal shows the form that was meant, and no password", () => {
+test("an error suggests the intended form, and never shows a password", () => {
   expect(parseHost("ann@n1")).toMatchObject({ error: expect.stringContaining("ssh://ann@n1") });
   expect(parseHost("ssh://ann:secret@n1")).toMatchObject({ error: expect.not.stringContaining("secret") });
 });

@@ -1,24 +1,26 @@
-/** A machine as `--host` names it. No part of it can become an option of ssh, or mean something to a shell. */
+/**
+ * Parses an ssh `--host` value. Validation ensures that no part can act as an ssh option or as shell syntax.
+ */
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 
 export interface Host {
-  /** As it was written. */
+  /** The URL as the user wrote it. */
   readonly url: string;
   /** A name, an address, or an alias of the user's ssh configuration. */
   readonly name: string;
-  /** Undefined: the configuration of ssh says it. The same holds for the port. */
+  /** If undefined, the ssh configuration decides. The same applies to the port. */
   readonly user: string | undefined;
   readonly port: number | undefined;
-  /** On the far machine; undefined: the socket of the user. */
+  /** Path on the remote machine. Defaults to the user's own socket. */
   readonly socketPath: string | undefined;
 }
 
 export const hostForm = "ssh://[USER@]MACHINE[:PORT][/SOCKET]";
 
-/** Of `sun_path`, without the zero at its end. */
+/** Size of `sun_path`, without the terminating zero. */
 export const socketPathMax = 107;
 
-/** The refusal is a sentence of its own: it repeats no password. */
+/** Errors are complete sentences, and never quote a password. */
 export function parseHost(url: string): Outcome<Host, string> {
   if (/^(\w+:\/\/)?[^/@]*:[^/@]*@/.test(url))
     return refused("a host has no password in it: ssh asks for one, or takes a key");
@@ -41,7 +43,10 @@ export function parseHost(url: string): Outcome<Host, string> {
   return ok({ url, name, user, port: port === undefined ? undefined : Number(port), socketPath });
 }
 
-/** In the path of a forwarded socket ssh gives a meaning to `:`, `%`, `$`, `\` and brackets. */
+/**
+ * Returns whether the path is safe to forward. ssh interprets `:`, `%`, `$`, `\` and brackets in a socket
+ * path.
+ */
 export function isPlainPath(path: string): boolean {
   return /^\/[\w.@+/-]+$/.test(path) && path.length <= socketPathMax;
 }
@@ -55,7 +60,7 @@ export function destinationOf({ name, user, port }: Host): readonly string[] {
   ];
 }
 
-/** As a person logs in there. */
+/** Returns the ssh command that a user would type to log in. */
 export function loginWords({ name, user, port }: Host): string {
   return `ssh ${port === undefined ? "" : `-p ${port} `}${user === undefined ? "" : `${user}@`}${name}`;
 }

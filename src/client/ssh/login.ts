@@ -1,4 +1,7 @@
-/** One connection by the system's ssh: so the user's configuration, keys, prompts and known hosts hold. */
+/**
+ * Opens a connection with the system's ssh, so that the user's configuration, keys, prompts and known hosts
+ * apply.
+ */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
@@ -8,25 +11,28 @@ import { PrivateDirectory } from "./private-directory.ts";
 import { isFailure, noSsh, notLoggedIn } from "./ssh-failures.ts";
 
 export interface LoginOptions {
-  /** Of ssh. */
+  /** The environment for ssh. */
   readonly env: Readonly<Record<string, string | undefined>>;
-  /** Gives the opening up. */
+  /** Cancels the login. */
   readonly signal: AbortSignal;
   /** Whether ssh may ask for a password, or about a host key. */
   readonly mayPrompt: boolean;
-  /** Whether another machine can take over: then a silent one is given up sooner. */
+  /** Whether another machine can take over. If so, an unresponsive machine is abandoned sooner. */
   readonly hasOthers: boolean;
-  /** Gets what ssh says for people while it logs in, such as a banner or "touch your key". */
+  /** Receives ssh's messages to the user during login, such as a banner or "touch your key". */
   readonly tell: (line: string) => void;
 }
 
 export interface Login {
   readonly user: string;
-  /** The forwarded sockets, by their paths on both sides. */
+  /** The local and remote paths of the forwarded sockets. */
   readonly ends: readonly { readonly near: string; readonly far: string }[];
-  /** Runs `sh` there over this connection. The script is its input, because the account's own shell may be of any kind. */
+  /**
+   * Runs a script with the remote `sh`. The script is passed on stdin, because the account's login shell may
+   * have any syntax.
+   */
   run(script: string, limits: RunLimits): Promise<Ran>;
-  /** False once ssh has ended. */
+  /** Returns false once ssh has exited. */
   isOpen(): boolean;
   close(): Promise<void>;
 }
@@ -37,21 +43,27 @@ export interface RunLimits {
 }
 
 export interface Ran {
-  /** Null: a limit has ended it. */
+  /** Null if the command was killed for exceeding a limit. */
   readonly code: number | null;
   readonly out: Buffer;
   readonly errors: string;
 }
 
-/** Until the machine greets, unless the user's configuration has a time. That of a proxy includes the proxy's own prompts. */
+/**
+ * Default ConnectTimeout, unless the user's configuration sets one. With a proxy, it includes the time for
+ * the proxy's prompts.
+ */
 export const connectSeconds = { direct: 4, byProxy: 20 } as const;
-/** ssh ends when a machine has been silent for so long. */
+/** ssh exits after the remote machine has been unresponsive for this long. */
 export const silenceSeconds = { withOthers: 6, alone: 16 } as const;
 const aliveSeconds = 2;
 const lookMs = 5;
 const saidMax = 50;
 
-/** `socketsOf` names the far sockets to forward. Rejects with AgentUnreachable or Interrupted, and leaves nothing then. */
+/**
+ * `socketsOf` returns the remote sockets to forward. On failure, cleans up and rejects with AgentUnreachable
+ * or Interrupted.
+ */
 export async function logIn(
   host: Host,
   options: LoginOptions,
@@ -91,7 +103,7 @@ async function runOver(
   script: string,
   { env, signal, timeoutMs, bytesMax }: LoginOptions & RunLimits,
 ): Promise<Ran> {
-  // Without the open connection it is to fail, and not to log in anew.
+  // `ProxyCommand=false` makes ssh fail, instead of logging in again, if the control connection is gone.
   const shell = Bun.spawn([...ssh, "-F", "/dev/null", "-T", "-o", "ProxyCommand=false", "--", "open", "sh"], {
     env,
     signal,
@@ -104,13 +116,13 @@ async function runOver(
   output.catch(() => {});
   await shell.exited;
   refuseInterrupted(signal);
-  // The connection's ssh holds the pipes for as long as the far command runs.
+  // Do not wait for the output: the master ssh keeps the pipes open as long as the remote command runs.
   if (shell.exitCode === null) return { code: null, out: Buffer.alloc(0), errors: "" };
   const [out, errors] = await output;
   return { code: shell.exitCode, out: Buffer.from(out), errors };
 }
 
-/** What the user's configuration says of the host, by keys in lower case. `-G` connects to nothing. */
+/** Returns the user's ssh settings for the host, with lower-case keys. `ssh -G` does not connect. */
 async function settingsOf(
   program: string,
   host: Host,
@@ -127,18 +139,18 @@ async function settingsOf(
   return new Map([...out.matchAll(/^(\S+) (.*)$/gm)].map(([, key = "", value = ""]) => [key, value]));
 }
 
-/** Settings that come before the user's. */
+/** Returns the ssh options that override the user's configuration. */
 function overrides(settings: ReadonlyMap<string, string>, options: LoginOptions): readonly string[] {
   const isSet = (key: string): boolean => !/^(none|no|false|0)$/.test(settings.get(key) ?? "none");
   const byProxy = isSet("proxyjump") || isSet("proxycommand");
   const silence = options.hasOthers ? silenceSeconds.withOthers : silenceSeconds.alone;
   return [
-    // A connection of its own: a shared one would keep the forwarding when the command has ended.
+    // Use a dedicated connection. A shared one would keep the forwarding after the command exits.
     "ControlMaster=yes",
     "ControlPersist=no",
-    // Older releases of ssh refuse the word.
+    // Older ssh releases reject this option, so pass it only if the user has set it.
     ...(isSet("forkafterauthentication") ? ["ForkAfterAuthentication=no"] : []),
-    // Another ssh may have the ports that the configuration forwards.
+    // Another ssh process may already use the ports that the user's configuration forwards.
     "ExitOnForwardFailure=no",
     "ClearAllForwardings=no",
     "StreamLocalBindMask=0177",
@@ -150,7 +162,10 @@ function overrides(settings: ReadonlyMap<string, string>, options: LoginOptions)
   ].flatMap((setting) => ["-o", setting]);
 }
 
-/** ssh makes its control socket after the login, when the forwarded ones listen. A prompt may take any time. */
+/**
+ * Waits for the control socket, which ssh creates after login, once the forwarded sockets listen. There is no
+ * timeout, because a prompt may take any time.
+ */
 async function loggedIn(
   ssh: Bun.Subprocess<"ignore", "ignore", "pipe">,
   { host, control }: { readonly host: Host; readonly control: string },
@@ -171,7 +186,7 @@ async function loggedIn(
   while (!existsSync(control)) {
     refuseInterrupted(signal);
     if (ssh.exitCode !== null || ssh.signalCode !== null) {
-      // ssh that gives up leaves a proxy behind which still tries to connect.
+      // A failed ssh leaves its proxy process behind, still trying to connect.
       for (const pid of proxies) end(pid);
       await Promise.race([heard, Bun.sleep(200)]);
       refuseInterrupted(signal);
@@ -183,12 +198,13 @@ async function loggedIn(
   isLoggingIn = false;
 }
 
-/** Undefined when there are none, as for a process that has just ended. */
+/** Returns the child pids, or undefined if the process has just exited. */
 function childrenOf(pid: number): readonly number[] | undefined {
   try {
     const text = readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").trim();
     if (text !== "") return text.split(" ").map(Number);
-    // A living process has none: those of before have ended, and their numbers are free.
+    // If the process is alive without children, its earlier children have exited and their pids may be
+    // reused.
     return /\) Z /.test(readFileSync(`/proc/${pid}/stat`, "utf8")) ? undefined : [];
   } catch {
     return undefined;
@@ -199,7 +215,7 @@ function end(pid: number): void {
   try {
     process.kill(pid);
   } catch {
-    // It has ended with ssh.
+    // The proxy has already exited with ssh.
   }
 }
 

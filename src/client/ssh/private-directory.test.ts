@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import { existsSync } from "node:fs";
 import { PrivateDirectory } from "./private-directory.ts";
 
-test("the removal is over only when the process has ended, also one that takes no SIGTERM", async () => {
+test("remove resolves only after the process has exited, even if it ignores SIGTERM", async () => {
   const directory = new PrivateDirectory({});
   const child = Bun.spawn(["/bin/sh", "-c", "trap '' TERM; echo; read -r line"], { stdin: "pipe" });
   try {

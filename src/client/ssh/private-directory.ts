@@ -1,22 +1,23 @@
 /**
- * Where the near end of a forwarding lies. A shell in a session of its own waits for the end of a pipe that only this process
- * holds, then ends ssh and removes the directory: so nothing stays behind after SIGKILL either.
+ * A temporary directory for the local ends of forwarded sockets. A detached shell waits for EOF on a pipe
+ * that only this process holds, then kills ssh and removes the directory. Cleanup therefore happens even
+ * after SIGKILL.
  */
 import { randomBytes } from "node:crypto";
 import { accessSync, constants, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { isPlainPath } from "./host.ts";
 
-/** Each line names the process that is to end, or none. The children of ssh are its proxies. */
+/** Each input line is the pid to kill, or empty for none. The children of ssh are its proxies. */
 const sweep = `
 trap '' HUP INT TERM
 while read -r line; do pid=$line; done
 [ -z "$pid" ] || kill $pid $(cat /proc/$pid/task/$pid/children)
 rm -rf -- "$1"`;
 
-/** ssh makes its control socket under a name that is 17 characters longer. */
+/** Leaves room for ssh, which first creates its control socket under a name that is 17 characters longer. */
 const parentLengthMax = 60;
-/** A process that outlives the sweeper's SIGTERM by so long gets SIGKILL. */
+/** Time between the sweeper's SIGTERM and SIGKILL. */
 const graceMs = 1_000;
 
 type Child = Pick<Bun.Subprocess, "pid" | "exited" | "kill">;
@@ -38,15 +39,15 @@ export class PrivateDirectory {
     });
   }
 
-  /** The process ends with the directory. */
+  /** Registers a process to be killed when the directory is removed. */
   hold(child: Child): void {
     this.#child = child;
     this.#tell(`${child.pid}`);
-    // Its number may soon be that of another process.
+    // Clear the pid after the exit, because it may soon be reused.
     void child.exited.then(() => this.#tell(""));
   }
 
-  /** Resolves when the process has ended, too: the sweeper only sends the signal. */
+  /** Removes the directory, and also waits for the process to exit. The sweeper only sends the signal. */
   async remove(): Promise<void> {
     if (!this.#isRemoved) void this.#sweeper.stdin.end();
     this.#isRemoved = true;

@@ -1,4 +1,7 @@
-/** Why no agent was reached by ssh, and what to do about it. ssh has one exit code for all, so its words are read. */
+/**
+ * Error messages and hints for ssh connections. ssh uses one exit code for all failures, so its output is
+ * parsed.
+ */
 import type { Problem } from "../../model/problem.ts";
 import { loginWords, type Host } from "./host.ts";
 
@@ -16,12 +19,12 @@ const login = /Permission denied \(|Too many authentication failures/;
 const noAnswer =
   /^ssh: (connect to host|Could not resolve)|^(kex|ssh)_exchange_identification|^Connection (timed out|closed|reset|to .* (timed out|closed))|^Timeout, server|^stdio forwarding failed|^channel \d+: open failed/;
 
-/** Whether a line of ssh is one that `notLoggedIn` puts into words. */
+/** Returns whether `notLoggedIn` recognizes this line of ssh output as a failure. */
 export function isFailure(line: string): boolean {
   return [hostKey, login, noAnswer].some((pattern) => pattern.test(line));
 }
 
-/** `said` are the lines that ssh wrote before it ended. */
+/** `said` contains the lines that ssh printed before it exited. */
 export function notLoggedIn(host: Host, said: readonly string[]): Problem {
   const ssh = loginWords(host);
   if (said.some((line) => hostKey.test(line)))
@@ -47,10 +50,10 @@ export function notLoggedIn(host: Host, said: readonly string[]): Problem {
   );
 }
 
-/** What a look at the far socket found. `unknown`: the account runs no commands. */
+/** The result of inspecting the remote socket. `unknown` means that the account cannot run commands. */
 export type SocketState = "missing" | "closed" | "listening" | "left" | "unknown";
 
-/** The user has logged in, and sshd has not connected to the socket. */
+/** Returns the problem for a login that succeeded, but for which sshd did not connect to the socket. */
 export function notForwarded(
   host: Host,
   { user, path }: { readonly user: string; readonly path: string },

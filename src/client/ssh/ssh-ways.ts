@@ -1,4 +1,4 @@
-/** Machines that are tried one after the other, with one forwarding at a time. */
+/** Failover between ssh hosts. They are tried in order, with one forwarding open at a time. */
 import type { Problem } from "../../model/problem.ts";
 import { AgentUnreachable } from "../failures.ts";
 import type { Way, Ways } from "../ways.ts";
@@ -10,17 +10,17 @@ type Opened = Pick<Forwarding, keyof Way | "isOpen" | "close">;
 
 export interface SshWaysOptions<F> {
   readonly openForwarding: (host: Host) => Promise<F>;
-  /** For work that is about one machine: the first that answers has no successor. */
+  /** Disables failover once a machine has responded. Used for machine-specific commands. */
   readonly staysWithFirst?: boolean;
-  /** A machine answers. `passed`: why those before it did not. */
+  /** Called when a machine responds. `passed` has the errors of the machines that were skipped. */
   readonly onOpen?: (url: string, passed: readonly Problem[]) => void;
-  /** A machine does not answer, or not any more. */
+  /** Called when a machine does not respond, or stops responding. */
   readonly onFailure?: (url: string) => void;
 }
 
 export class SshWays<F extends Opened> implements Ways {
   readonly count: number;
-  /** In the order in which they are tried: one that fails goes to the end. */
+  /** The hosts in the order in which they are tried. A failed host moves to the end. */
   #hosts: readonly Host[];
   readonly #options: SshWaysOptions<F>;
   #forwarding: F | undefined;
@@ -35,7 +35,7 @@ export class SshWays<F extends Opened> implements Ways {
     this.#options = options;
   }
 
-  /** Whether a request would go out without a login. */
+  /** Whether a request can be sent without a new login. */
   get isOpen(): boolean {
     return this.#forwarding?.isOpen() === true;
   }
@@ -59,7 +59,10 @@ export class SshWays<F extends Opened> implements Ways {
     return new AgentUnreachable(brokenOff(host), { cause });
   }
 
-  /** Resolves when no process and no file is left. An opening that is under way is waited for: abort its signal first. */
+  /**
+   * Resolves when all processes have exited and all files are removed. Waits for a pending login, so abort
+   * its signal first.
+   */
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.#opening?.catch(() => {});

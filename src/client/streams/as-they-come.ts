@@ -1,22 +1,22 @@
-/** What follows all deployments of a namespace, those that begin later too. */
+/** Follows a stream for every deployment in a namespace, including deployments that are created later. */
 import type { MusterClient } from "../muster-client.ts";
 import type { ListedDeployment } from "../../model/listed-deployment.ts";
 import { sleep } from "../sleep.ts";
 
-/** How often it is looked for deployments that are new. */
+/** Interval for polling for new deployments. */
 const lookPauseMs = 500;
 
 export interface Followed<T> {
-  /** Undefined: those of every one. */
+  /** If undefined, all namespaces are followed. */
   readonly namespace: string | undefined;
   readonly signal: AbortSignal;
-  /** `isNew`: the deployment was not there when it began. */
+  /** `isNew` means that the deployment was created after following started. */
   readonly open: (view: ListedDeployment, isNew: boolean, signal: AbortSignal) => AsyncIterable<T>;
-  /** What it rejects with ends the whole. */
+  /** Receives each item. A rejection stops all streams. */
   readonly tell: (view: ListedDeployment, item: T) => Promise<void>;
 }
 
-/** Until the signal aborts. Rejects when the agent is gone. */
+/** Runs until the signal aborts. Rejects if the agent is gone. */
 export async function followAsTheyCome<T>(client: MusterClient, what: Followed<T>): Promise<void> {
   const { namespace, open, tell } = what;
   const failed = new AbortController();
@@ -31,7 +31,7 @@ export async function followAsTheyCome<T>(client: MusterClient, what: Followed<T
       const lineage = lineageOf(view);
       if (followed.has(lineage)) continue;
       followed.add(lineage);
-      // One that breaks off is taken up again at the next look, which also finds out when the agent is gone.
+      // A broken stream is reopened at the next poll, which also detects that the agent is gone.
       void followOne(view, isNew).catch(() => followed.delete(lineage));
     }
     await sleep(lookPauseMs, signal);
@@ -39,7 +39,9 @@ export async function followAsTheyCome<T>(client: MusterClient, what: Followed<T
   if (failed.signal.aborted) throw failed.signal.reason;
 }
 
-/** A deployment that is declared anew after its end has another epoch and a log that begins again. */
+/**
+ * Returns a key that includes the epoch, because a deployment that is deleted and recreated starts a new log.
+ */
 export function lineageOf({ id, epoch }: ListedDeployment): string {
   return `${id} ${epoch}`;
 }

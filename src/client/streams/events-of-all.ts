@@ -1,4 +1,7 @@
-/** What happens in all deployments of a namespace, or of all, and to the machines: one list, from one stream. */
+/**
+ * Reads node events and the events of all deployments, in one namespace or in all, from a single watch
+ * stream.
+ */
 import type { HistoryEvent } from "../../model/event.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { byTime, historyOf } from "./events-one-by-one.ts";
@@ -8,7 +11,7 @@ import type { Resuming } from "./resumed.ts";
 import { watchFleet } from "../watch-fleet.ts";
 
 export interface AllEventsQuery extends Resuming {
-  /** Undefined: of every one. */
+  /** If undefined, all namespaces are read. */
   readonly namespace: string | undefined;
   readonly follow: boolean;
 }
@@ -16,25 +19,30 @@ export interface AllEventsQuery extends Resuming {
 export type Happening =
   | { readonly kind: "event"; readonly event: HistoryEvent }
   | { readonly kind: "node"; readonly event: NodeEvent }
-  /** Lines of its history are lost: the reader was away for longer than the cohort keeps them. */
+  /** Events were lost, because the reader was disconnected for longer than the cohort retains them. */
   | { readonly kind: "missed"; readonly deployment: DeploymentName }
-  /** No steward speaks for these at the start. Their histories come when one does. */
+  /**
+   * These deployments had no reachable leader at the start. Their histories follow once a leader responds.
+   */
   | { readonly kind: "unsure"; readonly deployments: readonly DeploymentName[] };
 
 export class EventsOfAll {
   readonly #client: MusterClient;
   readonly #nodes = new NodeNews();
-  /** How far the answering node's clock is ahead of this one: `heardMs` and the histories are by the fleet's clocks. */
+  /**
+   * Offset of the responding node's clock from the local one. `heardMs` and the histories use the fleet's
+   * clocks.
+   */
   #aheadMs = 0;
 
   constructor(client: MusterClient) {
     this.#client = client;
   }
 
-  /** Knows the nodes that have joined since the start, too. */
+  /** Returns a node's name, also for nodes that joined after the stream started. */
   readonly nodeName = (node: NodeId): string => this.#nodes.nameOf(node) ?? shortId(node);
 
-  /** First what there is, by time, and the machines that are dead; then, when following, what comes. */
+  /** Yields past events in time order, then the dead nodes, and with `follow` new events as they occur. */
   async *read({ namespace, follow, ...resuming }: AllEventsQuery): AsyncGenerator<Happening> {
     const request = { kinds: ["event", "node"], ...(namespace === undefined ? {} : { namespace }) } as const;
     let past: Happening[] | undefined = [];
@@ -57,7 +65,7 @@ export class EventsOfAll {
     }
   }
 
-  /** Without a steward any member still has a history. */
+  /** Fetches the histories of deployments that have no leader. Any cohort member can serve them. */
   #ofMembers(unsure: readonly DeploymentName[], signal: AbortSignal): Promise<(readonly HistoryEvent[])[]> {
     return Promise.all(
       unsure.map((deployment) => {
@@ -68,7 +76,7 @@ export class EventsOfAll {
   }
 }
 
-/** Each of `whole` takes the place of what the stream has told of that deployment. */
+/** Sorts the past events. Each history in `whole` replaces the streamed events of its deployment. */
 function inOrder(
   past: readonly Happening[],
   whole: readonly (readonly HistoryEvent[])[],

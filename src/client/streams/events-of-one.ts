@@ -1,23 +1,24 @@
-/** One deployment's history and what comes, each line once, also when the agent that answers ends on the way. */
+/** Follows one deployment's events, and delivers each exactly once, even if the agent exits in between. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { resumed, type Resuming } from "./resumed.ts";
 
-/** A line's place in a history; an entry may have several. */
+/** An event's position in a history. One log entry may produce several events. */
 interface Place {
   readonly epoch: number;
   readonly index: number;
   readonly line: number;
 }
 
-/** Ends some time after the deployment's deletion. */
+/** The stream ends some time after the deployment is deleted. */
 export async function* followEventsOfOne(
   client: Pick<MusterClient, "events" | "way" | "passOver">,
   key: DeploymentKey,
   { sinceIndex, ...resuming }: Resuming & { readonly sinceIndex: number },
 ): AsyncGenerator<HistoryEvent> {
-  // Each attempt reads all: a cohort that was founded anew counts from the start, and old lines show that the agent is back.
+  // Each attempt reads the whole history, because a recovered cohort restarts its indexes, and old events
+  // show that the agent is back.
   async function* open(signal: AbortSignal): AsyncGenerator<readonly [HistoryEvent, Place]> {
     let place: Place | undefined;
     for await (const event of client.events(key, { follow: true, sinceIndex: 0, signal })) {

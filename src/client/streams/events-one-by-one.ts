@@ -1,4 +1,7 @@
-/** The histories of deployments by one request for each: for an agent that has too many watchers. */
+/**
+ * Fetches histories with one request per deployment. This is the fallback when an agent has too many
+ * watchers.
+ */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -14,7 +17,10 @@ export async function eventsOneByOne(
   return byTime(await Promise.all(views.map((view) => historyOf(client, view, signal))));
 }
 
-/** Stewards' clocks differ: no line goes before the one that its own log has first. */
+/**
+ * Merges histories by time. Leaders' clocks differ, so the order within each log takes precedence over
+ * timestamps.
+ */
 export function byTime(histories: readonly (readonly HistoryEvent[])[]): readonly HistoryEvent[] {
   const timed = histories.flatMap((events) => {
     let atMs = 0;
@@ -31,7 +37,7 @@ export async function historyOf(
   try {
     return await Array.fromAsync(client.events(key, { follow: false, sinceIndex: 0, signal }));
   } catch (error) {
-    // It was deleted a moment ago.
+    // The deployment has just been deleted.
     if (error instanceof ProblemError && error.problem.code === "not-found") return [];
     throw error;
   }

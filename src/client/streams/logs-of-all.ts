@@ -1,4 +1,7 @@
-/** What several deployments write, in one stream: lines as they come, those of one replica in order. */
+/**
+ * Merges the logs of several deployments into one stream. Lines appear as they arrive, and in order within
+ * each replica.
+ */
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { followAsTheyCome, lineageOf } from "./as-they-come.ts";
@@ -8,14 +11,17 @@ import { isKnown, type ListedDeployment } from "../../model/listed-deployment.ts
 export type SharedLogQuery = Omit<LogQuery, "replica" | "container" | "follow">;
 type Tell = (key: DeploymentKey, line: ReplicaLogLine) => Promise<void>;
 
-/** What there is. Returns what went wrong with some, once the others have had their say. */
+/**
+ * Passes the existing log lines to `tell`. Returns the errors of failed deployments after all others have
+ * finished.
+ */
 export async function tellLogsOf(
   client: MusterClient,
   views: readonly ListedDeployment[],
   { query, tell }: { readonly query: SharedLogQuery; readonly tell: Tell },
 ): Promise<readonly unknown[]> {
   const all = views.map(async (view) => {
-    // Who has no replica has nothing to say.
+    // A deployment without replicas or runs has no logs.
     if (
       isKnown(view) &&
       (view.job === undefined
@@ -29,13 +35,13 @@ export async function tellLogsOf(
   return ends.flatMap((end) => (end.status === "rejected" ? [end.reason] : []));
 }
 
-/** What there is and what comes, also of deployments that begin later, until the signal aborts. */
+/** Follows the logs of a namespace until the signal aborts, including deployments that are created later. */
 export async function followLogsOfAll(
   client: MusterClient,
   namespace: string,
   { query, tell }: { readonly query: SharedLogQuery; readonly tell: Tell },
 ): Promise<void> {
-  /** When the last line was written that each has told. */
+  /** Timestamp of the last delivered line of each deployment. */
   const told = new Map<string, number>();
   const { tail: _tail, ...all } = query;
   await followAsTheyCome<ReplicaLogLine>(client, {
@@ -43,7 +49,7 @@ export async function followLogsOfAll(
     signal: query.signal,
     open(view, isNew, signal) {
       const last = told.get(lineageOf(view));
-      // Of a deployment that comes later every line is news.
+      // Ignore `tail` for a deployment that was created later, because all of its lines are new.
       const begin = last === undefined ? (isNew ? all : query) : { ...all, sinceMs: last + 1 };
       return client.logs(view, { ...begin, follow: true, signal });
     },

@@ -8,7 +8,7 @@ const n2: NodeView = {
   ...{ capacity: nothing, free: nothing, labels: {}, self: false, life: 1 },
 };
 
-/** The reader begins at 100 s with `first`, and gets a line every 10 s. */
+/** Returns the events for a reader that starts at 100 s with `first` and receives a line every 10 s. */
 function told(
   first: Partial<NodeView> | undefined,
   ...later: readonly (Partial<NodeView> | "gone")[]
@@ -25,13 +25,13 @@ function told(
   });
 }
 
-test("of the fleet as it is found, only the dead are told", () => {
+test("the initial state produces events only for dead nodes", () => {
   expect(told({ condition: "cordoned", returnedMs: 5 })).toEqual([]);
   expect(told({ status: "left" })).toEqual([]);
   expect(told({ status: "dead" })).toEqual(["dead: n2 is dead"]);
 });
 
-test("a machine's life is told step by step", () => {
+test("each state change of a node produces an event", () => {
   const back = { life: 2, returnedMs: 139_900 };
   const steps = [{}, { status: "suspect" }, { status: "dead", heardMs: 128_900 }, back] as const;
   expect(
@@ -47,12 +47,12 @@ test("a machine's life is told step by step", () => {
   expect(told({ status: "dead" }, "gone").at(-1)).toBe("forgotten: n2 is no longer listed");
 });
 
-test("a death and a restart between two lines are told all the same", () => {
+test("a death or restart between two watch lines is still reported", () => {
   expect(told({}, { returnedMs: 105_000 })).toEqual(["dead: n2 was dead for a while", "back: n2 is back"]);
   expect(told({}, { life: 2 })).toEqual(["restarted: n2 has started its agent anew, version 0.2.0"]);
 });
 
-test("another agent's view of the same fleet is no news", () => {
+test("another agent's view of the same fleet produces no events", () => {
   expect(told({ returnedMs: 50_000 }, {}, { returnedMs: 50_400 }, { returnedMs: 90_000 })).toEqual([]);
   expect(told({}, { returnedMs: 105_000 }, { returnedMs: 105_300 })).toHaveLength(2);
   // An agent that has just started suspects all that it remembers.
@@ -62,7 +62,7 @@ test("another agent's view of the same fleet is no news", () => {
   );
 });
 
-test("a machine that answers while its disk takes no writes is not called dead", () => {
+test("a responsive node whose disk rejects writes is not reported as dead", () => {
   const steps = [
     { status: "suspect", condition: "stalled" },
     { status: "dead", condition: "lost" },

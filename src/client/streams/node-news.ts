@@ -1,4 +1,4 @@
-/** What has happened to machines, found by comparing the states that `watch` tells. Pure. */
+/** Derives node events by comparing successive node states from `watch`. Performs no I/O. */
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberCondition } from "../../model/member.ts";
 import type { NodeView } from "../../model/views.ts";
@@ -8,18 +8,18 @@ import { formatAge } from "../../format/duration.ts";
 export interface NodeEvent {
   readonly node: NodeId;
   readonly nodeName: string;
-  /** When the reader learned of it, milliseconds since 1970. */
+  /** When the reader learned of the event, in milliseconds since the Unix epoch. */
   readonly atMs: number;
   readonly kind: "joined" | "dead" | "back" | "restarted" | "left" | "forgotten" | "open" | MemberCondition;
-  /** In words for people. */
+  /** A human-readable description. */
   readonly cause: string;
-  /** Of `dead`, as in the node's view. */
+  /** For `dead`: the value from the node's view. */
   readonly heardMs?: number;
 }
 
 type News = Pick<NodeEvent, "kind" | "cause" | "heardMs">;
 
-/** A suspect is none of these: most refute, and an agent that has just started suspects everybody. */
+/** `suspect` is not included: most suspects refute it, and a newly started agent suspects every node. */
 type Standing = "up" | "dead" | "left";
 
 interface Known {
@@ -27,11 +27,14 @@ interface Known {
   readonly standing: Standing;
   readonly condition: MemberCondition | undefined;
   readonly life: number | undefined;
-  /** No return before this is news. */
+  /** A return before this time produces no event. */
   readonly upSinceMs: number;
 }
 
-/** Two agents see the same return at slightly different times, and no death is found out faster. */
+/**
+ * Returns within this interval count as the same. Agents see a return at slightly different times, and
+ * detecting a death takes longer than this.
+ */
 const sameReturnMs = 1_000;
 
 const conditionWords: Readonly<Record<MemberCondition | "open", string>> = {
@@ -45,14 +48,17 @@ const conditionWords: Readonly<Record<MemberCondition | "open", string>> = {
 
 export class NodeNews {
   readonly #known = new Map<NodeId, Known>();
-  /** Also of those that are forgotten: histories still name them. */
+  /** Includes forgotten nodes, because histories still refer to them. */
   readonly #names = new Map<NodeId, string>();
 
   nameOf(node: NodeId): string | undefined {
     return this.#names.get(node);
   }
 
-  /** `isFirst`: the line is of the fleet as the reader finds it. Of that only the dead are told. */
+  /**
+   * Returns the events that a watch line implies. `isFirst` marks a line of the initial state, for which only
+   * dead nodes are reported.
+   */
   hear(
     line: NodeLine,
     { nowMs, isFirst }: { readonly nowMs: number; readonly isFirst: boolean },
@@ -86,7 +92,7 @@ export class NodeNews {
 
 function knownOf(view: NodeView, before: Known | undefined, nowMs: number): Known {
   const { name, status, condition, life, returnedMs = 0 } = view;
-  // What a silent one has said of itself may be old, or from an agent's disk.
+  // The self-reported state of an unresponsive node may be stale, or loaded from an agent's disk.
   const speaks = status === "alive" || condition !== undefined;
   const silent = status === "dead" || status === "left" ? status : (before?.standing ?? "up");
   return {

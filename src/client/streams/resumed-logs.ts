@@ -1,13 +1,13 @@
-/** A followed log that goes on at the next machine, without a line twice. */
+/** Tracks the position in a followed log, so that it can resume on another machine without duplicates. */
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import { LogPosition } from "../../model/container/log-position.ts";
 
-/** Each replica has a position of its own: the clocks of their machines differ. */
+/** Each replica has its own position, because the nodes' clocks differ. */
 export class ResumedLogs {
   readonly #query: LogQuery;
   readonly #beganMs = Date.now();
   readonly #positions = new Map<number, LogPosition>();
-  /** By replica: earlier lines were told before the last break. */
+  /** For each replica, the time before which all lines were delivered before the last disconnect. */
   #toldUntil = new Map<number, number>();
   #isAgain = false;
 
@@ -15,7 +15,7 @@ export class ResumedLogs {
     this.#query = query;
   }
 
-  /** What to ask for: at first, and after each break. */
+  /** Returns the query for the first request or for a reconnect. */
   nextQuery(): LogQuery {
     const { tail, ...all } = this.#query;
     const isFirst = !this.#isAgain;
@@ -24,17 +24,17 @@ export class ResumedLogs {
       [...this.#positions].map(([replica, at]) => [replica, at.resume<LogQuery>(all).sinceMs ?? 0]),
     );
     if (this.#toldUntil.size > 0) return { ...all, sinceMs: Math.min(...this.#toldUntil.values()) };
-    // No line gives a time to go on from, and "none of the old ones" would lose those of the break.
+    // No line has provided a resume time, and `tail: 0` would lose the lines written during the disconnect.
     return tail === 0 && !isFirst ? { ...all, sinceMs: this.#beganMs } : this.#query;
   }
 
-  /** Whether the line is to be told; it counts as told then. */
+  /** Returns whether the line has not been delivered yet, and marks it as delivered. */
   isNew(line: ReplicaLogLine): boolean {
     if (line.atMs < (this.#toldUntil.get(line.replica) ?? 0)) return false;
     const position = this.#positions.get(line.replica) ?? new LogPosition();
     this.#positions.set(line.replica, position);
     if (position.isKnown(line)) return false;
-    // From here on all is news, also from a machine whose clock is behind.
+    // All later lines are new, even if they come from a node whose clock is behind.
     this.#toldUntil.delete(line.replica);
     position.passed(line);
     return true;

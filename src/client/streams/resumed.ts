@@ -1,4 +1,6 @@
-/** A stream of the API that goes on when it breaks: at the next machine where the client has several, else at the same agent. */
+/**
+ * Reconnects a broken API stream: to the next machine if the client has several, otherwise to the same agent.
+ */
 import { ProblemError } from "../../model/problem.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
@@ -6,28 +8,37 @@ import { sleep } from "../sleep.ts";
 import type { Way } from "../ways.ts";
 
 export interface Resuming {
-  /** Ends the stream quietly. */
+  /** Ends the stream without an error. */
   readonly signal: AbortSignal;
-  /** Told of each attempt that fails, before the next one. What it throws ends the stream. `way`: undefined when none opened. */
+  /**
+   * Called after each failed attempt. Throwing ends the stream. `way` is undefined if no connection could be
+   * opened.
+   */
   readonly onBreak?: (failure: AgentUnreachable | ProblemError, way: Way | undefined) => void;
-  /** Told when the first item comes, and the first after each break. */
+  /** Called for the first item, and for the first item after each reconnect. */
   readonly onHeard?: () => void;
 }
 
 export interface Source<T> {
-  /** Called for each attempt: it goes on after what was taken so far. When it ends without an error, so does the whole. */
+  /**
+   * Called for each attempt, and must resume after the items delivered so far. If it ends without an error,
+   * the whole stream ends.
+   */
   readonly open: (signal: AbortSignal) => AsyncIterable<T>;
-  /** So long without an item counts as a break. Undefined: the stream may be silent. */
+  /** Idle time after which the stream counts as broken. If undefined, the stream may be idle indefinitely. */
   readonly silenceMs?: number;
 }
 
-/** Drawn by chance, so that the readers of a dead machine do not come to the next one all at once. */
+/**
+ * Range of the random retry delay. The jitter keeps the clients of a dead node from all reconnecting at the
+ * same moment.
+ */
 const pauseMs = { least: 200, most: 1_000 };
 
-/** Another attempt may fare better. */
+/** Transient errors, which are retried. */
 const passing: ReadonlySet<string> = new Set(["unreachable", "stopping", "too-many-requests", "internal"]);
 
-/** Throws a refusal that no other attempt would mend, such as `forbidden`. */
+/** Yields items across reconnects. Throws permanent errors, such as `forbidden`. */
 export async function* resumed<T>(
   client: Pick<MusterClient, "way" | "passOver">,
   source: Source<T>,
@@ -41,7 +52,7 @@ export async function* resumed<T>(
       let isFirst = true;
       for await (const item of attempt(source, isHeard, signal)) {
         if (isFirst) {
-          // The request itself may have passed over a machine.
+          // The request itself may have failed over to another machine.
           way = await client.way();
           onHeard?.();
           [isFirst, isHeard] = [false, true];
@@ -61,7 +72,7 @@ export async function* resumed<T>(
   }
 }
 
-/** The time that the caller takes over an item is no silence. */
+/** Runs one attempt. The idle timer is paused while the caller processes an item. */
 async function* attempt<T>(
   { open, silenceMs }: Source<T>,
   isAgain: boolean,
@@ -70,7 +81,8 @@ async function* attempt<T>(
   const over = new AbortController();
   const listen = (times = 1) =>
     silenceMs === undefined ? undefined : setTimeout(() => over.abort(), times * silenceMs);
-  // The very first answer gets as long as any other request: a busy agent is no reason for a command to fail.
+  // The very first response gets the timeout of a normal request, so that a busy agent does not fail the
+  // command.
   let timer = listen(isAgain ? 1 : 3);
   try {
     for await (const item of open(AbortSignal.any([signal, over.signal]))) {

@@ -9,7 +9,7 @@ const node: NodeView = {
 };
 const draining: NodeView = { ...node, condition: "draining" };
 
-test("nobody waits for a drain that somebody has ended", () => {
+test("the wait fails when the drain is cancelled", () => {
   const watch = new DrainWatch(0);
   expect(watch.look(node, 2, 100)).toBeUndefined();
   expect(watch.look(draining, 2, 200)).toBeUndefined();
@@ -17,13 +17,13 @@ test("nobody waits for a drain that somebody has ended", () => {
   expect(watch.look({ ...node, condition: "cordoned" }, 2, 300)?.message).toContain("node cordon lets");
 });
 
-test("nor for one that ended before this node heard of it", () => {
+test("the wait fails when the drain was cancelled before this node saw it", () => {
   const watch = new DrainWatch(0);
   expect(watch.look(node, 2, 9_000)).toBeUndefined();
   expect(watch.look(node, 2, 10_000)).toMatchObject({ code: "changed" });
 });
 
-test("a machine that dies meanwhile has not given its replicas away", () => {
+test("the wait fails when the node dies before its replicas have moved", () => {
   const watch = new DrainWatch(0);
   expect(watch.look(draining, 2, 100)).toBeUndefined();
   expect(watch.look({ ...draining, status: "suspect" }, 2, 200)).toBeUndefined();
@@ -32,7 +32,7 @@ test("a machine that dies meanwhile has not given its replicas away", () => {
   );
 });
 
-test("what is empty is drained, whatever becomes of the machine then", () => {
+test("an empty node counts as drained, whatever happens to it afterwards", () => {
   const watch = new DrainWatch(0);
   expect(watch.look(draining, 1, 100)).toBeUndefined();
   expect(watch.look(draining, 0, 200)).toBeUndefined();

@@ -1,8 +1,8 @@
-/** Why waiting until a node is drained is in vain: somebody else may end the drain, or the power go. */
+/** Detects that a drain will never finish, because another user cancelled it or the node died. */
 import type { NodeView } from "../../model/views.ts";
 import type { ReportedProblem } from "../failures.ts";
 
-/** So long it may take until the agent that is asked has heard of the drain. */
+/** Maximum time for the queried agent to learn of the drain by gossip. */
 const hearsayMs = 10_000;
 
 export class DrainWatch {
@@ -14,7 +14,10 @@ export class DrainWatch {
     this.#sinceMs = nowMs;
   }
 
-  /** `going`: how many replicas are to serve elsewhere. Undefined while that can come about. */
+  /**
+   * Returns why the drain cannot finish, or undefined while it still can. `going` is the number of replicas
+   * that have yet to move.
+   */
   look(node: NodeView | undefined, going: number, nowMs: number): ReportedProblem | undefined {
     const before = this.#going;
     this.#going = going;

@@ -1,4 +1,4 @@
-/** How far a node is that gives its replicas away. */
+/** Computes the progress of a node's drain. */
 import { isEverywhere } from "../../model/place.ts";
 import { deploymentName } from "../../model/spec.ts";
 import { canOverlap, keepsData } from "../../model/template.ts";
@@ -9,20 +9,23 @@ import { formatSchedulingReasons } from "../../format/event-cause.ts";
 export interface Held {
   /** `shop/web/2`. */
   readonly replica: string;
-  /** Why it stays, or does not find a place; undefined while it is on its way. */
+  /** Why the replica stays or cannot be scheduled. Undefined while it is moving. */
   readonly reason?: string;
 }
 
 export interface HeldThere {
-  /** They are to serve elsewhere. */
+  /** Replicas that have to move to another node. */
   readonly going: readonly Held[];
-  /** They run until the machine goes. */
+  /** Replicas that keep running until the node goes down. */
   readonly staying: readonly Held[];
 }
 
 export const dataReason = "has its data there";
 
-/** `node` is its id. The replicas of an unknown deployment are taken from `promises`, which the nodes list themselves. */
+/**
+ * Returns the replicas on the node with the id `node`. For an unknown deployment they are taken from
+ * `promises`, which the nodes list themselves.
+ */
 export function heldOn(
   node: string,
   deployments: readonly ListedDeployment[],
@@ -53,7 +56,7 @@ export function heldOn(
 
 function reasonToStay({ spec }: DeploymentView): string | undefined {
   const { template } = spec;
-  // It is no machine's but this one's, and ends here.
+  // A replica of a deployment that runs on every node belongs to this node, and simply stops.
   if (isEverywhere(spec.place) || canOverlap(template)) return undefined;
   if (template.restart === "never") return "runs once";
   return keepsData(template) ? dataReason : "writes to the machine, or has a device of it";

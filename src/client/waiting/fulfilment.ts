@@ -1,4 +1,4 @@
-/** Whether what a write asked for is so, judged from one look at the deployment after the other. */
+/** Decides from successive polls of a deployment whether a write has taken effect. */
 import type { WriteAnswer } from "../../api/writes.ts";
 import { hasOwnNumber } from "../../model/spec-version.ts";
 import { deploymentName } from "../../model/spec.ts";
@@ -11,7 +11,10 @@ import { Settling } from "./settling.ts";
 import { briefWords, dismissalWords, statusWords, troubleWords } from "../../format/trouble-words.ts";
 import { formatSchedulingReasons } from "../../format/event-cause.ts";
 
-/** What is judged from other machines and deployments may lag behind a change that was made there a moment ago. */
+/**
+ * Grace period for problems that are derived from other nodes or deployments, because that state may be
+ * slightly stale.
+ */
 const hearsayMs = 1_000;
 
 function isHearsay({ kind }: Trouble): boolean {
@@ -29,9 +32,8 @@ export class Fulfilment {
   }
 
   /**
-   * `state` is in words for people.
-   * Throws when what was asked for will not come: somebody else has changed the deployment since,
-   * or only a person can help.
+   * Evaluates one poll. `state` is a human-readable progress line. Throws if the write will never take
+   * effect, because another write superseded it or a problem needs user action.
    */
   look(
     view: DeploymentView,
@@ -43,14 +45,14 @@ export class Fulfilment {
     readonly isAtWork?: boolean;
   } {
     this.#settling.look(view, nowMs);
-    // What failed before the write does not stand in its way.
+    // Ignore failures of earlier versions.
     const troubles = troublesOf(view, { nowMs: Date.now() }).filter(
       (one) => one.kind !== "version-failed" || one.templateHash === this.#write.templateHash,
     );
     const { job } = view;
     const state = job === undefined ? this.#describe(view, troubles, nowMs) : statusWords(view, troubles);
     if (!hasSeen(view, this.#write)) return { isDone: false, state };
-    // What is wrong with the version before does not stand in its way either.
+    // While the update is held, problems of the previous version do not fail the wait either.
     if (view.heldUpdate?.templateHash === this.#write.templateHash)
       return { isDone: false, state: `its update ${formatSchedulingReasons(view.heldUpdate.reasons)}` };
     const failure = troubles.find(({ kind }) => kind === "version-failed") ?? pastFailure(view, this.#write);
@@ -78,7 +80,7 @@ export class Fulfilment {
     if (!isHearsay(stuck) || nowMs - this.#stuckSinceMs >= hearsayMs) throw dismissal(view, stuck);
   }
 
-  /** Until the replica can be called settled; undefined while something else has to happen before. */
+  /** Returns the time until the replica counts as settled, or undefined if it is outdated or not ready. */
   #restMs(view: DeploymentView, replica: ReplicaView, nowMs: number): number | undefined {
     if (replica.templateHash !== view.templateHash) return undefined;
     return replica.phase === "completed" ? 0 : this.#settling.restMs(replica, nowMs);
@@ -103,7 +105,7 @@ export class Fulfilment {
   }
 }
 
-/** Than that not all replicas run yet. */
+/** Returns whether the problem says more than that some replicas are not running yet. */
 function saysMore(trouble: Trouble): boolean {
   if (trouble.kind === "starting") return trouble.message !== undefined || trouble.pulls.length > 0;
   return trouble.kind !== "changing" && trouble.kind !== "updating";
@@ -114,7 +116,10 @@ export function dismissal(view: DeploymentView, trouble: Trouble): CommandFailur
   return new CommandFailure({ code: "failed", message: dismissalWords(view, trouble), next });
 }
 
-/** The next version may follow a failure before anybody has looked: a secret that went back with an image is tried alone at once. */
+/**
+ * Finds a failure of the written version that a later version has already superseded. For example, a secret
+ * that was rolled back together with an image is immediately retried alone.
+ */
 function pastFailure(view: DeploymentView, { templateHash }: WriteAnswer): Trouble | undefined {
   const { rollout } = view;
   const failed = rollout?.former.find((one) => one.templateHash === templateHash && one.outcome === "failed");
@@ -125,23 +130,23 @@ function pastFailure(view: DeploymentView, { templateHash }: WriteAnswer): Troub
   );
 }
 
-/** The replicas that take room on a node. */
+/** Returns the replicas that occupy capacity on a node. */
 function heldBy({ replicas }: DeploymentView): readonly ReplicaView[] {
   return replicas.filter(({ phase }) => phase !== "broken" && phase !== "stopped");
 }
 
 function hasSeen(view: DeploymentView, write: WriteAnswer): boolean {
-  // A charter knows the epoch, and neither number nor template.
+  // A directory record has the epoch, but neither the replica count nor the template.
   if (view.freshness.source === "charter") return false;
   if (view.epoch !== write.epoch) return view.epoch > write.epoch;
   return view.freshness.index >= write.index;
 }
 
-/** A later write of the very same is as good as the one that is waited for. */
+/** Throws if another write has superseded the awaited one. An identical later write does not count. */
 function refuseOthers(view: DeploymentView, write: WriteAnswer): void {
   const { desired, name, namespace, spec, status } = view;
   const isSameTemplate = view.templateHash === write.templateHash;
-  // Runs, machines and load come and go.
+  // The replica count of these deployments changes with runs, nodes or load.
   const isSpread = spec.job !== undefined || (hasOwnNumber(spec) && desired * write.desired > 0);
   if (status === "active" && isSameTemplate && (isSpread || desired === write.desired)) return;
   const replicas = desired === 1 ? "1 replica" : `${desired} replicas`;

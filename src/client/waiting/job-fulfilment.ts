@@ -1,4 +1,6 @@
-/** Whether a write to a job has come true: its schedule is in force, or its one run has ended well. */
+/**
+ * Decides whether a write to a job has taken effect: its schedule is active, or its single run has succeeded.
+ */
 import { commandOf } from "../../model/advice-words.ts";
 import type { JobView, Run } from "../../model/jobs/job.ts";
 import { deploymentName } from "../../model/spec.ts";
@@ -8,7 +10,7 @@ import { resultWords } from "../../format/run-words.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
-/** `view` has seen the write. Throws when the run that it asked for is over, and not well. */
+/** `view` must already include the write. Throws if the requested run has finished unsuccessfully. */
 export function isJobFulfilled(
   view: DeploymentView,
   { working, waiting, last, nextDueMs }: JobView,

@@ -1,4 +1,4 @@
-/** Waiting for the end of a job's run. */
+/** Waits for a job's run to finish. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { commandOf } from "../../model/advice-words.ts";
 import type { RunView } from "../../model/jobs/job.ts";
@@ -8,7 +8,7 @@ import type { MusterClient } from "../muster-client.ts";
 import { resultWords } from "../../format/run-words.ts";
 import { poll, type WaitOptions } from "./wait.ts";
 
-/** Resolves with the run, however it has ended. */
+/** Resolves with the finished run, whatever its result. */
 export function waitUntilOver(
   client: MusterClient,
   key: DeploymentKey,

@@ -13,7 +13,10 @@ const probe: Probe = {
   failureThreshold: 3,
 };
 
-/** Looks at one replica, each time as told; the answer is what is left until it is settled. */
+/**
+ * Returns a function that polls one replica in the given state, and returns the time left until it is
+ * settled.
+ */
 function watcher(isProbed = false): (atMs: number, restarts: number, ready?: boolean) => number | undefined {
   const template = singleContainer({ image: "web", probes: isProbed ? { readiness: probe } : {} });
   const settling = new Settling(0);
@@ -50,22 +53,22 @@ function watcher(isProbed = false): (atMs: number, restarts: number, ready?: boo
   };
 }
 
-test("what ran before is settled at the first look, whatever it went through", () => {
+test("a replica that was already running is settled at the first poll, despite earlier restarts", () => {
   expect(watcher()(0, 7)).toBe(0);
 });
 
-test("what begins to run has to go on for twice the time it took, and no longer than a bound", () => {
+test("a new replica must run for twice its startup time, up to a limit", () => {
   const quick = watcher();
   expect([quick(10, 0, false), quick(100, 0), quick(250, 0), quick(300, 0)]).toEqual([undefined, 200, 50, 0]);
   expect(watcher()(60_000, 0)).toBe(350);
 });
 
-test("a probe that has answered is enough", () => {
+test("a replica whose probe succeeds is settled immediately", () => {
   const web = watcher(true);
   expect([web(100, 0, false), web(900, 0)]).toEqual([undefined, 0]);
 });
 
-test("what was started again has to run for a second, probes or not", () => {
+test("a restarted replica must run for a second, with or without probes", () => {
   for (const isProbed of [false, true]) {
     const web = watcher(isProbed);
     web(100, 0, false);

@@ -1,28 +1,27 @@
 /**
- * Whether replicas have come to stay, as one sees it who looks again and again.
+ * Decides from repeated polls whether replicas are running stably.
  *
- * A program that ends a moment after its start has been running, too.
- * Its end is told when its next run begins, or after a quarter of a second when that takes longer;
- * and the next run takes about as long to begin as the first one took.
- * So what runs is settled after having gone on for twice the time that it took to come, up to a bound:
- * a service that was there before costs nothing, a new one a third of a second at most.
- * One whose startup or readiness probes have answered is settled at once.
- * One that was started again meanwhile has to go on for longer.
+ * A process that crashes right after its start is briefly reported as running. Its exit is reported when it
+ * restarts, or after 250 ms if the restart takes longer, and a restart takes about as long as the first
+ * start. A replica is therefore settled once it has run for twice its startup time, up to a limit: an
+ * existing service adds no delay, and a new one at most a third of a second. A replica whose startup or
+ * readiness probes have succeeded is settled immediately. A replica that restarted in the meantime must run
+ * for longer.
  *
- * All times are measured by whoever looks: the clocks of the nodes, and so `sinceMs`, may be hours off.
+ * All times are measured on the client, because the nodes' clocks, and so `sinceMs`, may be hours off.
  */
 import type { PromiseId } from "../../model/ids.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 
-/** The quarter of a second, and what it takes to tell. */
+/** The 250 ms after which an exit is reported, plus the time for the report to arrive. */
 const firstRunMsMax = 350;
 const laterRunMs = 1_000;
 
 interface Sighting {
-  /** At the first sight of it. */
+  /** The restart count at the first poll. */
   readonly restartsBefore: number;
   readonly restarts: number;
-  /** When it is settled if it goes on as it does; undefined while it is not ready. */
+  /** When the replica will be settled if it keeps running. Undefined while it is not ready. */
   readonly settledAtMs: number | undefined;
 }
 
@@ -34,7 +33,7 @@ export class Settling {
     this.#beganMs = nowMs;
   }
 
-  /** Takes in how things are now. */
+  /** Records one poll. */
   look({ replicas, spec }: DeploymentView, nowMs: number): void {
     const isProbed = spec.template.containers.every(
       ({ probes }) => probes.startup !== undefined || probes.readiness !== undefined,
@@ -55,13 +54,16 @@ export class Settling {
     }
   }
 
-  /** How long a replica still has to go on as it does, at most 0 once it is settled; undefined while it is not ready. */
+  /**
+   * Returns how much longer the replica must run: 0 or less once it is settled, and undefined while it is not
+   * ready.
+   */
   restMs({ promise }: ReplicaView, nowMs: number): number | undefined {
     const settledAtMs = this.#sightings.get(promise)?.settledAtMs;
     return settledAtMs === undefined ? undefined : settledAtMs - nowMs;
   }
 
-  /** How often it was started again since the first look. */
+  /** Returns the number of restarts since the first poll. */
   restartsOf({ promise, restarts }: ReplicaView): number {
     return restarts - (this.#sightings.get(promise)?.restartsBefore ?? restarts);
   }

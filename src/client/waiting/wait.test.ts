@@ -1,4 +1,4 @@
-/** What `--wait` waits for, and what it says when that does not come, against a fleet in memory. */
+/** Tests the conditions and error messages of `--wait` against an in-memory fleet. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
@@ -27,8 +27,8 @@ function muster(words: string, input = ""): Promise<Ran> {
 }
 
 /**
- * What is answered from here on: each look sees the next of these, and then the last one again.
- * Tells how many there were.
+ * Scripts the next responses: each poll gets the next view, and the last view repeats. The returned function
+ * counts the polls.
  */
 function show(...looks: readonly ((view: DeploymentView) => Partial<DeploymentView>)[]): () => number {
   const inspect = knownReads(deployments);
@@ -41,7 +41,7 @@ function show(...looks: readonly ((view: DeploymentView) => Partial<DeploymentVi
   return () => at;
 }
 
-/** Does it in the moment of the first look of whoever waits. */
+/** Runs `act` during the waiting command's first poll. */
 function atFirstLook(act: () => Promise<unknown>): void {
   const inspect = knownReads(deployments);
   deployments.find = async (key) => {
@@ -67,7 +67,7 @@ function holdClockUntilSecondPoll(): Disposable {
   };
 }
 
-test("a wait ends when somebody else has asked for something else since", async () => {
+test("a wait fails when another write supersedes it", async () => {
   await muster("run web");
   atFirstLook(() => deployments.scale(web, 2, { requestId: "other" }));
   expect(await muster("scale web 5 --wait")).toEqual({
@@ -90,9 +90,9 @@ test("a wait ends when somebody else has asked for something else since", async 
   expect((await muster("scale web 3 --wait")).errors).toContain("default/web is being deleted");
 });
 
-test("a version that has failed is said to have, though the next one is under way already", async () => {
+test("a failed version is reported even if the next version is already rolling out", async () => {
   await muster("run web --wait");
-  // As when an image and a secret fail together, and the secret is tried alone at once.
+  // This happens when an image and a secret fail together, and the secret is immediately retried alone.
   const failed = {
     version: 2,
     declaredMs: 0,
@@ -108,7 +108,7 @@ test("a version that has failed is said to have, though the next one is under wa
   expect(errors).toContain("default/web: version 2 has failed and was taken back: exited with 3");
 });
 
-test("what has ended while another deployment was waited for does not pass for running", async () => {
+test("a deployment that exits during the wait for another one is not reported as running", async () => {
   const inspect = knownReads(deployments);
   let looksSince = 0;
   deployments.find = async (key) => {
@@ -135,11 +135,11 @@ test("what has ended while another deployment was waited for does not pass for r
   expect(errors).toContain("default/web/0 has ended with exit code 1");
 });
 
-test("a wait goes on when the very same was asked for once more, and when nobody answers who knows better", async () => {
+test("a wait continues after an identical write, and while only the directory record is available", async () => {
   await muster("run web");
   atFirstLook(() => deployments.scale(web, 5, { requestId: "other" }));
   expect((await muster("scale web 5 --wait")).out).toBe("default/web: running, 5 replicas\n");
-  // A charter knows neither number nor template.
+  // A directory record has neither the replica count nor the template.
   const charter = { source: "charter", node: "", index: 0 } as const;
   const looks = show(
     () => ({ epoch: 2, desired: 0, templateHash: "", replicas: [], freshness: charter }),
@@ -149,14 +149,14 @@ test("a wait goes on when the very same was asked for once more, and when nobody
   expect(looks()).toBeGreaterThan(1);
 });
 
-test("a wait outlives the agent that it asks", async () => {
+test("a wait survives a restart of the agent", async () => {
   await muster("run web");
   const client = new MusterClient(node.socketPath);
   const write = await client.scale(web, 5);
   await node.api.close(0);
   const told: string[] = [];
   let again: Promise<Api> | undefined;
-  // It comes back once its absence was noticed.
+  // Restart the agent once the client has noticed its absence.
   const onState = (state: string): void => {
     told.push(state);
     if (told.length === 1) again = createApi(node.agent, { socketPath: node.socketPath });
@@ -175,13 +175,13 @@ test("a wait outlives the agent that it asks", async () => {
   });
 });
 
-test("replicas that are to end keep a smaller number from being there, and a timeout says so", async () => {
+test("a scale-down waits for surplus replicas to stop, and a timeout reports them", async () => {
   await muster("run deaf --name web --replicas 3 --stop-timeout 1h --wait");
   const { errors } = await muster("scale web 1 --wait --timeout 300ms");
   expect(errors).toContain("1 of 1 replicas run; 2 more still to end");
 });
 
-test("what is deleted is gone when there is another one of its name", async () => {
+test("a deleted deployment counts as gone once its name is reused", async () => {
   await muster("run web");
   atFirstLook(() => muster("run web"));
   expect(await muster("delete web --wait")).toEqual({
@@ -192,7 +192,7 @@ test("what is deleted is gone when there is another one of its name", async () =
   expect((await new MusterClient(node.socketPath).inspect(web)).epoch).toBe(2);
 });
 
-test("a deletion that takes long names the command that shows what is left", async () => {
+test("a slow deletion suggests the command that shows the remaining replicas", async () => {
   await muster("run deaf --name web --stop-timeout 1h --wait");
   expect(await muster("delete web --wait --timeout 300ms")).toEqual({
     code: 4,
@@ -203,7 +203,7 @@ test("a deletion that takes long names the command that shows what is left", asy
   });
 });
 
-test("a program that failed and is not started again is no success", async () => {
+test("a wait fails when the process fails and is not restarted", async () => {
   const failed = await withoutReadiness(node.agent, () =>
     muster("run job --name web --restart never --wait -- 4"),
   );
@@ -219,7 +219,7 @@ test("a program that failed and is not started again is no success", async () =>
   );
 });
 
-test("an image that does not exist ends a wait at once: only another declaration helps", async () => {
+test("a wait fails immediately when the image does not exist", async () => {
   const { code, errors } = await muster("run nosuch --name web --wait");
   expect({ code, errors }).toEqual({
     code: 1,
@@ -229,7 +229,7 @@ test("an image that does not exist ends a wait at once: only another declaration
   });
 });
 
-test("an update to an image that does not exist ends a wait at once, and the good file is not taken for it", async () => {
+test("an update to a missing image fails the wait immediately, and reapplying the good spec succeeds", async () => {
   await muster("apply -f - --wait", "{name: web, image: web}");
   const { code, errors } = await muster("apply -f - --wait", "{name: web, image: 'app:2'}");
   expect([code, errors]).toEqual([1, expect.stringContaining("docker save app:2 | muster image load -\n")]);
@@ -247,7 +247,7 @@ test("an update to an image that does not exist ends a wait at once, and the goo
   expect((await muster("apply -f - --wait", "{name: web, image: web}")).code).toBe(0);
 });
 
-test("a replica that is to move is waited for", async () => {
+test("a wait includes a replica that has to move", async () => {
   await muster("run web --wait");
   const looks = show(
     ...Array.from({ length: 8 }, () => ({ replicas }: DeploymentView) => ({
@@ -259,7 +259,7 @@ test("a replica that is to move is waited for", async () => {
   expect(looks()).toBeGreaterThan(8);
 });
 
-test("a pause is told at once, and ends a wait", async () => {
+test("a paused rollout is reported immediately, and fails the wait", async () => {
   await muster("apply -f - --wait", "{name: web, image: web}");
   await muster("rollout pause web");
   const { code, errors } = await muster("apply -f - --wait", "{name: web, image: web, env: {A: 1}}");
@@ -268,7 +268,7 @@ test("a pause is told at once, and ends a wait", async () => {
   expect(errors).toContain("muster: default/web: updates are paused\nnext: muster rollout resume");
 });
 
-test("loading is not proposed for an image that is pulled at every start", async () => {
+test("image load is not suggested for an image that is pulled at every start", async () => {
   const { code, errors } = await muster("apply -f - --wait", "{name: web, image: nosuch, pull: always}");
   expect([code, errors]).toEqual([
     1,
@@ -276,7 +276,7 @@ test("loading is not proposed for an image that is pulled at every start", async
   ]);
 });
 
-test("what a program that failed wrote last is told with the failure", async () => {
+test("a failure includes the last output of the process", async () => {
   const asked = spyOn(node.agent.containers, "logs").mockImplementation(async () => ({
     ok: true,
     value: (async function* () {
@@ -292,7 +292,7 @@ test("what a program that failed wrote last is told with the failure", async () 
   expect(asked.mock.lastCall?.[1]).toMatchObject({ replica: 0, tail: 5, follow: false });
 });
 
-test("a program that is started again and again does not run, and a timeout says so", async () => {
+test("a crash-looping replica does not count as running, and a timeout reports its restarts", async () => {
   await muster("run job -- 1");
   const inspect = knownReads(deployments);
   const untilRestarted = (times: number) =>
@@ -301,7 +301,7 @@ test("a program that is started again and again does not run, and a timeout says
       return seen.ok && seen.value.replicas.some(({ restarts }) => restarts >= times) ? seen : undefined;
     });
   await untilRestarted(0);
-  // However slow the machine is, whoever waits sees it again after two more starts.
+  // Make the next poll see two more restarts, however slow the machine is.
   let first: number | undefined;
   deployments.find = async (key) => {
     if (first !== undefined) return untilRestarted(first + 2);

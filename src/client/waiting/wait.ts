@@ -1,4 +1,4 @@
-/** Waiting until what was asked for is so. */
+/** Polls until a write has taken effect, for `--wait`. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { WriteAnswer } from "../../api/writes.ts";
 import { ProblemError } from "../../model/problem.ts";
@@ -14,21 +14,24 @@ import { symptomWords } from "../../format/trouble-words.ts";
 export interface WaitOptions {
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
-  /** When the time began to count, by the clock of `performance`; from the call on without it. */
+  /** Start of the timeout on the `performance` clock. Defaults to the time of the call. */
   readonly beganMs?: number;
-  /** Where given, the time counts anew whenever one of the waits that share it sees a job at work: a run may take hours. */
+  /**
+   * If set, the timeout restarts whenever any wait that shares this object sees a running job, because a run
+   * may take hours.
+   */
   readonly work?: { seenMs: number };
-  /** Told how far it is, in words for people, whenever that is another thing than before. */
+  /** Called with a human-readable progress line whenever it changes. */
   readonly onState?: (state: string) => void;
 }
 
-/** How often is asked: soon at first, because most things are quick here. */
+/** The poll interval starts short, because most operations finish quickly. */
 const firstPauseMs = 20;
 const pauseMsMax = 250;
 
-/** What is waited for, in the words of a wait that ends without it. */
+/** The parts of the error message for a wait that times out or is interrupted. */
 export interface Aim {
-  /** Who it is about. */
+  /** The subject of the message. */
   readonly name: string;
   readonly lacks: string;
   readonly next: string;
@@ -39,16 +42,19 @@ function arrival({ name, namespace }: DeploymentKey): Aim {
   return { name: `${namespace}/${name}`, lacks: "is not there yet", next };
 }
 
-/** The history of a deployment is not told while it is being deleted. */
+/** The hint suggests `inspect`, because a deployment's history is not served while it is being deleted. */
 function deletion({ name, namespace }: DeploymentKey): Aim {
   const next = `what was asked for stays asked for; muster inspect ${name} -n ${namespace} shows what is left`;
   return { name: `${namespace}/${name}`, lacks: "is not gone yet", next };
 }
 
-/** Problems that pass while a cohort heals. */
+/** Transient errors that occur while a cohort recovers. */
 const passing: ReadonlySet<string> = new Set(["no-quorum", "no-steward", "unreachable", "too-many-requests"]);
 
-/** What keeps a look from being taken; undefined when another one will not fare better. An agent is often started again. */
+/**
+ * Returns the message of a transient poll error, or undefined if a retry would not help. An unreachable agent
+ * is often just restarting.
+ */
 function hindrance(error: unknown): string | undefined {
   if (error instanceof Interrupted) return "";
   const isPassing =
@@ -57,8 +63,8 @@ function hindrance(error: unknown): string | undefined {
 }
 
 /**
- * Resolves with the deployment once exactly its replicas run, all of them as of the write. Fails when what was asked for
- * will not come any more: see `Fulfilment`.
+ * Resolves with the deployment once exactly the desired replicas run the written version. Rejects if that can
+ * no longer happen: see `Fulfilment`.
  */
 export function waitUntilWhole(
   client: MusterClient,
@@ -69,7 +75,7 @@ export function waitUntilWhole(
   return wholeness(client, key, write)(options);
 }
 
-/** The same as often as it is called: it remembers how often each replica was started when it was first seen. */
+/** Returns a reusable `waitUntilWhole`, which remembers each replica's initial restart count across calls. */
 export function wholeness(
   client: MusterClient,
   key: DeploymentKey,
@@ -84,7 +90,7 @@ export function wholeness(
     });
 }
 
-/** Resolves once the replica has been started more often than `before`, and is ready or has done its work. */
+/** Resolves once the replica's restart count exceeds `before`, and it is ready or completed. */
 export function waitUntilRestarted(
   client: MusterClient,
   key: DeploymentKey,
@@ -106,7 +112,7 @@ export function waitUntilRestarted(
   });
 }
 
-/** Resolves once nothing is left of the deployment that was deleted; another one may have its name by then. */
+/** Resolves once the deleted deployment is completely gone. A new deployment may have its name by then. */
 export async function waitUntilGone(
   client: MusterClient,
   key: DeploymentKey,
@@ -130,9 +136,9 @@ export async function waitUntilGone(
 interface Look<T> {
   readonly done: T | undefined;
   readonly state: string;
-  /** Another look is worth while then, sooner than the pauses have it. */
+  /** Requests the next poll after this delay, if that is sooner than the regular interval. */
   readonly againMs?: number;
-  /** A run of a job is. */
+  /** Whether a job's run is in progress. */
   readonly isAtWork?: boolean;
 }
 
