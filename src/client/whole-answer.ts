@@ -1,4 +1,7 @@
-/** A request whose answer is read to its end before anybody sees it, so that the next machine can be asked until then. */
+/**
+ * Sends a request and buffers the whole response, so that failover remains possible until the last byte
+ * arrives.
+ */
 import type { Route } from "../api/routes.ts";
 import type { Sent } from "./calls.ts";
 import { repetitionOf, withFailover } from "./failover.ts";

@@ -1,10 +1,10 @@
-/** What a write says beside its body. */
+/** The HTTP headers of write requests. */
 import type { Pin } from "../model/images/pin.ts";
 import { versionTag } from "../model/spec-version.ts";
 import { hasOrder, orderOf, type DeclaredOrder } from "../model/version-order.ts";
 import type { DeploymentView } from "../model/views.ts";
 
-/** Writes carry an id of their own, so that one that is sent again changes nothing twice. */
+/** Returns a fresh idempotency key, so that a retried write is applied only once. */
 export function writeHeaders(): Record<string, string> {
   return { "idempotency-key": Bun.randomUUIDv7() };
 }
@@ -15,7 +15,7 @@ export function pinsHeaders(pins: readonly Pin[] = []): Readonly<Record<string, 
 
 export type DeclareOptions = DeclaredOrder & {
   readonly createOnly: boolean;
-  /** The request is refused as `changed` unless the deployment is still declared as in this view. */
+  /** The request fails with `changed` unless the deployment still has the spec of this view. */
   readonly basis?: DeploymentView;
   readonly pins?: readonly Pin[];
 };

@@ -7,7 +7,9 @@ interface Silence {
   readonly port?: number;
 }
 
-/** What machine `number` tells: who is silent, and whether that one's packets arrive all the same. */
+/**
+ * Returns the report of node `number`: which peers do not respond, and whether their packets still arrive.
+ */
 function told(number: number, ...silences: readonly Silence[]) {
   const silent = silences.map(({ of, isHeard = false, port = 7_441 }) => {
     return { node: `${of}`, nodeName: `n${of}`, address: `10.0.0.${of}`, port, isHeard };
@@ -15,7 +17,7 @@ function told(number: number, ...silences: readonly Silence[]) {
   return { node: `${number}`, nodeName: `n${number}`, silent, problems: [] };
 }
 
-test("a machine whose firewall lets nothing in is named once, with the port", () => {
+test("a node whose firewall blocks inbound packets is named once, with the port", () => {
   const ways = brokenWays([
     told(1, { of: 3, isHeard: true }),
     told(2, { of: 3, isHeard: true }),
@@ -26,7 +28,7 @@ test("a machine whose firewall lets nothing in is named once, with the port", ()
   ]);
 });
 
-test("where nobody hears the other, both sides may be why", () => {
+test("both nodes are suspected when neither receives the other's packets", () => {
   const advice = "Let UDP port 7441 in on both sides, and in any firewall between them";
   expect(brokenWays([told(1, { of: 2 })])).toEqual([`no way to n2 from n1: nothing comes back. ${advice}`]);
   expect(
@@ -38,12 +40,12 @@ test("where nobody hears the other, both sides may be why", () => {
   ]);
 });
 
-test("a machine that has no part in the network says so itself", () => {
+test("a node that is not in the overlay network is left to report its own problem", () => {
   const other = { ...told(2), problems: ["another program has UDP port 7441 of this machine"] };
   expect(brokenWays([told(1, { of: 2 }), other])).toEqual([]);
 });
 
-test("a long list of machines is cut short, and a fleet that is well has nothing to say", () => {
+test("a long list of nodes is truncated, and a healthy fleet produces no lines", () => {
   const many = Array.from({ length: 9 }, (_, index) => told(index + 1, { of: 10, isHeard: true }));
   expect(brokenWays(many)).toEqual([
     expect.stringMatching(/^no way to n10 from n1, n2, n3, n4, n5 and 4 more: /),

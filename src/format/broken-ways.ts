@@ -1,4 +1,7 @@
-/** Between which machines replicas' packets do not pass, in which direction, and what to do about it: in words. */
+/**
+ * Messages about overlay connectivity: which nodes cannot reach each other, in which direction, and how to
+ * fix it.
+ */
 import type { NodeNetworkView, SilentPeerView } from "../model/network/network-views.ts";
 
 const namedMax = 5;
@@ -8,7 +11,9 @@ interface Pair {
   readonly ports: readonly number[];
 }
 
-/** A line each. What one machine alone can tell leaves open which way is closed; two of them tell it. */
+/**
+ * Returns one line per problem. The blocked direction can only be determined from the reports of both nodes.
+ */
 export function brokenWays(
   nodes: readonly Pick<NodeNetworkView, "node" | "nodeName" | "silent" | "problems">[],
 ): readonly string[] {
@@ -19,7 +24,7 @@ export function brokenWays(
     for (const peer of silent) {
       const other = byNode.get(peer.node);
       const back = other?.silent?.find((one) => one.node === node);
-      // It has no part in the network, and says why itself.
+      // The peer is not in the overlay network, and reports the reason itself.
       if (back === undefined && (other?.problems.length ?? 0) > 0) continue;
       if (peer.isHeard) {
         const key = `${peer.node} ${peer.port}`;
@@ -46,7 +51,7 @@ export function brokenWays(
   ];
 }
 
-/** Around the machines that are in most of them: one that is cut off is named once. */
+/** Groups the pairs around the nodes that appear most often, so that an isolated node is named once. */
 function gathered(pairs: readonly Pair[]): readonly {
   readonly name: string;
   readonly others: readonly string[];

@@ -1,6 +1,6 @@
-/** Byte counts as text. Cores use `formatMemory` in the reasons that they give for a placement. */
+/** Formats byte counts. Cores use `formatMemory` in scheduling reasons. */
 
-/** Powers of two of the binary suffixes. */
+/** The exponent (base 2) of each binary suffix. */
 export const binaryPowers: ReadonlyMap<string, bigint> = new Map([
   ["Ki", 10n],
   ["Mi", 20n],
@@ -10,7 +10,7 @@ export const binaryPowers: ReadonlyMap<string, bigint> = new Map([
   ["Ei", 60n],
 ]);
 
-/** The nearest binary unit with at most one decimal: `64Mi`, `1.5Gi`. */
+/** Formats with a binary unit and at most one decimal: `64Mi`, `1.5Gi`. */
 export function formatBytes(bytes: number): string {
   const units = ["", "Ki", "Mi", "Gi", "Ti", "Pi"];
   let value = bytes;
@@ -22,7 +22,7 @@ export function formatBytes(bytes: number): string {
   return `${Math.round(value * 10) / 10}${units[unit] ?? ""}`;
 }
 
-/** With nothing rounded away: `64Mi`, `1536Mi`, `1000`. */
+/** Formats without rounding: `64Mi`, `1536Mi`, `1000`. */
 export function exactBytes(bytes: number): string {
   for (const [unit, power] of [...binaryPowers].toReversed()) {
     const size = 2 ** Number(power);
@@ -31,7 +31,7 @@ export function exactBytes(bytes: number): string {
   return `${bytes}`;
 }
 
-/** `300Mi`; rounded down, so that what is called free is free. */
+/** Formats as `300Mi`. Rounds down, so that free memory is never overstated. */
 export function formatMemory(bytes: number): string {
   return `${Math.floor(bytes / (1024 * 1024))}Mi`;
 }

@@ -1,4 +1,4 @@
-/** Numbers and lists in sentences. */
+/** Formats counts and lists for use in sentences. */
 
 /** `1 replica`, `3 replicas`. */
 export function counted(count: number, noun: string): string {
@@ -7,7 +7,7 @@ export function counted(count: number, noun: string): string {
 
 const namedMax = 5;
 
-/** Each once: `n1`, `n1 and n2`, `n1, n2 and n3`, `n1, n2, n3, n4 and 9 more`. */
+/** Joins the distinct words: `n1`, `n1 and n2`, `n1, n2 and n3`, `n1, n2, n3, n4 and 9 more`. */
 export function joined(words: readonly string[]): string {
   const all = [...new Set(words)];
   const named =

@@ -1,4 +1,4 @@
-/** CPU amounts as text. Cores use `formatCpu` in the reasons that they give for a placement. */
+/** Formats CPU amounts. Cores use `formatCpu` in scheduling reasons. */
 
 /** `250m`, or whole cores as `2`. */
 export function formatCpu(millis: number): string {

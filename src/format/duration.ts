@@ -1,6 +1,6 @@
-/** Durations as text. Cores use `passWords` in the text of a volume move. */
+/** Formats durations. Cores use `passWords` in the text of a volume move. */
 
-/** The two largest units at most: `45s`, `3m`, `2h5m`, `4d`. */
+/** Formats an age with at most two units: `45s`, `3m`, `2h5m`, `4d`. */
 export function formatAge(ageMs: number): string {
   const seconds = Math.max(0, Math.floor(ageMs / 1000));
   if (seconds < 120) return `${seconds}s`;
@@ -11,7 +11,7 @@ export function formatAge(ageMs: number): string {
   return `${Math.floor(hours / 24)}d`;
 }
 
-/** A span of time as it would be typed: whole days, hours or minutes as such, but `60s`. */
+/** Formats a duration as a user would type it, in the largest unit that divides it. One minute is `60s`. */
 export function formatSpan(spanMs: number): string {
   if (spanMs > 0 && spanMs % 86_400_000 === 0) return `${spanMs / 86_400_000}d`;
   if (spanMs > 0 && spanMs % 3_600_000 === 0) return `${spanMs / 3_600_000}h`;
@@ -39,7 +39,10 @@ export function formatOffset(ms: number): string {
   return `+${(ms / 1000).toFixed(2)}`;
 }
 
-/** A pass often takes less than the tenth of a second that stories count in. */
+/**
+ * Formats the duration of a copy pass. Uses milliseconds, because a pass is often shorter than the 0.1 s
+ * resolution of `formatElapsed`.
+ */
 export function passWords(ms: number): string {
   return ms < 1_000 ? `${ms} ms` : formatElapsed(ms);
 }

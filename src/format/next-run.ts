@@ -1,4 +1,6 @@
-/** When a job that is about to be declared will run, by this program's calendar and clock. */
+/**
+ * Previews the next run of a job that is about to be applied, using the local clock and time zone database.
+ */
 import type { JobSpec } from "../model/jobs/job.ts";
 import { nextDue } from "../model/jobs/calendar.ts";
 import { dueWords } from "./run-words.ts";

@@ -2,7 +2,10 @@ import { anyPort, type PortSpec } from "../model/spec.ts";
 import type { ReplicaView } from "../model/views.ts";
 import { placeOf, placeWords } from "../model/network/port-place.ts";
 
-/** Where a deployment is reached from outside: on every machine, but for ports that a replica's own machine has chosen. */
+/**
+ * Formats a deployment's published ports. They are open on every node, except for automatic ports, which each
+ * replica's node chooses.
+ */
 export function publishedWords(
   ports: readonly PortSpec[],
   replicas: readonly ReplicaView[],

@@ -1,4 +1,4 @@
-/** What people are told of quotas. */
+/** Messages about quotas. */
 import { advise, brieflyForEach } from "../model/advice-words.ts";
 import type { Problem } from "../model/problem.ts";
 import { sumOf, type QuotaResource } from "../model/quota/quota.ts";
@@ -8,7 +8,7 @@ import { formatCpu } from "./cpu.ts";
 
 const namedMax = 3;
 
-/** As manifests and flags call them. */
+/** The resource names that manifests and flags use. */
 export const resourceWords: Readonly<Record<QuotaResource, string>> = {
   cpuMillis: "cpu",
   memoryBytes: "memory",
@@ -22,7 +22,7 @@ const memoryUnits = [
   ["M", 1e6],
 ] as const;
 
-/** As it may have been typed: `1500m`, `8G`, `512Mi`, `20`. */
+/** Formats an amount as a user would type it: `1500m`, `8G`, `512Mi`, `20`. */
 export function amountWords(resource: QuotaResource, amount: number): string {
   if (resource === "replicas" || amount === 0) return `${amount}`;
   if (resource === "cpuMillis") return formatCpu(amount);

@@ -51,11 +51,11 @@ function wordsOf(replica: Partial<ReplicaView>, runtime?: string): string | unde
   return waitsFor(view, one);
 }
 
-test("a replica that starts says which image it pulls, unless it has something to say itself", () => {
+test("a starting replica shows the image that it pulls, unless it has its own message", () => {
   expect(wordsOf({})).toBe("pulls nginx:1.27");
   expect(wordsOf({ message: "no such image" })).toBe("no such image");
   expect(wordsOf({ phase: "running" })).toBeUndefined();
-  // Its node has not told of its containers yet.
+  // The node has not reported the containers yet.
   expect(wordsOf({ containers: [] })).toBeUndefined();
   expect(wordsOf({}, "process")).toBeUndefined();
 });

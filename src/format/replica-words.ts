@@ -1,10 +1,10 @@
-/** What a replica that does not run yet is at, as far as its node has told. */
+/** Describes what a replica that is not running yet is waiting for, based on its node's report. */
 import { outlineOf } from "../model/outline.ts";
 import { pullsOf } from "../model/trouble.ts";
 import type { DeploymentView, ReplicaView } from "../model/views.ts";
 import { formatReason } from "./event-cause.ts";
 
-/** Its own words, or else the images that it still waits for. */
+/** Returns the replica's own message, or else the images that it is still pulling. */
 export function waitsFor(view: DeploymentView, replica: ReplicaView): string | undefined {
   const images = pullsOf(outlineOf(view.spec.template), replica);
   if (replica.message !== undefined) return formatReason(replica.message);

@@ -1,11 +1,11 @@
-/** Jobs and their runs, in words for people. */
+/** Formats the status of jobs and their runs. */
 import { counted } from "./counting.ts";
 import type { JobView, Run } from "../model/jobs/job.ts";
 import { isOverdue, type RunAtWork } from "../model/jobs/job-trouble.ts";
 import { formatAge } from "./duration.ts";
 import { formatReason } from "./event-cause.ts";
 
-/** `22 Dec 02:30 CET`; a zone without a short name has its offset. */
+/** Formats a time as `22 Dec 02:30 CET`. A zone without an abbreviation is shown as an offset. */
 export function dueWords(atMs: number, timeZone: string): string {
   const parts = new Intl.DateTimeFormat("en-GB", {
     ...{ timeZone, timeZoneName: "short", hourCycle: "h23" },
@@ -16,7 +16,7 @@ export function dueWords(atMs: number, timeZone: string): string {
   return `${of("day")} ${of("month").slice(0, 3)} ${of("hour")}:${of("minute")} ${of("timeZoneName")}`;
 }
 
-/** `ok`, `failed: exited with 7`, `at work: 3 of 10 done`. */
+/** Formats a run's result: `ok`, `failed: exited with 7`, `running: 3 of 10 done`. */
 export function resultWords(run: Pick<Run, "result" | "reason" | "completed" | "completions">): string {
   const { result, completed, completions } = run;
   const reason = run.reason && formatReason(run.reason);
@@ -28,14 +28,17 @@ export function resultWords(run: Pick<Run, "result" | "reason" | "completed" | "
   return `${result === "working" ? "at work" : result}${details.length === 0 ? "" : `: ${details.join(", ")}`}`;
 }
 
-/** How a job stands, beside its troubles: `run 41 at work for 26h, 1 time skipped`, `next in 3h`. */
+/**
+ * Returns the parts of a job's status that are not problems: `run 41 running for 26h, 1 time skipped`, `next
+ * in 3h`.
+ */
 export function jobStatusWords(job: JobView, nowMs: number): readonly string[] {
   const { working, waiting, last, unmet, nextDueMs, isStopped } = job;
   const isProblem = last?.number === unmet?.number && isStopped !== true;
   const lastWords = last === undefined ? [] : [`run ${last.number} ${last.result} ${agoWords(last, nowMs)}`];
   return [
     ...(isStopped === true ? ["stopped"] : []),
-    // An overdue run and an unmet one are problems, which say the same.
+    // Skip overdue and unsuccessful runs, because they are already reported as problems.
     ...(working === undefined || isOverdue(job) ? [] : [workWords(working, nowMs)]),
     ...(working === undefined && !isProblem && (last?.result === "ok" || last?.result === "ended")
       ? lastWords

@@ -1,4 +1,4 @@
-/** What is wrong with a deployment, and how it is said: the judgement and its words, situation by situation. */
+/** Tests the diagnosis of a deployment's problems together with its status line. */
 import { expect, test } from "bun:test";
 import type { NodeNetworkView } from "../model/network/network-views.ts";
 import { askedRestartCause } from "../model/promise.ts";
@@ -37,7 +37,7 @@ function viewOf(more: Partial<DeploymentView>): DeploymentView {
   };
 }
 
-/** The status, and what its gravest trouble needs. */
+/** Returns the status line, and what its most severe problem needs. */
 function said(more: Partial<DeploymentView>, around: Partial<Circumstances> = {}): string {
   const view = viewOf(more);
   const troubles = troublesOf(view, { nowMs, ...around });
@@ -47,34 +47,34 @@ function said(more: Partial<DeploymentView>, around: Partial<Circumstances> = {}
 const rollout: RolloutView = { version: 2, declaredMs: 0, status: "under-way", former: [] };
 const old = replica({ templateHash: "old" });
 
-test("what runs, has done its work or is stopped is well", () => {
+test("a running, completed or stopped deployment is healthy", () => {
   expect(said({})).toBe("ok [nothing]");
   expect(said({ desired: 0, replicas: [] })).toBe("ok [nothing]");
   const done = replica({ phase: "completed", ready: false }, { phase: "completed", exitCode: 0 });
   expect(said({ replicas: [done] })).toBe("completed [nothing]");
 });
 
-test("a program that has ended is well again after a minute for each restart, and after ten at most", () => {
+test("a restarted replica is healthy again after one minute per restart, and after ten minutes at most", () => {
   const after = (agoMs: number, restarts: number, end: Partial<ContainerView> = { exitCode: 1 }) =>
     said({ replicas: [replica({ sinceMs: nowMs - agoMs }, { restarts, lastEnd: "exited with 1", ...end })] });
   expect(after(3_000, 1)).toBe("restarted 3s ago: exited with 1 (replica 0 on n2) [attention]");
   expect([after(60_000, 1), after(600_000, 50)]).toEqual(["ok [nothing]", "ok [nothing]"]);
   expect(after(90_000, 2)).toStartWith("restarted");
   expect(after(3_000, 1, { exitCode: 0 })).toStartWith("restarted");
-  // A power cut, a restart on purpose, and a clock that is hours ahead.
+  // The cases are a power loss, a requested restart, and a clock that is hours ahead.
   expect(after(3_000, 1, {})).toBe("ok [nothing]");
   expect(after(3_000, 1, { exitCode: 143, lastEnd: askedRestartCause })).toBe("ok [nothing]");
   expect(after(-7_200_000, 1)).toBe("ok [nothing]");
 });
 
-test("what has just begun is work, and asks for attention after a while", () => {
+test("an unready replica needs only time at first, and attention after 15 s", () => {
   const unready = (sinceMs: number) =>
     said({ replicas: [replica({ ready: false, sinceMs, message: "refused" })] });
   expect(unready(nowMs - 1_000)).toBe("not ready: refused (replica 0 on n2) [time]");
   expect(unready(nowMs - 15_000)).toEndWith("[attention]");
 });
 
-test("a failure asks for a person, unless its replica is about to go", () => {
+test("a failed replica needs user action, unless it is about to be removed", () => {
   const failed = (more: Partial<ReplicaView>) =>
     replica(
       { phase: "completed", ready: false, ...more },
@@ -88,7 +88,7 @@ test("a failure asks for a person, unless its replica is about to go", () => {
   );
 });
 
-test("replicas are not looked at once for each other one: an agent judges on its main thread", () => {
+test("the diagnosis is linear in the number of replicas, because it runs on the agent's main thread", () => {
   let looks = 0;
   const replicas = Array.from({ length: 500 }, (_, at) => ({
     ...replica({ replica: at }),
@@ -101,7 +101,7 @@ test("replicas are not looked at once for each other one: an agent judges on its
   expect(looks).toBeLessThan(50 * replicas.length);
 });
 
-test("nothing is ok while an old version runs, or too many or too few do", () => {
+test("the status is not ok while an old version runs, or the replica count is wrong", () => {
   expect(said({ replicas: [old], rollout })).toBe("updating: 0 of 1 replicas run what is declared [time]");
   expect(said({ desired: 2 })).toBe("changing [time]");
   expect(said({ replicas: [replica(), replica({ phase: "releasing", ready: false })] })).toBe(
@@ -109,7 +109,7 @@ test("nothing is ok while an old version runs, or too many or too few do", () =>
   );
 });
 
-test("after a version was taken back the replicas are ok, and the line does not end with that", () => {
+test("after a rollback the status starts with ok, and ends with the failure", () => {
   const failure = { version: 2, templateHash: "bad", cause: "it exits" };
   expect(said({ rollout: { ...rollout, failure } })).toBe(
     "ok; version 2 has failed and was taken back: it exits [person]",
@@ -117,7 +117,7 @@ test("after a version was taken back the replicas are ok, and the line does not 
   expect(said({ rollout: { ...rollout, failure }, replicas: [old] })).toStartWith("version 2 has failed");
 });
 
-test("an update that was taken back for a prerequisite is not said to have failed", () => {
+test("an update that a failed prerequisite cancelled is reported as cancelled", () => {
   const failure = {
     version: 2,
     templateHash: "held",
@@ -129,14 +129,14 @@ test("an update that was taken back for a prerequisite is not said to have faile
   );
 });
 
-test("a pause asks for a person where it holds something back", () => {
+test("a pause needs user action if it holds back an update", () => {
   const paused = { ...rollout, status: "paused" } as const;
   expect(said({ rollout: paused })).toBe("ok; updates are paused [attention]");
   expect(said({ rollout: paused, replicas: [old] })).toMatch(/^updates are paused; updating.*\[person\]$/);
   expect(said({ rollout: paused, replicas: [old, replica({ replica: 1 })] })).toEndWith("[attention]");
 });
 
-test("a machine that has the data and refuses is named with the data and the ways out", () => {
+test("a node that has the data but refuses the replica is reported with the volume and the fixes", () => {
   const obstacle = {
     kind: "data-refused",
     nodeName: "n2",
@@ -154,14 +154,14 @@ test("a machine that has the data and refuses is named with the data and the way
       },
     ],
   ]);
-  // A steward that tells no data.
+  // The leader reports only text, without structured reasons.
   expect(said({ replicas: [], unplaced: ["words"] })).toBe("not placed: words [attention]");
   expect(said({ replicas: [replica({ misfit: "without disk=big" })] })).toStartWith(
     "misplaced: replica 0 runs on n2, which is without disk=big",
   );
 });
 
-test("what any machine says of the network counts", () => {
+test("a network problem is shown whichever node reports it", () => {
   const node = (more: Partial<NodeNetworkView>): Partial<Circumstances> => {
     const one = { node: "c", nodeName: "n3", encryption: "none", mtuBytes: 1_400, problems: [], repairs: [] };
     return { network: { nodes: [{ ...one, heldPorts: [], ...more }], unreachable: [] } };
@@ -174,13 +174,13 @@ test("what any machine says of the network counts", () => {
   expect(said({}, node({ silent: [{ ...silent, node: "a" }] }))).toBe("ok [nothing]");
 });
 
-test("what nobody leads does not end with ok", () => {
+test("the status of a deployment without a leader does not end with ok", () => {
   expect(said({ freshness: { source: "member", node: "a", index: 1 } })).toBe(
     "no steward answers; last known: well [attention]",
   );
 });
 
-test("a firewall is said where it keeps something from the deployment", () => {
+test("a firewall is reported only if it blocks the deployment's traffic", () => {
   const firewall = [{ chain: "ip filter FORWARD", stopsIn: true, stopsOut: true }];
   const behind = (nodeName: string, ports: readonly PortSpec[]): string => {
     const node: NodeNetworkView = {
@@ -202,7 +202,7 @@ test("a firewall is said where it keeps something from the deployment", () => {
   ]);
 });
 
-test("the guide has a row for every kind that has words", async () => {
+test("the status reference has a row for every kind of problem", async () => {
   const source = await Bun.file(new URL("trouble-words.ts", import.meta.url)).text();
   const guide = await Bun.file(new URL("../../docs/reference/statuses.md", import.meta.url)).text();
   const cases = /export function symptomWords.*?\n}\n/s.exec(source)?.[0] ?? "";

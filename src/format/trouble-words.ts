@@ -1,4 +1,4 @@
-/** What is wrong with a deployment and what helps, in words for people. What is wrong is decided in src/model/trouble.ts. */
+/** Formats a deployment's problems and suggested fixes. The diagnosis itself is in src/model/trouble.ts. */
 import { commandOf } from "../model/advice-words.ts";
 import type { Advice } from "../model/advice.ts";
 import { unreachable } from "../model/assert.ts";
@@ -25,12 +25,12 @@ import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
-/** `next` is empty where there is nothing to do. */
+/** Formats a problem and its hint. `next` is empty if there is nothing to do. */
 export function troubleWords(key: Key, trouble: Trouble): { readonly what: string; readonly next: string } {
   return { what: symptomWords(trouble), next: trouble.helps.map((help) => helpWords(key, help)).join("; ") };
 }
 
-/** The first of each kind, which stands for the others. */
+/** Returns the first problem of each kind, with a count of the others. */
 export function summary(
   troubles: readonly Trouble[],
   words = symptomWords,
@@ -41,13 +41,15 @@ export function summary(
   });
 }
 
-/** As `summary`, but with each reported problem: these have nothing in common but their kind. */
+/**
+ * Like `summary`, but lists every problem that a program reported, because those are unrelated to each other.
+ */
 export function details(troubles: readonly Trouble[], words = symptomWords): ReturnType<typeof summary> {
   const groups = Map.groupBy(troubles, (one) => (one.kind === "reported" ? `reported ${one.id}` : one.kind));
   return [...groups.values()].flatMap((group) => summary(group, words));
 }
 
-/** Lines for a table of facts: each trouble, and under it what helps. */
+/** Returns key-value rows: each problem, followed by its hint. */
 export function troubleFacts(key: Key, troubles: readonly Trouble[]): readonly [string, string][] {
   return details(troubles).flatMap(({ trouble, what }): [string, string][] => {
     if (trouble.needs === "time") return [["under way", what]];
@@ -61,7 +63,7 @@ export function troubleFacts(key: Key, troubles: readonly Trouble[]): readonly [
   });
 }
 
-/** Why a wait ends, as a sentence that names whom it is about. */
+/** Formats the error with which a wait fails, including the deployment's name. */
 export function dismissalWords(key: Key, symptom: Symptom): string {
   const name = deploymentName(key);
   if (symptom.kind === "awaits") return `${name} does not begin: it ${symptomWords(symptom)}`;
@@ -72,7 +74,7 @@ export function dismissalWords(key: Key, symptom: Symptom): string {
   return `${name}/${symptom.replica} has ended ${how}, and its restart policy does not start it again`;
 }
 
-/** All in one line. It ends with `ok` only where nothing is wrong. */
+/** Formats the one-line status. It ends with `ok` only if nothing is wrong. */
 export function statusWords(
   view: Key & Pick<DeploymentView, "desired" | "running" | "job">,
   troubles: readonly Trouble[],
@@ -92,7 +94,7 @@ export function statusWords(
   );
 }
 
-/** With nothing but these, the replicas themselves are as they are declared. */
+/** Returns whether the problem concerns only the rollout, and leaves the running replicas healthy. */
 function isAboutVersions(trouble: Trouble): boolean {
   return (
     trouble.kind === "paused" ||
@@ -101,14 +103,19 @@ function isAboutVersions(trouble: Trouble): boolean {
   );
 }
 
-/** What helps is left out, but for data: nobody guesses how to get a replica away from it. */
+/**
+ * Formats problems without hints. Problems with volumes keep their hint, because the fix is hard to guess.
+ */
 export function briefWords(key: Key, troubles: readonly Trouble[], words = symptomWords): readonly string[] {
   return summary(troubles, words).map(({ trouble, what }) =>
     "volumes" in trouble ? `${what}; ${troubleWords(key, trouble).next}` : what,
   );
 }
 
-/** For the views, whose readers need not know the phases. Scripts look for `backoff` in what `ps` prints. */
+/**
+ * A variant for the dashboards, whose users need not know the phases. `ps` keeps the word `backoff`, because
+ * scripts match it.
+ */
 export function plainSymptomWords(symptom: Symptom): string {
   return symptom.kind === "backoff" ? replicaWords("starts again and again", symptom) : symptomWords(symptom);
 }

@@ -4,7 +4,7 @@ import { advise, briefly, brieflyForEach, commandOf } from "./advice-words.ts";
 
 const deployment = "shop/web";
 
-test("a sentence has its commands as words and as data, also those of its parts", () => {
+test("advise returns commands as text and as data, including those of nested hints", () => {
   const later = advise`see ${briefly({ kind: "inspect", deployment })}`;
   expect(advise`start ${"n2"}, or ${{ kind: "recover", deployment }}; ${later}`).toEqual({
     next: "start n2, or muster recover shop/web; see muster inspect",
@@ -17,7 +17,7 @@ test("a sentence has its commands as words and as data, also those of its parts"
   expect(brieflyForEach("forget-node", ["n2", "n3"]).helps).toHaveLength(2);
 });
 
-test("commands that stand in a cohort's state are written as version 2 writes them", () => {
+test("commands that are stored in a cohort's state keep the text of protocol version 2", () => {
   const kept: readonly Advice[] = [
     { kind: "delete", deployment },
     { kind: "undo", deployment, version: 4 },

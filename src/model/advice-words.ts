@@ -1,13 +1,15 @@
 /**
- * Advice in the words of the command line: the one file below the edge that names commands.
+ * Renders suggested commands as CLI text. This is the only file below the CLI and API layers that names
+ * commands.
  *
- * It is not at the edge, because words leave a node on other ways too: some programs read nothing but the
- * text, in answers of peers as in a cohort's history. So whoever advises makes both at once, by `advise`, and they cannot differ.
+ * It is in the model because hints also leave a node in peer responses and cohort histories, where some
+ * programs read only the text. `advise` builds the text and the structured form together, so that they cannot
+ * differ.
  */
 import { helpsField, type Advice, type Advised } from "./advice.ts";
 import type { DeploymentName } from "./ids.ts";
 
-/** What follows the program's name. */
+/** The arguments after `muster` for each kind. */
 export const adviceCommands: Readonly<Record<Advice["kind"], string>> = {
   "list-nodes": "nodes",
   "list-namespaces": "namespace ls",
@@ -61,12 +63,12 @@ export const adviceCommands: Readonly<Record<Advice["kind"], string>> = {
   "move-data": "volume move",
 };
 
-/** Without on whom, such as `muster rollout undo`. */
+/** Returns the command without its target, such as `muster rollout undo`. */
 export function commandName(kind: Advice["kind"]): string {
   return `muster ${adviceCommands[kind]}`;
 }
 
-/** With all that the advice knows, such as `muster rollout undo web -n shop --to 3`. */
+/** Returns the complete command, such as `muster rollout undo web -n shop --to 3`. */
 export function commandOf(advice: Advice): string {
   const command = [commandName(advice.kind), ...argumentsOf(advice)].join(" ");
   return advice.kind === "load-image" ? `docker save ${advice.image} | ${command} -` : command;
@@ -81,8 +83,8 @@ export function removeVolumeCommand(
 }
 
 /**
- * A sentence with commands in it: advise`run it again; ${{ kind: "list-nodes" }} shows who is up`.
- * An advice stands there as its whole command, and a part that was advised before as it is.
+ * A template tag for a hint that contains commands: advise`run it again; ${{ kind: "list-nodes" }} shows who
+ * is up`. An Advice value becomes its complete command, and a nested hint is inserted unchanged.
  */
 export function advise(
   texts: TemplateStringsArray,
@@ -98,17 +100,17 @@ export function advise(
   };
 }
 
-/** For a sentence that only names the command: on whom, the data says all the same. */
+/** Returns a hint whose text has only the command's name. The structured form still has the target. */
 export function briefly(advice: Advice): Advised {
   return { next: commandName(advice.kind), helps: [advice] };
 }
 
-/** The same for a command that is for any of these machines. */
+/** Like `briefly`, for a command that applies to each of these nodes. */
 export function brieflyForEach(kind: "forget-node" | "uncordon", nodeNames: readonly string[]): Advised {
   return { next: commandName(kind), ...helpsField(nodeNames.map((nodeName) => ({ kind, nodeName }))) };
 }
 
-/** Some of these stand in replicated states, which every release has to write alike. */
+/** Some of these arguments are stored in replicated state, so every release must produce the same text. */
 function argumentsOf(advice: Advice): readonly string[] {
   switch (advice.kind) {
     case "inspect":

@@ -1,6 +1,6 @@
 /**
- * What somebody can do about something, as data: one command, and on whom. Answers carry it as `helps`, beside the sentence that
- * says the same to people. The commands are in advice-words.ts.
+ * Suggested commands in structured form: one command and its target. Responses carry them as `helps`, next to
+ * the human-readable hint. advice-words.ts renders them as text.
  */
 import type { Role } from "./rights/caller.ts";
 import type { DeploymentName } from "./ids.ts";
@@ -50,17 +50,17 @@ export const deploymentAdviceKinds = [
 
 export type Advice =
   | { readonly kind: (typeof fleetAdviceKinds)[number] }
-  /** To be done on that machine. Without `nodeName` it is the one that the answer is about. */
+  /** A command to run on a specific node. `nodeName` defaults to the node that the response is about. */
   | { readonly kind: (typeof machineAdviceKinds)[number]; readonly nodeName?: string }
-  /** Without `deployment` it is the one that the request was about. */
+  /** `deployment` defaults to the deployment of the request. */
   | { readonly kind: (typeof deploymentAdviceKinds)[number]; readonly deployment?: DeploymentName }
   | { readonly kind: "forget-node" | "uncordon"; readonly nodeName: string }
-  /** Without `namespace`: of all. */
+  /** Without `namespace`, lists all namespaces. */
   | { readonly kind: "list-deployments"; readonly namespace?: string }
-  /** No deployment has this name where it was looked for; one in another namespace may. */
+  /** The deployment was not found, but may exist in another namespace. */
   | { readonly kind: "find-deployment"; readonly name: string }
   | { readonly kind: "open-namespace" | "show-quota"; readonly namespace: string }
-  /** For an operator to say. Without `namespaces`: all. */
+  /** A command for an operator. Without `namespaces`, it grants access to all of them. */
   | {
       readonly kind: "grant-access";
       readonly name: string;
@@ -79,7 +79,7 @@ export type Advice =
     }
   | { readonly kind: "scale"; readonly deployment: DeploymentName; readonly replicas: number }
   | { readonly kind: "undo"; readonly deployment: DeploymentName; readonly version: number }
-  /** Without `to`: to any machine that fits. */
+  /** Without `to`, the data moves to any suitable node. */
   | {
       readonly kind: "move-data";
       readonly deployment: DeploymentName;
@@ -88,13 +88,13 @@ export type Advice =
     }
   | { readonly kind: "forget-data"; readonly deployment: DeploymentName; readonly nodeName: string };
 
-/** What to do next, for people; and the commands that this names, for programs. */
+/** A hint for the user, and the commands in it in structured form. */
 export interface Advised {
   readonly next: string;
   readonly helps?: readonly Advice[];
 }
 
-/** To be spread into an answer, which has no such field where nothing helps. */
+/** Returns a `helps` field to spread into a response, or no field if the list is empty. */
 export function helpsField(helps: readonly Advice[] = []): { readonly helps?: readonly Advice[] } {
   return helps.length === 0 ? {} : { helps };
 }

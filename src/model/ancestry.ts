@@ -1,14 +1,14 @@
 /**
- * Lineages of one deployment that were founded anew from one another, and what each of them knows of the others.
- * The version of the spec counts on from one to the next, so two numbers say on which side something was declared.
+ * Relations between the lineages of one deployment that were recovered from one another. The spec version
+ * keeps counting across a recovery, so comparing two versions shows on which side a change was made.
  */
 import { declaredIn, type Ancestor, type Ancestry, type Charter } from "./charter.ts";
 import type { GroupId } from "./ids.ts";
 import type { InstanceReport } from "./promise.ts";
 
-/** What a cohort keeps of the lineages beside its own. */
+/** A cohort's record of the other lineages. */
 export interface Relations extends Ancestry {
-  /** Those that yielded to this one, each with the newest version of the spec that was taken in from there. */
+  /** Lineages that yielded to this one, each with the newest spec version that was merged from it. */
   readonly met: readonly Ancestor[];
 }
 
@@ -23,7 +23,7 @@ export interface HeldInstance {
   readonly report: InstanceReport;
 }
 
-/** The lineage of a state. A deletion is a declaration as well. */
+/** Returns the lineage of a state. A deletion counts as one more spec version. */
 export function branchOf({ group, specVersion, status, relations }: BranchState): Branch {
   const isDeleted = status !== "active";
   return { group, specVersion: specVersion + (isDeleted ? 1 : 0), line: relations?.line ?? [] };
@@ -36,7 +36,7 @@ export interface BranchState {
   readonly relations: Relations | undefined;
 }
 
-/** The guardians know of a declaration in this very lineage that its state does not have. */
+/** Returns whether the directory record of this same lineage has a change that the state lacks. */
 export function lacksDeclared(
   { status, specVersion }: BranchState,
   { deleted, declaration }: Charter,
@@ -44,17 +44,17 @@ export function lacksDeclared(
   return status === "active" && (deleted || (declaration?.specVersion ?? 0) > specVersion);
 }
 
-/** Lineages that are remembered: who was away for longer than all of these is a stranger. */
+/** The number of lineages that are remembered. A node that missed more than these is treated as unrelated. */
 const rememberedMax = 8;
 
-/** The newest version of the spec that both have in common; 0 for two that nobody founded anew from one another. */
+/** Returns the newest spec version that both lineages share, or 0 if they have no common ancestor. */
 export function commonVersion(a: Branch, b: Branch): number {
   const theirs = new Map([...b.line, b].map(({ group, specVersion }) => [group, specVersion]));
   const last = [...a.line, a].findLast(({ group }) => theirs.has(group));
   return last === undefined ? 0 : Math.min(last.specVersion, theirs.get(last.group) ?? 0);
 }
 
-/** The line of a cohort that is founded anew from this one. */
+/** Returns the ancestor list for a cohort that is recovered from this one. */
 export function lineAfter({ line, group, specVersion }: Branch): readonly Ancestor[] {
   return [...line, { group, specVersion }].slice(-rememberedMax);
 }
@@ -69,7 +69,7 @@ export function hasMet(relations: Relations | undefined, one: Ancestor): Relatio
   };
 }
 
-/** Groups whose promises are this cohort's. */
+/** Returns the earlier groups whose promises this cohort has inherited. */
 export function groupsBefore(relations: Relations | undefined): readonly GroupId[] {
   return relations === undefined ? [] : [...relations.line, ...relations.met].map(({ group }) => group);
 }
@@ -77,8 +77,9 @@ export function groupsBefore(relations: Relations | undefined): readonly GroupId
 type Descent = Pick<Charter, "group" | "ancestry">;
 
 /**
- * Else the deployment was deleted between the two, and nothing of `one` is wanted any more. `before`: the groups whose promises it has.
- * Epochs alone do not tell, for a cohort that holds against others raises its own, and what is founded anew from it begins there.
+ * Returns false if the deployment was deleted between the two lineages, so that everything of `one` is
+ * obsolete. `before` lists the groups whose promises `one` inherited. Epochs alone cannot decide this: a
+ * cohort that wins against others raises its epoch, and its recoveries continue from there.
  */
 export function isRelated(one: Descent, before: readonly GroupId[], holding: Descent): boolean {
   const theirs = new Set(groupsOf(holding));

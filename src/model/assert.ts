@@ -1,6 +1,6 @@
 /**
- * Invariants stay on in production: a broken one is a programmer's error, and stopping is safer than
- * going on in a state nobody thought of.
+ * Assertions stay enabled in production. A broken invariant is a programming error, and stopping is safer
+ * than continuing in an unforeseen state.
  */
 export class AssertionFailure extends Error {
   override readonly name = "AssertionFailure";
@@ -11,7 +11,7 @@ export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new AssertionFailure(message);
 }
 
-/** The value itself, or an AssertionFailure naming what was expected, when it is null or undefined. */
+/** Returns the value. Throws AssertionFailure, naming `what`, if it is null or undefined. */
 export function defined<T>(value: T | null | undefined, what: string): T {
   if (value === undefined || value === null) throw new AssertionFailure(`expected ${what}`);
   return value;

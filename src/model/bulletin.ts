@@ -1,44 +1,50 @@
-/** What the members of cohorts tell a node on which somebody watches. */
+/** Status updates that cohort members send to a node that serves a watch. */
 import type { HistoryEvent } from "./event.ts";
 import type { GroupId } from "./ids.ts";
 import type { WatchedDeployment } from "./watch.ts";
 
-/** One member's word on its cohort. */
+/** One member's report on its cohort. */
 export interface Bulletin {
   readonly group: GroupId;
   readonly epoch: number;
-  /** Of the lineage that a user founded, while the cohort ranks by that. */
+  /** The epoch of the lineage that a user created, as long as the cohort is ranked by that lineage. */
   readonly firstEpoch: number;
   readonly index: number;
-  /** All lines that its history ever had. */
+  /** The total number of events that the history has ever had. */
   readonly historyCount: number;
-  /** False: the member knows of no steward, or the deployment is deleted. */
+  /** False if the member knows no leader, or the deployment is deleted. */
   readonly isSteward: boolean;
-  /** Of `is`. */
+  /** The digest of `is`. */
   readonly digest: string;
   readonly is: WatchedDeployment;
 }
 
-/** Names one line of a history. In a bookmark: the reader has the lines of that lineage up to this one. */
+/**
+ * Identifies one history event. In a bookmark, it means that the reader has that lineage's events up to this
+ * one.
+ */
 export interface LineId {
   readonly lineage: string;
   readonly count: number;
-  /** That line is the last of a deleted deployment. */
+  /** Whether this is the last event of a deleted deployment. */
   readonly isEnd: boolean;
-  /** Of a line that was read in a heir of its lineage: short digests of the lines up to it, the newest first. */
+  /**
+   * For an event that was read in a descendant of its lineage: short digests of the events up to it, newest
+   * first.
+   */
   readonly trail?: string;
 }
 
-/** One mark for each lineage that a reader has read in, in the order in which it met them. */
+/** One position for each lineage that a reader has read, in the order in which it encountered them. */
 export type Bookmark = readonly LineId[];
 
-/** The next lines of a history for one reader. */
+/** The next events of a history for one reader. */
 export interface Excerpt {
-  /** The end of the lines that the reader does not want. */
+  /** The position after the events that the reader skips. */
   readonly passed: Bookmark;
   readonly lines: readonly { readonly event: HistoryEvent; readonly mark: LineId }[];
-  /** Lines before these are not kept any more, and the reader lacks them. */
+  /** Whether the reader lacks earlier events that are no longer retained. */
   readonly hasGap: boolean;
-  /** The reader has read in this lineage, or in one of its ancestors. */
+  /** Whether the reader has read this lineage or one of its ancestors. */
   readonly isRelated: boolean;
 }

@@ -1,4 +1,7 @@
-/** The small record at the guardians that lets anyone find a cohort. */
+/**
+ * The directory record (`Charter`): a small record on the directory nodes through which any node finds a
+ * cohort.
+ */
 import type { JobState } from "./jobs/job-state.ts";
 import { epochOf, type DeploymentId, type GroupId, type NodeId } from "./ids.ts";
 import type { Pin } from "./images/pin.ts";
@@ -11,35 +14,41 @@ export interface Charter {
   readonly namespace: string;
   readonly name: string;
   readonly group: GroupId;
-  /** Counts foundings of this deployment's cohort; a greater epoch deposes a smaller one. */
+  /**
+   * Incremented each time the deployment's cohort is created or recovered. A higher epoch supersedes a lower
+   * one.
+   */
   readonly epoch: number;
-  /** Counts changes of this charter within the epoch. */
+  /** Incremented for each change of this record within the epoch. */
   readonly version: number;
   readonly founder: NodeId;
   readonly voters: readonly NodeId[];
-  /** True once the deployment is deleted: the tombstone that keeps it from coming back. */
+  /** True once the deployment is deleted. The record is then a tombstone that prevents its resurrection. */
   readonly deleted: boolean;
-  /** Of a cohort that was founded anew from what was left of another one. */
+  /** Set if the cohort was recovered from the survivors of another one. */
   readonly ancestry?: Ancestry;
-  /** From which the deployment can be founded anew when no member of its cohort is left; undefined where it is too large. */
+  /**
+   * The spec from which the deployment can be recovered if its whole cohort is lost. Undefined if it is too
+   * large.
+   */
   readonly declaration?: CharterDeclaration;
 }
 
-/** Where a cohort comes from that was founded anew. */
+/** The origin of a recovered cohort. */
 export interface Ancestry {
   /**
-   * The lineage that a user founded. Beside others that come from the same one a cohort is ordered by epoch, beside all others by this:
-   * who founds anew knows nothing of what was founded or deleted elsewhere meanwhile. Undefined once a majority has decided that this
-   * lineage holds.
+   * The original lineage, which a user created. Cohorts with the same origin are ordered by epoch, and all
+   * others by this field, because a recovering node cannot know what was created or deleted elsewhere in the
+   * meantime. Undefined once a majority has decided that this lineage wins.
    */
   readonly first?: Lineage;
-  /** The lineages before this one, the oldest first. */
+  /** The earlier lineages, oldest first. */
   readonly line: readonly Ancestor[];
 }
 
 export interface Ancestor {
   readonly group: GroupId;
-  /** The newest version of the spec that its successor knows. */
+  /** The newest spec version of this ancestor that its successor knows. */
   readonly specVersion: number;
 }
 
@@ -48,15 +57,15 @@ export interface CharterDeclaration {
   readonly templateHash: string;
   readonly pins?: readonly Pin[];
   readonly specVersion: number;
-  /** Wall clock when the deployment was first declared. */
+  /** Wall-clock time at which the deployment was created. */
   readonly declaredMs: number;
-  /** While the declared version may fail. */
+  /** The rollback target, present while the current version may still fail. */
   readonly fallback?: Fallback;
-  /** Of a job: what has run, and what is due. */
+  /** For jobs: past and due runs. */
   readonly job?: JobState;
 }
 
-/** The last version that ran, and the number of the declared one. */
+/** The last version that ran successfully, and the number of the current version. */
 export interface Fallback {
   readonly version: number;
   readonly declaredMs: number;
@@ -66,14 +75,17 @@ export interface Fallback {
   readonly successor: { readonly version: number; readonly declaredMs: number };
 }
 
-/** What tells the lineages of one deployment apart, and which of them wins. */
+/** The fields that distinguish the lineages of one deployment and decide which one wins. */
 export type Lineage = Pick<Charter, "epoch" | "founder" | "group">;
 
-/** What says where a cohort stands among those of its deployment. Charters have it, and what stewards tell holders and followers. */
+/**
+ * The fields that rank a cohort among those of its deployment. They appear in directory records, and in a
+ * leader's messages to replicas' nodes and endpoint subscribers.
+ */
 export interface Rank {
   readonly group: GroupId;
   readonly epoch: number;
-  /** Undefined in a promise that 0.1.0 stored: then `first` is not known either. */
+  /** Undefined in a promise stored by 0.1.0, in which case `first` is unknown too. */
   readonly founder?: NodeId;
   /** As in `Ancestry`. */
   readonly first?: Lineage | undefined;
@@ -81,10 +93,12 @@ export interface Rank {
 }
 
 /**
- * The one order of lineages: guardians keep, members yield, holders let go and followers follow by it. Negative when `a` yields to `b`.
+ * Compares two lineages. The result is negative if `a` yields to `b`. Directory nodes, cohort members,
+ * replicas' nodes and endpoint subscribers all use this one order.
  *
- * The lineages that users founded count first, so that a cohort gains nothing by being founded anew. Of those that come from one lineage a
- * deleted one wins: a deletion is older than what was founded anew without knowing of it. Then the cohorts' own lineages count.
+ * The original, user-created lineages are compared first, so that a cohort gains nothing from a recovery.
+ * Among cohorts with the same origin a deleted one wins, because a recovery that did not know of the deletion
+ * must not undo it. The cohorts' own lineages are compared last.
  */
 export function compareRanks(a: Rank, b: Rank): number {
   const deletion = Number(a.deleted === true) - Number(b.deleted === true);
@@ -101,42 +115,48 @@ export function rankOfCharter({ group, epoch, founder, ancestry, deleted }: Char
 }
 
 /**
- * Negative when `a` yields to `b`: by rank, then by version.
- * So a lineage that has lost stays lost however much it is changed by members that have not heard of it yet.
+ * Compares by rank, then by version. The result is negative if `a` yields to `b`. A losing lineage therefore
+ * never wins through further changes by members that have not yet learned of the loss.
  */
 export function compareCharters(a: Charter, b: Charter): number {
   return compareRanks(rankOfCharter(a), rankOfCharter(b)) || a.version - b.version;
 }
 
-/** The charter is of another cohort, or a tombstone. */
+/** Returns whether the record is a tombstone or belongs to another cohort. */
 export function isOtherThan(living: Charter, { group }: Pick<Rank, "group">): boolean {
   return living.deleted || living.group !== group;
 }
 
-/** By this charter of the guardians the cohort is over: deleted, or another lineage holds. */
+/**
+ * Returns whether this directory record ends the cohort, because the deployment is deleted or another lineage
+ * won.
+ */
 export function isDeposedBy(living: Charter, cohort: Rank): boolean {
   return isOtherThan(living, cohort) && compareRanks(cohort, rankOfCharter(living)) <= 0;
 }
 
-/** The lineage by which a cohort stands beside those that it is not related to. */
+/** Returns the lineage by which a cohort is ranked against unrelated cohorts. */
 export function firstOf(charter: Charter): Lineage {
   return charter.ancestry?.first ?? charter;
 }
 
-/** The epoch in which a user founded the lineage: that of the charter also grows when a cohort holds against others. */
+/**
+ * Returns the epoch in which a user created the lineage. The record's own epoch also grows when a cohort wins
+ * against others.
+ */
 export function declaredIn(one: Pick<Charter, "group" | "ancestry">): number {
   const { first, line = [] } = one.ancestry ?? {};
   return first?.epoch ?? epochOf(line[0]?.group ?? one.group);
 }
 
-/** Whether a cohort was founded anew from what was left of this one, be it by way of others. */
+/** Returns whether the cohort was recovered from `group`, directly or through other recoveries. */
 export function isDescendant({ ancestry }: Pick<Charter, "ancestry">, group: GroupId): boolean {
   return ancestry?.line.some((ancestor) => ancestor.group === group) === true;
 }
 
 /**
- * By epoch; then the one founded by more nodes wins, so that a node that was cut off does not take a name from the rest of its fleet; then
- * the lower founder id, then the lower group id.
+ * Compares by epoch first. Then the lineage that more nodes created wins, so that a partitioned node cannot
+ * take a name from the rest of its fleet. Then the lower bootstrap node id wins, and then the lower group id.
  */
 function compareLineages(a: Lineage, b: Lineage): number {
   if (a.epoch !== b.epoch) return a.epoch - b.epoch;
@@ -147,7 +167,7 @@ function compareLineages(a: Lineage, b: Lineage): number {
   return 0;
 }
 
-/** Orders the lineages of one epoch as `compareCharters` does; the lower one wins. */
+/** Returns a key that orders the lineages of one epoch as `compareCharters` does. The lower key wins. */
 export function lineageOf(lineage: Lineage): string {
   const { founder, group } = lineage;
   return `${reachDigitOf(lineage)}.${founder.slice(0, 8)}.${group.slice(-lineageLength)}`;

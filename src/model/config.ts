@@ -1,24 +1,25 @@
 /**
- * Configs and secrets: contents of a namespace with a name and versions. A secret is a config that is sealed, so the code says "config"
- * for both. A template names them by `from`, and carries a copy of each: whoever has the template can start a replica.
+ * Configs and secrets: named, versioned contents in a namespace. A secret is a sealed config, so the code
+ * says "config" for both. A template refers to them with `from` and carries a copy of each, so that the
+ * template alone is enough to start a replica.
  */
 import type { ContainerTemplate, ReplicaTemplate } from "./spec.ts";
 
 export const configKinds = ["config", "secret"] as const;
 export type ConfigKind = (typeof configKinds)[number];
 
-/** Docker's names of secrets fit. */
+/** Accepts Docker's secret names. */
 export const configNamePattern = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
 export const configNameWords = "a name of 63 letters, digits, dots, hyphens and underscores at most";
 
-/** Sealed, and with what is known of its version, it still is a value that a store takes. */
+/** Small enough that the sealed content and its version metadata fit into one store value. */
 export const configBytesMax = 95 * 1024;
 export const configVersionsMax = 10;
-/** Of one deployment. Each award carries them all. */
+/** Limits per deployment, because each award carries all copies. */
 export const copiesMax = 64;
 export const copiesLengthMax = 512 * 1024;
 
-/** In place of the text of a variable. */
+/** Takes an environment variable's value from a config. */
 export interface FromConfig {
   readonly from: string;
 }
@@ -26,14 +27,17 @@ export interface FromConfig {
 export interface ConfigCopy {
   readonly name: string;
   readonly version: number;
-  /** Wall clock, and greater than that of the version before. It orders versions: their numbers begin anew after a removal. */
+  /**
+   * Wall-clock time, always greater than the previous version's. Versions are ordered by this, because their
+   * numbers restart after a removal.
+   */
   readonly setMs: number;
-  /** Of a secret sealed. */
+  /** Sealed if this is a secret. */
   readonly content: string;
-  /** The content is bytes: in base64, unless it is sealed. */
+  /** The content is binary: base64, unless it is sealed. */
   readonly binary?: true;
   readonly secret?: true;
-  /** A newer version that the deployment has gone back from, and does not take again. */
+  /** A newer version that the deployment rolled back from and will not adopt again. */
   readonly declined?: DeclinedVersion;
 }
 
@@ -57,12 +61,12 @@ export function namesIn({ env, files }: Pick<ContainerTemplate, "env" | "files">
   );
 }
 
-/** Each once, in order. */
+/** Returns the distinct config names, sorted. */
 export function configNamesOf(template: ReplicaTemplate): readonly string[] {
   return [...new Set(containersOf(template).flatMap(namesIn))].sort();
 }
 
-/** Only files with `reload` have it, so a new version replaces no replica. */
+/** Returns whether only files with `reload` use the config, so that a new version replaces no replica. */
 export function isReloaded(template: ReplicaTemplate, name: string): boolean {
   return containersOf(template).every(
     ({ env, files }) =>
@@ -80,7 +84,7 @@ export function copyOf(copies: readonly ConfigCopy[] | undefined, name: string):
 
 type CopyContent = Pick<ConfigCopy, "content" | "binary">;
 
-/** A text may equal the base64 of other bytes. */
+/** Also compares `binary`, because a text may equal the base64 of other bytes. */
 export function isSameContent(a: CopyContent | undefined, b: CopyContent): boolean {
   return a?.content === b.content && a.binary === b.binary;
 }
@@ -92,12 +96,12 @@ export function variableFrom(template: ReplicaTemplate, name: string): string | 
     .find(([, value]) => typeof value !== "string" && value.from === name)?.[0];
 }
 
-/** Neither that version nor a later one was taken before. */
+/** Returns whether the version is newer than both the adopted and the declined version. */
 export function isNews(held: ConfigCopy, { setMs }: Pick<ConfigCopy, "setMs">): boolean {
   return setMs > Math.max(held.setMs, held.declined?.setMs ?? 0);
 }
 
-/** Those of `offered` that the template names, and has yet to take. */
+/** Returns the copies in `offered` that the template uses and has not adopted yet. */
 export function newsFor(
   { configs = [] }: ReplicaTemplate,
   offered: readonly ConfigCopy[],
@@ -105,7 +109,7 @@ export function newsFor(
   return offered.filter((copy) => configs.some((held) => held.name === copy.name && isNews(held, copy)));
 }
 
-/** With these in place of its own of the same names. */
+/** Returns the template with its copies replaced by the given copies of the same name. */
 export function withCopies(template: ReplicaTemplate, copies: readonly ConfigCopy[]): ReplicaTemplate {
   const { configs } = template;
   return configs === undefined
@@ -117,7 +121,7 @@ export function hasDeclined({ configs = [] }: ReplicaTemplate): boolean {
   return configs.some(({ declined }) => declined !== undefined);
 }
 
-/** As a user declares it. */
+/** Returns the template as a user declares it. */
 export function withoutCopies({ configs: _configs, ...template }: ReplicaTemplate): ReplicaTemplate {
   return template;
 }
@@ -127,7 +131,7 @@ export function copyWords(copy: Pick<ConfigCopy, "name" | "version" | "secret">)
   return `${kindOf(copy)} ${copy.name} version ${copy.version}`;
 }
 
-/** One line for each config whose newest version the deployment has gone back from. */
+/** Returns one line for each config whose newest version the deployment rolled back from. */
 export function stayWords(
   { configs = [] }: ReplicaTemplate,
   formatCause: (cause: string) => string,
@@ -139,24 +143,26 @@ export function stayWords(
   );
 }
 
-/** A single line without its end, and without the mark that some editors put before it. Several lines stay as they are. */
+/**
+ * Strips the trailing newline and the byte order mark from single-line text. Multi-line text is unchanged.
+ */
 export function bareLine(text: string): string {
   return /^\ufeff?([^\r\n]*)(?:\r?\n)?$/.exec(text)?.[1] ?? text;
 }
 
-/** What the API tells of one version: never its content. */
+/** The API's metadata for one version. It never includes the content. */
 export interface ConfigVersion {
   readonly version: number;
   readonly setMs: number;
   readonly by?: string;
-  /** The version whose content it brought back. */
+  /** The earlier version whose content this one restored. */
   readonly restores?: number;
 }
 
 export interface ConfigUser {
-  /** Of the same namespace. */
+  /** The name of a deployment in the same namespace. */
   readonly name: string;
-  /** The version that it has a copy of. */
+  /** The version of the deployment's copy. */
   readonly version: number;
   readonly declined?: DeclinedVersion;
 }
@@ -165,11 +171,14 @@ export interface ConfigView extends ConfigVersion {
   readonly namespace: string;
   readonly name: string;
   readonly users: readonly ConfigUser[];
-  /** Names of deployments that may be users too, but did not respond. Absent when all did. */
+  /** Deployments that may also use the config but did not respond. Absent if all responded. */
   readonly unknown?: readonly string[];
 }
 
-/** What a deployment does with a new version. `untold`: its steward did not answer, and looks by itself later. */
+/**
+ * The effect of a new version on a deployment. `untold` means that its leader did not respond, and will pick
+ * up the version later.
+ */
 export const configEffects = ["update", "reload", "next-run", "none", "untold"] as const;
 
 export interface ConfigAnswer {
@@ -181,9 +190,9 @@ export interface ConfigAnswer {
 export interface ToldUser {
   readonly name: string;
   readonly effect: (typeof configEffects)[number];
-  /** The entry of its log that took the version, and the hash that it leads to. Absent where it is `untold`. */
+  /** The log entry that adopted the version, and the resulting template hash. Absent for `untold`. */
   readonly taken?: { readonly templateHash: string; readonly epoch: number; readonly index: number };
 }
 
-/** The store of each namespace that has them. */
+/** The name of the store that holds a namespace's configs and secrets. */
 export const configStoreName = "config";

@@ -1,4 +1,4 @@
-/** What a manifest is a list of: each of its documents declares one thing, of one kind. */
+/** The documents of a manifest. Each document declares one object of one kind. */
 import type { DeploymentSpec } from "./spec.ts";
 
 export interface DeploymentDeclaration {
@@ -6,12 +6,12 @@ export interface DeploymentDeclaration {
   readonly spec: DeploymentSpec;
 }
 
-/** A member for each kind. The spec of each has a namespace and a name, and may name an application. */
+/** One union member per kind. Every spec has a namespace and a name, and may name an application. */
 export type Declaration = DeploymentDeclaration;
 
 export type DeclarationKind = Declaration["kind"];
 
-/** Of a declaration that names none. */
+/** The namespace of a declaration that specifies none. */
 export const namespaceDefault = "default";
 
 export function deploymentsIn(declarations: readonly Declaration[]): readonly DeploymentSpec[] {

@@ -1,4 +1,4 @@
-/** One line of a deployment's immutable history. "If it is not in the log it did not happen." */
+/** The events of a deployment's immutable history. Every event comes from an entry of the cohort's log. */
 import type { Advice } from "./advice.ts";
 import type { DeploymentName, NodeId, PromiseId } from "./ids.ts";
 import type { Told } from "./told.ts";
@@ -49,25 +49,28 @@ export interface HistoryEvent {
   /** Index of the log entry; several events may come from one entry. */
   readonly index: number;
   readonly epoch: number;
-  /** Wall clock of the steward that proposed the entry, milliseconds since 1970. */
+  /** Wall-clock time of the leader that proposed the entry, in milliseconds since the Unix epoch. */
   readonly atMs: number;
   readonly kind: Told<HistoryKind>;
-  /** Who did it: a node, or "user". */
+  /** The originator: a node, or "user". */
   readonly actor: NodeId | "user";
   /** The caller behind "user". Absent for root, and in events from a fleet that had a machine of 0.1.0. */
   readonly by?: string;
   readonly node?: NodeId;
   readonly replica?: number;
   readonly promise?: PromiseId;
-  /** Why, in words for people. */
+  /** The human-readable reason. */
   readonly cause: string;
-  /** Of `broken` by a machine's death: when the steward last heard that machine, by the clock of `atMs`. */
+  /**
+   * For `broken` after a node's death: when the leader last had contact with that node, on the clock of
+   * `atMs`.
+   */
   readonly heardMs?: number;
   /** The commands that `cause` names, as data. Absent in events from a fleet that had a machine of 0.1.0. */
   readonly helps?: readonly Advice[];
 }
 
-/** To be spread into what carries a caller's name towards the history: an absent name is no field. */
+/** Returns a `by` field to spread into a request or event, or no field if the name is undefined. */
 export function byField(by: string | undefined): { readonly by?: string } {
   return by === undefined ? {} : { by };
 }

@@ -13,7 +13,7 @@ const none: KeyChain = { founding, changes: [] };
 const one: KeyChain = { founding, changes: [change(1, "c", ["a", "b", "d", "away"])] };
 const two: KeyChain = { founding, changes: [...one.changes, change(2, "d", ["a", "b", "e"])] };
 
-test("a chain gives way only to one that goes on from it, secrets and all", () => {
+test("a chain is replaced only by one that extends it, including its secrets", () => {
   expect([isExtension(one, none), isExtension(two, none), isExtension(two, one)]).toEqual([true, true, true]);
   expect([isExtension(none, none), isExtension(one, one), isExtension(one, two)]).toEqual([
     false,
@@ -25,12 +25,12 @@ test("a chain gives way only to one that goes on from it, secrets and all", () =
     changes: [...changes, ...two.changes],
   });
   expect(isExtension(longer([change(1, "a", ["c"])]), one)).toBe(false);
-  // The root is shown to guests; the keys are not.
+  // Joining machines see the root certificate, but not the keys.
   const guessed = { ...change(1, "c", ["a", "b", "d", "away"]), datagramKey: "guessed" };
   expect(isExtension({ founding, changes: [guessed, ...two.changes] }, one)).toBe(false);
 });
 
-test("what an ended authority has certified is good for those who were there", () => {
+test("a retired authority's certificates stay valid only for the members at the time", () => {
   expect(rootsOf(two)).toEqual(["root 2", "root 1", "root 0"]);
   const isIn = (id: string, root: string): boolean =>
     exclusionOf(two, id, rootsOf(two).indexOf(root)) === undefined;

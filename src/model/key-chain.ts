@@ -1,14 +1,15 @@
 /**
- * The keys that a fleet has had. Each machine that is forgotten ends one authority and begins the next, which it never held:
- * what it knows lets nobody in any more. Whoever was certified before stays who it is, by a list in the change.
+ * The history of a fleet's keys. Forgetting a node retires the current certificate authority and creates a
+ * new one that the node never had, so its keys no longer admit anyone. Existing members keep their identity,
+ * because the change lists them.
  */
 import { commandName } from "./advice-words.ts";
 import type { NodeId } from "./ids.ts";
 
-/** What lets machines into a fleet, and them hear each other. */
+/** The keys that admit nodes to a fleet and secure their communication. */
 export interface Authority {
   readonly rootPem: string;
-  /** Certificates and invites are signed with it. */
+  /** The key that signs certificates and invites. */
   readonly issuingKeyPem: string;
   /** 32 bytes as hex digits. */
   readonly datagramKey: string;
@@ -17,33 +18,36 @@ export interface Authority {
 export interface ForgottenNode {
   readonly id: NodeId;
   readonly name: string;
-  /** Wall clock of the machine where that was asked for. */
+  /** Wall-clock time on the node that received the request. */
   readonly atMs: number;
 }
 
 export interface KeyChange extends Authority {
   readonly forgotten: ForgottenNode;
-  /** For these alone the certificates of the authority that ends are good from then on. */
+  /** The only nodes whose certificates from the retired authority remain valid. */
   readonly members: readonly NodeId[];
 }
 
 export interface KeyChain {
-  /** The fleet's name for machines and its secret files hang on these, whatever becomes of the rest. */
+  /**
+   * The initial keys. The fleet's id and its secret files derive from them, regardless of later rotations.
+   */
   readonly founding: Pick<Authority, "rootPem" | "datagramKey">;
-  /** The newest last. */
+  /** Sorted oldest first. */
   readonly changes: readonly KeyChange[];
 }
 
 /**
- * Whether `longer` says all that `shorter` says, and more. Only who held the keys of `shorter` can have written it,
- * because the secrets are compared, too: a forgotten machine adds nothing to a chain that has gone on without it.
+ * Returns whether `longer` strictly extends `shorter`. The secrets are compared too, so only a node that had
+ * the keys of `shorter` can have written it. A forgotten node cannot extend a chain that has moved on without
+ * it.
  */
 export function isExtension(longer: KeyChain, shorter: KeyChain): boolean {
   if (longer.changes.length <= shorter.changes.length) return false;
   return textOf(cutTo(longer, shorter.changes.length)) === textOf(shorter);
 }
 
-/** The same chain is the same text. */
+/** Serializes a chain deterministically. */
 export function textOf({ founding, changes }: KeyChain): string {
   const authority = ({ rootPem, datagramKey }: KeyChain["founding"]) => [rootPem, datagramKey];
   return JSON.stringify([
@@ -65,24 +69,30 @@ export function forgottenIn({ changes }: KeyChain, id: NodeId): ForgottenNode | 
   return changes.find(({ forgotten }) => forgotten.id === id)?.forgotten;
 }
 
-/** The roots by which certificates are judged, the newest first. */
+/** Returns the root certificates against which certificates are verified, newest first. */
 export function rootsOf({ founding, changes }: KeyChain): readonly string[] {
   return [founding, ...changes].map(({ rootPem }) => rootPem).toReversed();
 }
 
-/** Why `id`, certified by the root with this place in `rootsOf`, is no member any more; undefined when it is one. */
+/**
+ * Returns why `id`, certified by the root at index `rootAt` of `rootsOf`, is no longer a member. Undefined if
+ * it is a member.
+ */
 export function exclusionOf(chain: KeyChain, id: NodeId, rootAt: number): string | undefined {
   const forgotten = forgottenIn(chain, id);
   if (forgotten !== undefined)
     return `the fleet has forgotten ${forgotten.name}, by ${commandName("forget-node")}`;
-  // The change that ended this authority; the newest one has not ended.
+  // Find the change that retired this authority. The newest authority is not retired.
   const ending = rootAt === 0 ? undefined : chain.changes.at(-rootAt);
   return ending === undefined || ending.members.includes(id)
     ? undefined
     : "the fleet's keys have changed while it was unknown here: it has to join anew, by an invite";
 }
 
-/** Whether `id` is a member by what the changes say; one that joined since the last of them has to prove it. */
+/**
+ * Returns whether the key changes list `id` as a member. A node that joined after the last change has to
+ * prove its membership.
+ */
 export function isKnownTo(chain: KeyChain, id: NodeId): boolean {
   const { changes } = chain;
   if (changes.length === 0) return true;

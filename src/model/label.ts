@@ -1,4 +1,7 @@
-/** What a service or a project of a Compose file is called here: a deployment is a name of the network, which has neither capitals nor underscores. */
+/**
+ * Converts a Compose service or project name to a DNS label. A deployment's name is a host name, so it cannot
+ * contain capitals or underscores.
+ */
 export function labelOf(name: string): string {
   return name
     .toLowerCase()

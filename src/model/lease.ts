@@ -1,36 +1,37 @@
 /**
- * `guarantee: exclusive`: at most one instance of each replica runs, while clocks run at most a tenth wrong. An instance runs by a lease,
- * which its node asks for again and again, and which counts from when it asked.
+ * Leases for `guarantee: exclusive`: at most one instance of each replica runs, as long as clock rates are
+ * off by at most 10%. An instance runs under a lease that its node keeps renewing. A lease counts from the
+ * moment of the request.
  */
 
 export const guarantees = ["available", "exclusive"] as const;
 
-/** As a spec has it: what is so anyway is not said. */
+/** Returns the spec's `guarantee` field, which is omitted for the default. */
 export function canonicalGuarantee(guarantee: string | undefined): { readonly guarantee?: "exclusive" } {
   return guarantee === "exclusive" ? { guarantee } : {};
 }
 
-/** So long an instance may run after its node has asked, by that node's clock. */
+/** How long an instance may run after its node requested the lease, on that node's clock. */
 export const leaseMs = 10_000;
 
 /**
- * So long a steward waits, by its own clock, after it has let an instance run on: 11/9 of a lease, since one clock may be a tenth slow
- * and the other one a tenth fast, and a moment for the end itself.
+ * How long a leader waits, on its own clock, after granting a lease. It is 11/9 of a lease, because one clock
+ * may be 10% slow and the other 10% fast, plus a margin for stopping the instance.
  */
 export const leaseWaitMs = Math.ceil((leaseMs * 11) / 9) + 500;
 
 /**
- * The fencing token of an instance: greater than that of every instance before it of the same slot, whoever was steward. One that only
- * starts its programs again keeps it.
+ * Returns an instance's fencing token. It is greater than that of every earlier instance of the same slot,
+ * across leader changes. A restart of the containers in place keeps the token.
  */
 export function fencingToken({ id, epoch }: { readonly id: string; readonly epoch: number }): string {
   return String(epoch * ordinalsMax + ordinalOf(id));
 }
 
-/** Of a promise: its place in the order in which its cohort gave them. */
+/** Returns a promise's sequence number within its cohort. */
 function ordinalOf(id: string): number {
   return Number(id.slice(id.lastIndexOf("/") + 1));
 }
 
-/** More awards than a cohort lives to see. */
+/** More awards than a cohort will ever make. */
 const ordinalsMax = 1_000_000_000;

@@ -1,19 +1,19 @@
-/** What the kernel has done to a run of a container that goes on all the same. */
+/** Resource limits that the kernel enforced on a container that kept running. */
 
-/** Since the run began. */
+/** Counts since the container's start. */
 export interface LimitCounts {
-  /** Processes that were killed for want of memory. */
+  /** Processes that the OOM killer killed. */
   readonly oomKills: number;
-  /** Processes and threads that could not be made because of the limit of pids. */
+  /** Processes and threads that could not be created because of the pids limit. */
   readonly refusedForks: number;
 }
 
 export interface LimitHits extends LimitCounts {
-  /** When its node last saw a count grow; wall clock, milliseconds since 1970. */
+  /** When the node last saw a count increase, in wall-clock milliseconds since the Unix epoch. */
   readonly atMs: number;
 }
 
-/** After so long without a further hit it is over. */
+/** The problem clears after this long without another hit. */
 export const limitHitsOverMs = 10 * 60_000;
 
 export function areSameCounts(one: LimitCounts | undefined, other: LimitCounts | undefined): boolean {

@@ -1,70 +1,95 @@
-/** What one node tells the fleet about itself, and what the fleet thinks of it. */
+/** Membership records: the metadata that a node gossips about itself, and its status as the fleet sees it. */
 import type { NodeMarks } from "./node-marks.ts";
 
 /**
- * `suspect`: a probe failed and the member has not refuted yet. `dead`: the suspicion ran out.
- * `left`: the member said goodbye. A dead or left member may come back under the same id.
+ * `suspect`: a probe failed, and the member has not refuted it yet. `dead`: the suspicion timed out. `left`:
+ * the member left gracefully. A dead or left member may return under the same id.
  */
 export const memberStatuses = ["alive", "suspect", "dead", "left"] as const;
 export type MemberStatus = (typeof memberStatuses)[number];
 
 /**
- * What a node says of itself that no probe finds out. `leaving`: it is about to leave the fleet. `stalled`: its store takes no writes, so
- * that it can decide, start and stop nothing. `lost`: it has been stalled for so long that its promises go to others.
- * `cordoned` and `draining`: its users want it so (`Availability`).
+ * Conditions that a node reports itself, because probes cannot detect them.
+ * - `leaving`: it is about to leave the fleet.
+ * - `stalled`: its store rejects writes, so it cannot decide, start or stop anything.
+ * - `lost`: it has been stalled for so long that its replicas are rescheduled.
+ * - `cordoned` and `draining`: set by a user (`Availability`).
  */
 export const memberConditions = ["leaving", "stalled", "lost", "cordoned", "draining"] as const;
 export type MemberCondition = (typeof memberConditions)[number];
 
-/** `open`: it takes replicas. `cordoned`: it takes no new ones. `draining`: it gives away those that can go, too. */
+/**
+ * `open`: the node accepts replicas. `cordoned`: it accepts no new ones. `draining`: it also gives up the
+ * replicas that can move.
+ */
 export const availabilities = ["open", "cordoned", "draining"] as const;
 export type Availability = (typeof availabilities)[number];
 
-/** The number of address blocks in the usual range (`node/network/blocks.ts`). Gossip has a greater block number in `farBlock`. */
+/**
+ * The number of address blocks in the default range (`node/network/blocks.ts`). A higher block number is
+ * gossiped in `farBlock`.
+ */
 export const usualBlocks = 2_048;
-/** How many of its networks a node tells. */
+/** Maximum number of its networks that a node gossips. */
 export const toldNetworksMax = 8;
 
-/** Coarse hints that placement filters on before it asks. Small on purpose: it travels in gossip. */
+/**
+ * Coarse hints by which the scheduler filters nodes before it requests offers. Keep this small, because it is
+ * gossiped.
+ */
 export interface MemberMeta {
   readonly zone?: string;
   /** As in OCI platform names: `amd64`, `arm64`. */
   readonly architecture?: string;
-  /** Told also when there are none; taints only when there are some. */
+  /** `labels` is gossiped even if empty. `taints` is omitted if empty. */
   readonly labels?: NodeMarks["labels"];
   readonly taints?: NodeMarks["taints"];
-  /** The agent's version, for people. */
+  /** The agent's version, for display. */
   readonly version?: string;
   readonly capacityCpuMillis?: number;
   readonly capacityMemoryBytes?: number;
   readonly freeCpuMillis: number;
   readonly freeMemoryBytes: number;
-  /** How many replicas it has promised. */
+  /** The number of replicas that the node has promised. */
   readonly promises?: number;
   readonly condition?: MemberCondition;
   /** The block of IPv4 addresses that its replicas have (`node/network/blocks.ts`). */
   readonly block?: number;
-  /** In place of `block`, for one outside the usual range. Told only while every node knows the field. */
+  /**
+   * Replaces `block` for a block outside the default range. Gossiped only while every node supports the
+   * field.
+   */
   readonly farBlock?: number;
-  /** IPv4 networks of its machine that blocks have to keep out of, such as `10.212.0.0/16`. Told only while every node knows the field. */
+  /**
+   * The host's IPv4 networks, such as `10.212.0.0/16`, which blocks must not overlap. Gossiped only while
+   * every node supports the field.
+   */
   readonly networks?: readonly string[];
-  /** By which others encrypt what they send to its replicas. Told with the block; absent where it cannot encrypt. */
+  /**
+   * The WireGuard key with which peers encrypt traffic to this node's replicas. Gossiped with the block.
+   * Absent if the node cannot encrypt.
+   */
   readonly wireguard?: string;
-  /** A firewall of its machine drops what is forwarded for replicas. Told only while every node knows the field. */
+  /**
+   * A host firewall drops traffic that is forwarded for replicas. Gossiped only while every node supports the
+   * field.
+   */
   readonly hasFirewall?: true;
-  /** `host:port` on which it serves its metrics, as it is bound. Told only while every node knows the field. */
+  /**
+   * The `host:port` to which the metrics server is bound. Gossiped only while every node supports the field.
+   */
   readonly metricsListen?: string;
-  /** Which keys of the fleet it has (`markOf`). Absent while they are those that the fleet was founded with. */
+  /** Identifies the node's generation of fleet keys (`markOf`). Absent while it has the initial keys. */
   readonly keys?: string;
-  /** Drawn anew by each start of its agent, which lets groups rest with it. */
+  /** A boot id, generated at each start of the agent. It lets Raft groups with this node quiesce. */
   readonly life?: number;
-  /** It has joined a moment ago, and may not know yet what there is. */
+  /** The node has just joined, and may not know the fleet's state yet. */
   readonly isNew?: true;
   /** Lowest and highest wire protocol version the node speaks. */
   readonly protocolVersions: readonly [min: number, max: number];
 }
 
-/** What a node tells of the network around its machine. */
+/** The fields that describe a node's host network. */
 export type ToldSurroundings = Pick<MemberMeta, "hasFirewall" | "networks">;
 
 /** One member as gossiped. */
@@ -80,12 +105,12 @@ export interface MemberRecord {
   readonly meta: MemberMeta;
 }
 
-/** As host names, those of machines are the same in any case. */
+/** Compares node names case-insensitively, like host names. */
 export function isSameName(a: string, b: string): boolean {
   return a.toLowerCase() === b.toLowerCase();
 }
 
-/** Those that a user means by a name. Where two differ only in case, the one that is written so. */
+/** Returns the nodes that match a name. An exact match takes precedence over a case-insensitive one. */
 export function calledSo<Node extends { readonly name: string }>(
   nodes: readonly Node[],
   wanted: string,

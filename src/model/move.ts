@@ -1,23 +1,26 @@
-/** The nouns of data that moves from one machine to another (docs/internals/protocols/moving.md). */
+/** Types for moving volumes from one node to another (docs/internals/protocols/moving.md). */
 import type { DeploymentId, DeploymentName, NodeId } from "./ids.ts";
 import type { SharedVolume } from "./template.ts";
 import type { Told } from "./told.ts";
 import type { DiscardOption } from "./unnamed-data.ts";
 
-/** What a user asks for. Either `name` or `volume` says whose data it is. */
+/** A user's request for a move. Either `name` or `volume` identifies the data. */
 export interface MoveRequest extends DiscardOption {
   readonly namespace: string;
-  /** A deployment. */
+  /** The name of a deployment. */
   readonly name?: string;
-  /** Needed where the deployment has data on several machines. Replicas that share a volume with it go along. */
+  /**
+   * Required if the deployment has data on several nodes. Replicas that share a volume with this one move
+   * too.
+   */
   readonly replica?: number;
   /** A volume that the namespace shares. */
   readonly volume?: string;
-  /** Nothing moves unless the data that counts is on this node: a machine may have a copy that was given up. */
+  /** Move only if the authoritative data is on this node. Another node may have an abandoned copy. */
   readonly from?: NodeId;
-  /** A machine's name, or the start of its id. Absent: one that fits. */
+  /** The target node's name or id prefix. Defaults to any suitable node. */
   readonly to?: string;
-  /** Nothing is stopped when the last pass beside running replicas took longer. */
+  /** Downtime limit. The replicas are not stopped if the last live copy pass took longer than this. */
   readonly withinMs?: number;
 }
 
@@ -27,7 +30,7 @@ export interface CargoVolume {
   readonly volume: string;
 }
 
-/** A deployment whose replicas go with the volumes. */
+/** A deployment whose replicas move with the volumes. */
 export interface Party {
   readonly deployment: DeploymentId;
   readonly namespace: string;
@@ -35,11 +38,14 @@ export interface Party {
   readonly slots: readonly number[];
 }
 
-/** All that has to move together, because one replica runs on one machine. */
+/**
+ * The move set: all volumes and replicas that must move together, because a replica needs all its volumes on
+ * one node.
+ */
 export interface Cargo {
   readonly volumes: readonly CargoVolume[];
   readonly parties: readonly Party[];
-  /** The epoch in which the target is the home of each shared volume. */
+  /** For each shared volume, the epoch in which the target node owns it. */
   readonly epochs: readonly { readonly volume: SharedVolume; readonly epoch: number }[];
 }
 
@@ -52,7 +58,10 @@ export interface Move {
   readonly by?: string;
 }
 
-/** `waiting`: for an update or a run to end. Replicas stand still from `stopping` on. The last two are final. */
+/**
+ * `waiting` means waiting for an update or a run to finish. The replicas are down from `stopping` on. The
+ * last two stages are final.
+ */
 export const moveStages = [
   "preparing",
   "copying",
@@ -66,11 +75,11 @@ export const moveStages = [
 ] as const;
 export type MoveStage = (typeof moveStages)[number];
 
-/** A move, as the machine tells it that had the data. */
+/** A move as its source node reports it. */
 export interface MoveView {
   readonly id: string;
   readonly namespace: string;
-  /** `db/data` of a deployment, `uploads` of the namespace. */
+  /** `db/data` for a deployment's volume, `uploads` for a shared one. */
   readonly volumes: readonly string[];
   readonly deployments: readonly { readonly name: string; readonly replicas: readonly number[] }[];
   readonly from: NodeId;
@@ -78,34 +87,34 @@ export interface MoveView {
   readonly to: NodeId;
   readonly toName: string;
   readonly stage: Told<MoveStage>;
-  /** What the volumes take on the disk; absent when that takes too long to find out. */
+  /** The volumes' size on disk. Absent if measuring it takes too long. */
   readonly bytes?: number;
   readonly sentBytes: number;
-  /** Those that have ended beside running replicas. */
+  /** The number of copy passes that finished while the replicas were running. */
   readonly passes: number;
-  /** How long the last of these took. The pass between stop and start is expected to take as long. */
+  /** The duration of the last such pass. The final pass, during the downtime, is expected to take as long. */
   readonly passMs?: number;
-  /** Why it waits, or was given up. */
+  /** Why the move is waiting or was aborted. */
   readonly reason?: string;
 }
 
 export interface MovesView {
   readonly moves: readonly MoveView[];
-  /** Names of nodes that did not answer: their moves are not told. */
+  /** Names of the nodes that did not respond. Their moves are missing. */
   readonly unreachable: readonly string[];
 }
 
-/** A volume as it was when it moved away. Nothing starts on it. */
+/** The copy of a volume that a move left behind. No replica uses it. */
 export interface OldCopyView {
   readonly namespace: string;
-  /** Absent: the deployments of the namespace shared it. */
+  /** Absent for a volume that the namespace shared. */
   readonly name?: string;
   readonly volume: string;
-  /** A machine's name. Absent: a volume of the same name that came here took its place. */
+  /** The target node's name. Absent if the copy was displaced by an incoming volume of the same name. */
   readonly movedTo?: string;
-  /** Absent when it takes too long to find out. */
+  /** Absent if measuring the size takes too long. */
   readonly bytes?: number;
-  /** When it was set aside; wall clock, milliseconds since 1970. */
+  /** When the copy was set aside, in wall-clock milliseconds since the Unix epoch. */
   readonly atMs: number;
 }
 

@@ -1,25 +1,25 @@
-/** What users say of a node, for deployments to go by. */
+/** A node's labels and taints, which users set to control scheduling. */
 
 export interface NodeMarks {
   readonly labels: Readonly<Record<string, string>>;
-  /** Words, in order. Each keeps away the replicas that do not tolerate it. */
+  /** Sorted. Each taint repels the replicas that do not tolerate it. */
   readonly taints: readonly string[];
 }
 
-/** What is to be said otherwise; of the rest nothing changes. */
+/** A partial update. Labels and taints that are not listed stay unchanged. */
 export interface MarksChange {
-  /** Null takes the label away. */
+  /** Null removes the label. */
   readonly labels: Readonly<Record<string, string | null>>;
-  /** False takes the taint away. */
+  /** False removes the taint. */
   readonly taints: Readonly<Record<string, boolean>>;
 }
 
 export const noChange: MarksChange = { labels: {}, taints: {} };
 
-/** Every node tells them to all others, in datagrams that have room for little more. */
+/** The size limit is small because labels and taints are gossiped in datagrams. */
 export const marksBytesMax = 400;
 
-/** Labels that each node has anyway. */
+/** Built-in labels that every node has. */
 export const ownLabels = ["node", "zone", "arch", "runs"] as const;
 
 export function changedMarks(labels: NodeMarks["labels"], change: MarksChange): NodeMarks {
@@ -32,7 +32,7 @@ export function changedMarks(labels: NodeMarks["labels"], change: MarksChange): 
   };
 }
 
-/** One change after the other, as one. */
+/** Merges two successive changes into one. */
 export function joinedChanges(first: MarksChange, second: MarksChange): MarksChange {
   return {
     labels: { ...first.labels, ...second.labels },

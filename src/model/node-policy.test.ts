@@ -53,7 +53,7 @@ test.each<[string, Partial<ContainerTemplate>, Partial<ReplicaTemplate>]>([
   [both, {}, { ipc: "host" }],
   [both, {}, { runtime: "process" }],
   [both, {}, { runtime: "other" }],
-])("the words [%s] refuse %j %j", (words, container, replica) => {
+])("the refuseAccess values [%s] refuse %j %j", (words, container, replica) => {
   const template = singleContainer({ image: "page", ...container }, replica);
   expect(accessWords.filter((word) => isRefused({ refuseAccess: [word] }, template)).join(" ")).toBe(words);
 });

@@ -1,4 +1,4 @@
-/** What a node never runs, whoever asks: its own users say so. */
+/** A node's local policy: workloads that it refuses to run, whoever requests them. */
 import { imageAsWritten, ownImage } from "./images/own-image.ts";
 import { pulledName, splitRegistry, splitVersion } from "./images/image-name.ts";
 import { machineAccesses, type MachineAccess } from "./rights/machine-access.ts";
@@ -7,13 +7,16 @@ export const accessWords = ["privileged", "paths", "api"] as const;
 export type AccessWord = (typeof accessWords)[number];
 
 export interface NodePolicy {
-  /** Names of images, in which `*` stands for any text: `docker.io/*`, `*:latest`. */
+  /** Image name patterns, where `*` matches any text: `docker.io/*`, `*:latest`. */
   readonly refuseImages: readonly string[];
   readonly refuseNamespaces: readonly string[];
   readonly refuseAccess: readonly AccessWord[];
 }
 
-/** `privileged`: more rights than a container has. `paths`: files of the machine. `api`: a socket to the agent. */
+/**
+ * The policy values that refuse each kind of host access. `privileged`: more privileges than a normal
+ * container. `paths`: host files. `api`: a socket to the agent.
+ */
 export const accessRules: Readonly<
   Record<MachineAccess, { readonly by: readonly AccessWord[]; readonly what: string }>
 > = {
@@ -36,7 +39,7 @@ interface Asked {
   readonly access?: readonly string[] | undefined;
 }
 
-/** For people; undefined where nothing is against it. */
+/** Returns the human-readable reason why the policy refuses the workload, or undefined if it allows it. */
 export function policyRefusal(
   { refuseImages, refuseNamespaces, refuseAccess }: NodePolicy,
   { images, namespace, access = [] }: Asked,
@@ -52,7 +55,7 @@ export function policyRefusal(
 }
 
 function isNamedBy(pattern: string, image: string): boolean {
-  // The node's own image is of no registry.
+  // The node's own image belongs to no registry.
   const wanted = (image === ownImage ? pattern : wholePattern(pattern))
     .split("*")
     .map((part) => part.replaceAll(/[.\\[\]()+?^$|{}]/g, "\\$&"))
@@ -63,13 +66,16 @@ function isNamedBy(pattern: string, image: string): boolean {
   );
 }
 
-/** With its registry, unless `*` stands for the start of that. */
+/** Qualifies the pattern with its registry, unless it starts with `*`. */
 function wholePattern(pattern: string): string {
   if (pattern.startsWith("*")) return pattern.replace(/^[^/]*(?=\/)/, (host) => host.toLowerCase());
   return pulledName(pattern).replace(/^([^/]+)\/library\/\*$/, "$1/*");
 }
 
-/** All that a pattern may say of it: a pattern without a tag means all tags, and an image without one is `latest`. */
+/**
+ * Returns every spelling of the image that a pattern may match. A pattern without a tag matches all tags, and
+ * an image without a tag is `latest`.
+ */
 function spellingsOf(image: string): readonly string[] {
   const { name, digest, tag = digest === undefined ? "latest" : undefined } = splitVersion(image);
   const { registry, repository } = splitRegistry(name);

@@ -1,24 +1,24 @@
-/** What keeps replicas from a place, as their steward has found it. */
+/** Reasons why replicas cannot be scheduled, as the leader determined them. */
 import { advise } from "./advice-words.ts";
 import type { Advised } from "./advice.ts";
 import type { DeploymentName } from "./ids.ts";
 import type { Refusal } from "./placement.ts";
 import type { Told } from "./told.ts";
 
-/** What several nodes have said alike to a call. */
+/** A refusal that several nodes gave to the same request for offers. */
 export interface CommonRefusal {
   readonly reason: Told<Refusal["reason"]>;
-  /** Their names, sorted; the first `refusersMax`. */
+  /** The sorted names of the first `refusersMax` nodes. */
   readonly nodes: readonly string[];
-  /** Of `cpu` in thousandths of a core, of `memory` in bytes: what one replica needs. */
+  /** What one replica needs: millicores for `cpu`, bytes for `memory`. */
   readonly needs?: number;
-  /** Likewise: the most that any of them had free. */
+  /** The most that any of the nodes had free, in the same unit. */
   readonly most?: number;
-  /** In words for people. */
+  /** A human-readable description. */
   readonly detail: string;
 }
 
-/** The names go into the log of every deployment that has no place. */
+/** The list is limited because the names are written to the log of every unschedulable deployment. */
 export const refusersMax = 100;
 
 export type Obstacle =
@@ -28,31 +28,34 @@ export type Obstacle =
       readonly kind: "data-refused";
       readonly nodeName: string;
       readonly replicas: readonly number[];
-      /** The node's own words. */
+      /** The node's refusal message. */
       readonly detail: string;
-      /** Its labels or taints are against it: asking again changes nothing. */
+      /** Whether the node's labels or taints are the reason, so that a retry will not help. */
       readonly isLasting: boolean;
     }
-  /** An update waits, because an image cannot be had. `image` is the one that its registry lacks or refuses. */
+  /**
+   * An update is waiting because an image cannot be pulled. `image` is the one that the registry lacks or
+   * denies.
+   */
   | { readonly kind: "no-image"; readonly nodeName: string; readonly image?: string; readonly detail: string }
-  /** No node volunteers. `isLasting`: by their labels and taints none of the fleet would. */
+  /** No node made an offer. `isLasting` means that labels and taints rule out every node. */
   | {
       readonly kind: "no-place";
       readonly reasons: readonly string[];
       readonly isLasting: boolean;
-      /** Absent where no call was refused: an update waits, or nobody could be asked. */
+      /** Absent if no node refused, because an update is waiting or no node could be asked. */
       readonly refusals?: readonly CommonRefusal[];
     };
 
-/** Reasons for an empty slot beside those that nodes give. */
+/** Reasons for an empty slot, in addition to the nodes' refusal reasons. */
 export const obstacleKinds = ["data-away", "data-refused", "no-image", "no-place"] as const;
 
-/** One reason why replicas are not placed, in one shape for all reasons. */
+/** A reason why replicas are not scheduled, in a uniform shape for display. */
 export interface Why extends Omit<CommonRefusal, "reason"> {
-  /** How many have no place for it; 0 where an update waits while all run. */
+  /** The number of replicas that it affects. 0 if an update is waiting while all replicas run. */
   readonly replicas: number;
   readonly reason: Told<Refusal["reason"] | Obstacle["kind"]>;
-  /** What a person can do. */
+  /** The suggested fix. */
   readonly next?: string;
 }
 
@@ -76,7 +79,7 @@ export function removeDataAdvice(nodeName: string): Advised {
   return advise`give the data up: ${{ kind: "list-volumes" }} names it, and ${{ kind: "remove-data", nodeName }} on ${nodeName} removes it`;
 }
 
-/** For data on a machine that is away. */
+/** Returns the hint for data on a node that is down. The text is stored in the cohort's state. */
 export function awayDataAdvice(deployment: DeploymentName, nodeName: string): Advised {
   return advise`start ${nodeName} again, or give the data up: ${{ kind: "forget-data", deployment, nodeName }}`;
 }

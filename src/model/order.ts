@@ -1,38 +1,44 @@
-/** Order of starting: what other deployments have to have come to before a new one begins. */
+/** Start order: the state that other deployments must reach before a new deployment starts. */
 import type { DeploymentName } from "./ids.ts";
 
 /**
- * `running`: it has been started. `ready`: one of its replicas is ready. `ended`: all of them have ended well, which only those
- * do that are not started again then.
+ * `running`: it has been started. `ready`: one of its replicas is ready. `ended`: all replicas have
+ * succeeded, which requires a restart policy that does not restart them.
  */
 export const milestones = ["running", "ready", "ended"] as const;
 export type Milestone = (typeof milestones)[number];
 
-/** By deployment, in the order of their names. */
+/** The required milestone of each deployment, sorted by name. */
 export type Prerequisites = Readonly<Record<DeploymentName, Milestone>>;
 
-/** Most of them in one spec. */
+/** Limit per spec. */
 export const prerequisitesMax = 64;
 
-/** How far a deployment is in which no replica is ready: `failed` has ended, not well, and is not started again. */
+/**
+ * The state of a deployment that has no ready replica. `failed` means that it exited with an error and is not
+ * restarted.
+ */
 export const progresses = ["started", "ended", "failed"] as const;
 export type Progress = (typeof progresses)[number];
 
-/** How far another one is, as its own steward tells: `missing`: there is none of that name. `idle`: nothing was started yet. */
+/**
+ * A prerequisite's state as its leader reports it. `missing`: it does not exist. `idle`: nothing has started
+ * yet.
+ */
 export type Standing = Progress | "ready" | "idle" | "missing" | "taken-back";
 
 export function areSamePrerequisites(some: Prerequisites = {}, others: Prerequisites = {}): boolean {
   return prerequisiteWords(some) === prerequisiteWords(others);
 }
 
-/** As the command line has them: `shop/db=ready`, with commas between them. */
+/** Formats prerequisites in CLI notation: `shop/db=ready`, separated by commas. */
 export function prerequisiteWords(after: Prerequisites): string {
   return Object.entries(after)
     .map((pair) => pair.join("="))
     .join();
 }
 
-/** Undefined for what `prerequisiteWords` never says. */
+/** The inverse of `prerequisiteWords`. Returns undefined for invalid text. */
 export function parsePrerequisites(text: string): Prerequisites | undefined {
   const pairs = text.split(",").flatMap((pair): readonly (readonly [DeploymentName, Milestone])[] => {
     const [name = "", word] = pair.split("=");
@@ -60,7 +66,10 @@ const hindrances: Readonly<Partial<Record<Standing, string>>> = {
   "taken-back": "its new version has failed",
 };
 
-/** What keeps it from getting there by itself; undefined: nothing that is known. */
+/**
+ * Returns why the prerequisite will not reach its milestone without intervention, or undefined if no reason
+ * is known.
+ */
 export function hindranceOf(standing: Standing | undefined): string | undefined {
   return standing === undefined ? undefined : hindrances[standing];
 }
@@ -70,7 +79,9 @@ export function waitingWords(name: DeploymentName, milestone: Milestone, standin
   return `waits for ${name} ${words[milestone].aim}${hindrance === undefined ? "" : `: ${hindrance}`}`;
 }
 
-/** `migrate has ended well and db is ready`; names of `namespace` stand without it. */
+/**
+ * Formats milestones as `migrate has ended well and db is ready`. Names in `namespace` are shown without it.
+ */
 export function onceWords(awaited: Prerequisites, namespace: string): string {
   const own = `${namespace}/`;
   return Object.entries(awaited)
@@ -82,7 +93,7 @@ export function reachedWords(name: DeploymentName, milestone: Milestone): string
   return `${name} ${words[milestone].reached}`;
 }
 
-/** The shortest way from a deployment back to itself, by what each waits for; undefined when there is none. */
+/** Returns the shortest dependency cycle through a deployment, or undefined if there is none. */
 export function circleThrough(
   start: DeploymentName,
   awaitedBy: (name: DeploymentName) => readonly DeploymentName[],
@@ -96,7 +107,7 @@ export function circleThrough(
   return undefined;
 }
 
-/** `waiting` holds for each who led to it. */
+/** `waiting` maps each visited deployment to its predecessor in the search. */
 function wayTo(
   end: DeploymentName,
   waiting: ReadonlyMap<DeploymentName, DeploymentName | undefined>,

@@ -1,4 +1,4 @@
-/** An expected refusal is a value, never a throw. */
+/** A result type. Expected failures are returned as values, never thrown. */
 export type Outcome<T, E> =
   { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: E };
 

@@ -1,16 +1,19 @@
-/** The little of a template that decides what is wrong with a deployment. Nothing in it can hold a password. */
+/**
+ * The parts of a template that are needed to diagnose a deployment's problems. None of them can contain a
+ * password.
+ */
 import type { ReplicaTemplate } from "./spec.ts";
 import { canOverlap, dataVolumesOf, needsImages } from "./template.ts";
 
 export interface Outline {
-  /** Init containers first; empty where its runtime takes no images. */
+  /** Init containers come first. Empty if the runtime uses no images. */
   readonly images: readonly {
     readonly container: string;
     readonly image: string;
     readonly isAlwaysPulled: boolean;
   }[];
   readonly dataVolumes: readonly string[];
-  /** A replica can run beside its successor for a moment. */
+  /** Whether a replica can briefly run at the same time as its replacement. */
   readonly canOverlap: boolean;
   readonly networkMode?: string;
   readonly isOneOff?: true;

@@ -1,48 +1,51 @@
 /**
- * Where the replicas of a deployment go. It is no part of what runs: a change of it moves what is in the wrong place, and leaves the rest
- * alone.
+ * Placement rules for a deployment's replicas. They are not part of the template: a change moves only the
+ * replicas that violate them.
  */
 import type { DeploymentName } from "./ids.ts";
 import { isSameName } from "./member.ts";
 import type { NodeMarks } from "./node-marks.ts";
 
 /**
- * What a node has, or is not to have: `disk=ssd`, `disk!=hdd`, `gpu`, `!gpu`. Beside its labels these hold: `node`, `zone`, `arch`, and
- * `runs=shop/db`, where a replica of that deployment is on the node.
+ * A condition on a node's labels: `disk=ssd`, `disk!=hdd`, `gpu`, `!gpu`. The built-in labels are `node`,
+ * `zone`, `arch` and `runs`. `runs=shop/db` holds if a replica of that deployment is on the node.
  */
 export type Constraint = string;
 
-/** From the least important on. */
+/** Sorted from lowest to highest. */
 export const priorities = ["low", "normal", "high", "critical"] as const;
 export type Priority = (typeof priorities)[number];
 
 export interface Place {
-  /** All of it has to hold; in order. Undefined: any node will do. */
+  /** Sorted constraints that must all hold. If undefined, any node qualifies. */
   readonly on?: readonly Constraint[];
-  /** Nodes where the first of these holds come first, and among them those where the second does. */
+  /** Preferences in descending order of importance. Later ones only break ties. */
   readonly prefer?: readonly Constraint[];
-  /** Taints that do not keep it away, in order. */
+  /** Sorted list of tolerated taints. */
   readonly tolerate?: readonly string[];
-  /** Most replicas on one node; undefined: as many as there is room for. */
+  /** Maximum replicas per node. If undefined, only capacity limits them. */
   readonly perNode?: number;
-  /** One on each node that fits, also on those that come later; the number of replicas follows. Undefined: as many as are declared. */
+  /**
+   * Runs one replica on every matching node, including nodes that join later. The replica count then follows
+   * the number of nodes.
+   */
   readonly everywhere?: true;
-  /** Where there is no room, less important ones make it. Undefined: `normal`. */
+  /** If capacity is short, replicas with a lower priority are evicted. Defaults to `normal`. */
   readonly priority?: Priority;
 }
 
-/** Most constraints of one list. */
+/** Maximum number of constraints in one list. */
 export const constraintsMax = 16;
 
-/** What is known of a node. */
+/** The facts about a node against which constraints are evaluated. */
 export interface Site {
   readonly id: string;
   readonly name: string;
   readonly zone?: string;
   readonly architecture?: string;
-  /** Undefined: not known, so that nothing is held against it. */
+  /** If undefined, the labels and taints are unknown, and do not disqualify the node. */
   readonly marks?: NodeMarks;
-  /** Undefined: only the node itself knows. */
+  /** Undefined on other nodes, because only the node itself knows what it runs. */
   readonly runs?: (deployment: DeploymentName) => boolean;
 }
 
@@ -52,17 +55,17 @@ interface Parts {
   readonly isWanted: boolean;
 }
 
-/** Undefined for a text that is no constraint. */
+/** Returns undefined if the text is not a valid constraint. */
 export function constraintParts(text: Constraint): Parts | undefined {
   const [, not, name, mark, value] = /^(!?)([^!=\s]+)(?:(!?)=([^!=\s]*))?$/.exec(text) ?? [];
   if (name === undefined || (not === "!" && value !== undefined)) return undefined;
   return { name, value, isWanted: not !== "!" && mark !== "!" };
 }
 
-/** Undefined where nobody knows. */
+/** Returns undefined if the result is unknown. */
 function holds(constraint: Constraint, site: Site): boolean | undefined {
   const parts = constraintParts(constraint);
-  // A newer release may know more of them.
+  // The constraint may use syntax from a newer release.
   if (parts === undefined) return false;
   const has = hasLabel(site, parts);
   return has === undefined ? undefined : has === parts.isWanted;
@@ -89,7 +92,7 @@ function hasLabel(
   }
 }
 
-/** Why a node is none for it, for people; undefined where nothing is known against it. */
+/** Returns the human-readable reason why the node does not match, or undefined if none is known. */
 export function misfit(place: Place | undefined, site: Site): string | undefined {
   const taint = site.marks?.taints.find((word) => place?.tolerate?.includes(word) !== true);
   if (taint !== undefined) return `tainted ${taint}`;
@@ -102,17 +105,17 @@ function missingWords(constraint: Constraint): string {
   return `${isWanted ? "without" : "with"} ${value === undefined ? name : `${name}=${value}`}`;
 }
 
-/** The greater the better: the first preference counts for more than all behind it. */
+/** Returns the node's score, where higher is better. Each preference outweighs all later ones together. */
 export function preference(place: Place | undefined, site: Site): number {
   return (place?.prefer ?? []).reduce((sum, one) => 2 * sum + (holds(one, site) === true ? 1 : 0), 0);
 }
 
-/** Another deployment is to be on no node with this one. */
+/** Returns whether the placement forbids sharing a node with `other`. */
 export function isApart(place: Place | undefined, other: DeploymentName): boolean {
   return place?.on?.includes(`runs!=${other}`) === true;
 }
 
-/** Whether it goes only where some other deployment is. */
+/** Returns whether the placement requires sharing a node with another deployment. */
 export function isNearOthers(place: Place | undefined): boolean {
   return place?.on?.some((constraint) => constraint.startsWith("runs=")) === true;
 }
@@ -121,17 +124,17 @@ export function isEverywhere(place: Place | undefined): boolean {
   return place?.everywhere === true;
 }
 
-/** Replicas of the deployment that one node may have. */
+/** Returns the maximum number of the deployment's replicas on one node. */
 export function mostPerNode(place: Place | undefined, own: DeploymentName): number {
   return isEverywhere(place) || isApart(place, own) ? 1 : (place?.perNode ?? Infinity);
 }
 
-/** The greater the more important. */
+/** Returns the priority as a number, where higher is more important. */
 export function rankOf(place: Place | undefined): number {
   return priorities.indexOf(place?.priority ?? "normal");
 }
 
-/** All of it in one line, and the same for the same; empty when there is nothing. */
+/** Serializes a placement deterministically to one line. An empty placement gives "". */
 export function placeText({
   on = [],
   prefer = [],
@@ -141,12 +144,12 @@ export function placeText({
   priority,
 }: Place = {}): string {
   const parts = [on.join(), prefer.join(), tolerate.join(), perNode ?? "", everywhere ?? ""];
-  // Texts that were written before there were priorities stay as they are.
+  // The priority is appended only if set, so that text from before priorities existed stays the same.
   const text = [...parts, ...(priority === undefined ? [] : [priority])].join("|");
   return /^\|*$/.test(text) ? "" : text;
 }
 
-/** What `placeText` has written. */
+/** The inverse of `placeText`. */
 export function parsePlaceText(text: string): Place {
   const [on, prefer, tolerate, perNode, everywhere, priority] = text
     .split("|")
@@ -165,7 +168,10 @@ export function isPriority(text: string | undefined): text is Priority {
   return priorities.some((one) => one === text);
 }
 
-/** For people: `on disk=ssd, zone!=b; prefers zone=a`. */
+/**
+ * Formats a placement as `on disk=ssd, zone!=b; prefers zone=a`. The text is stored in histories, so it must
+ * not change.
+ */
 export function placeWords({ on, prefer, tolerate, perNode, everywhere, priority }: Place = {}): string {
   const words = [
     ...(everywhere === undefined ? [] : ["one on each machine"]),

@@ -1,52 +1,54 @@
-/** The nouns of placement: what a steward asks for, and what a node answers. */
+/** Scheduling messages: the leader's request for offers, and a node's response. */
 import { commandName } from "./advice-words.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "./ids.ts";
 import type { Place } from "./place.ts";
 import type { Resources } from "./spec.ts";
 import type { PortNeeds, SharedVolume } from "./template.ts";
 
-/** A call for volunteers: `count` replicas, each with these needs. */
+/** A request for offers for `count` replicas, each with these requirements. */
 export interface PlacementRequest extends PortNeeds {
   readonly deployment: DeploymentId;
   readonly count: number;
   readonly resources: Resources;
   readonly images: readonly string[];
-  /** Those that the replicas share with whoever else mounts them: all go to one node. Undefined: none. */
+  /** Shared volumes. All replicas that mount one must run on the same node. Undefined if there are none. */
   readonly volumes?: readonly SharedVolume[];
-  /** Of the machine, which has to have them. Undefined: none. */
+  /** Host paths that must exist on the node. Undefined if there are none. */
   readonly paths?: readonly string[];
-  /** Words of `MachineAccess`. Undefined: none. */
+  /** `MachineAccess` values. Undefined if there are none. */
   readonly access?: readonly string[];
-  /** Of the deployment; undefined: an earlier release asks. */
+  /** The deployment's name. Undefined in a request from an earlier release. */
   readonly name?: DeploymentName;
   readonly place?: Place;
 }
 
-/** A quote that reserves nothing. */
+/** A node's offer. It reserves nothing. */
 export interface Offer {
   readonly node: NodeId;
-  /** How many of the replicas asked for fit here, 1..count. */
+  /** How many of the requested replicas fit on the node, from 1 to `count`. */
   readonly slots: number;
   /** Replicas of the same deployment that the node has promised already. */
   readonly held: number;
-  /** All promises in the node's book. */
+  /** The total number of promises in the node's promise table. */
   readonly promises: number;
-  /** What stays free before any of the replicas is added. */
+  /** Free resources before any of the replicas is added. */
   readonly free: Resources;
   readonly capacity: Resources;
   /** All of the images are on the node already. */
   readonly hasImages: boolean;
-  /** Where the node stands; undefined: nowhere in particular. */
+  /** The node's zone, if it has one. */
   readonly zone?: string;
-  /** How well it is what the request prefers, `preference` of place.ts; undefined: 0. */
+  /** The node's score from `preference` in place.ts. Defaults to 0. */
   readonly preferred?: number;
 }
 
-/** What would have to go so that a node has room for one more replica. */
+/** The evictions that a node needs to fit one more replica. */
 export interface Displacement {
-  /** So many less important replicas; 0 when those suffice that are about to go anyway. */
+  /**
+   * The number of lower-priority replicas to evict. 0 if the replicas that are already stopping free enough.
+   */
   readonly count: number;
-  /** `rankOf` the most important of them. */
+  /** The highest `rankOf` among them. */
   readonly rank: number;
 }
 
@@ -63,24 +65,30 @@ export const refusalReasons = [
   "busy",
 ] as const;
 
-/** Why a node does not volunteer. `detail` names the numbers or the holder, for people. */
+/**
+ * The reason why a node makes no offer. `detail` is human-readable, and names the amounts or the conflicting
+ * deployment.
+ */
 export interface Refusal {
   readonly node: NodeId;
   readonly reason: (typeof refusalReasons)[number];
   readonly detail: string;
   /** What the node has free, when the reason is cpu or memory. */
   readonly free?: Resources;
-  /** Has a volume that the replica shares. */
+  /** The node that has a shared volume of the replica. */
   readonly home?: NodeId;
   /** The replica's data was on the refusing node, and has moved to `home`. */
   readonly hasMoved?: true;
-  /** The node would make room by this, were it awarded the replica. */
+  /** The evictions that the node would make if it were awarded the replica. */
   readonly displaces?: Displacement;
-  /** A more important deployment, for which a replica of this one had to go here. */
+  /** The higher-priority deployment for which a replica of this one was evicted here. */
   readonly madeRoomFor?: DeploymentName;
-  /** The node is making room: the award holds, and is to be asked again. */
+  /** The node is still evicting. The award remains valid, and the leader should retry it. */
   readonly isMakingRoom?: true;
-  /** The node is drained or cordoned. Said only to calls, so never logged: such a node still takes awards. */
+  /**
+   * The node is draining or cordoned. Such a node still accepts awards, so this appears only in responses to
+   * requests for offers, and never in the log.
+   */
   readonly isClosed?: true;
 }
 

@@ -1,4 +1,4 @@
-/** What a user is told when something is refused: what is wrong, where, and what to do next. */
+/** The API's error type: what is wrong, where, and what to do next. */
 import type { Advice } from "./advice.ts";
 
 export const problemCodes = [
@@ -23,7 +23,7 @@ export const problemCodes = [
 ] as const;
 export type ProblemCode = (typeof problemCodes)[number];
 
-/** A place in a file the user wrote; lines and columns count from 1. */
+/** A position in a user's file. Lines and columns count from 1. */
 export interface FilePlace {
   readonly file?: string;
   readonly line?: number;
@@ -41,17 +41,19 @@ export interface Problem {
   readonly next?: string;
   /** The commands that the problem names, as data. */
   readonly helps?: readonly Advice[];
-  /** What was not found is the request's own path: the agent is of another release than the caller. */
+  /** The request's route does not exist, because the agent and the caller are from different releases. */
   readonly isUnknownRoute?: true;
 }
 
-/** With something else to do next, in place of what it advised. */
+/** Returns the problem with its hint replaced by `next`. */
 export function withNext<Told extends Omit<Problem, "code">>(problem: Told, next: string) {
   const { helps: _helps, ...rest } = problem;
   return { ...rest, next };
 }
 
-/** A problem thrown across a boundary where a value would have to pass through many hands. */
+/**
+ * Wraps a Problem as an exception, for cases where a return value would have to pass through many callers.
+ */
 export class ProblemError extends Error {
   override readonly name = "ProblemError";
   readonly problem: Problem;
@@ -61,7 +63,7 @@ export class ProblemError extends Error {
   }
 }
 
-/** Nobody reads it, but for those who count answers. */
+/** The response to a caller that has disconnected. It only shows up in response counters. */
 export const givenUpProblem: Problem = {
   code: "invalid-request",
   message: "the caller has stopped waiting: nothing was changed",

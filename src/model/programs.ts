@@ -1,23 +1,32 @@
-/** The field `programs`: what programs over the API are to do with a deployment. The agent carries it, and does not look into it. */
+/**
+ * The `programs` field: a deployment's settings for programs that use the API. The agent passes them on
+ * without interpreting them.
+ */
 import type { DeploymentName } from "./ids.ts";
 import type { Caller } from "./network/reach.ts";
 
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [key: string]: Json };
 
-/** By the program's `NAMESPACE/NAME`: a map or a list. Keys are in order at every depth. */
+/** A map or a list for each program, keyed by its `NAMESPACE/NAME`. Keys are sorted at every depth. */
 export type Programs = Readonly<Record<DeploymentName, Json>>;
 
 export const programsMax = 16;
-/** Of the whole field as JSON: it travels to every node with each change of the deployment's replicas. */
+/**
+ * Size limit for the whole field as JSON. The field is sent to every node on each change of the deployment's
+ * replicas.
+ */
 export const programsBytesMax = 16 * 1024;
 export const programsDepthMax = 16;
 
-/** A bare name is one of the namespace `muster`. */
+/** Qualifies a bare name with the namespace `muster`. */
 export function programName(name: string): DeploymentName {
   return name.includes("/") ? name : `muster/${name}`;
 }
 
-/** Who is let in beside the own namespace, in order. Undefined: nobody. */
+/**
+ * Returns the sorted callers that may connect besides the deployment's own namespace, or undefined if there
+ * are none.
+ */
 export function callersOf(spec: {
   readonly allow?: readonly Caller[];
   readonly programs?: Programs;
@@ -28,13 +37,18 @@ export function callersOf(spec: {
     : [...new Set([...(allow ?? []), ...Object.keys(programs)])].toSorted();
 }
 
-/** For people: `programs muster/entrance`. False when both say the same. */
+/**
+ * Describes a change as `programs muster/entrance`, or returns false if there is none. The text is stored in
+ * histories.
+ */
 export function programsChange(before: Programs | undefined, after: Programs | undefined): string | false {
   const isSame = JSON.stringify(before) === JSON.stringify(after);
   return !isSame && `programs ${Object.keys(after ?? {}).join(", ") || "none"}`;
 }
 
-/** For the ETag: the steps of FNV-1a with 64 bits, over code points. It tells edits apart, and guards nothing. */
+/**
+ * Returns a 64-bit FNV-1a hash over code points, for the ETag. It detects edits, and is not cryptographic.
+ */
 export function programsDigestOf(programs: Programs | undefined): string | undefined {
   if (programs === undefined) return undefined;
   let hash = 0xcbf29ce484222325n;

@@ -9,7 +9,7 @@ import type { Place } from "./place.ts";
 import type { ReportedProblem } from "./reported-problems.ts";
 import type { PortSpec, ReplicaTemplate } from "./spec.ts";
 
-/** What a steward awards and a node admits into its book. */
+/** The terms that a leader awards and a node records in its promise table. */
 export interface PromiseTerms {
   readonly id: PromiseId;
   readonly group: GroupId;
@@ -22,23 +22,28 @@ export interface PromiseTerms {
   readonly replica: number;
   readonly templateHash: string;
   readonly template: ReplicaTemplate;
-  /** What the template's tags mean, as far as that is settled. */
+  /** The digests of the template's tags, as far as they are resolved. */
   readonly pins?: readonly Pin[];
-  /** References of the images of the deployment's other versions: those that the node has stay. */
+  /** The images of the deployment's other versions. The node keeps those that it has. */
   readonly keptImages?: readonly string[];
-  /** It runs by a lease alone. */
+  /** The replica may run only while it has a lease. */
   readonly guarantee?: "exclusive";
-  /** It takes the place of another replica: a container without a probe is ready when its port answers, or after so long. */
+  /**
+   * Set if the replica replaces another. A container without a probe is then ready once its port accepts
+   * connections, or after this time.
+   */
   readonly portWaitMs?: number;
-  /** Of a job: the try that this promise is. */
+  /** For jobs: the try that this promise represents. */
   readonly run?: RunTerms;
 }
 
 /**
- * Where the instance of a promise is in its life, as its node reports it.
- * `admitted` nothing started yet; `starting` image, network or container under way; `running`;
- * `backoff` ended or failed to start, will be tried again; `completed` ended and its restart policy
- * says that is all; `stopping`; `stopped` nothing of it is left on the node.
+ * The lifecycle phases of a promise's instance, as its node reports them.
+ * - `admitted`: nothing has started yet.
+ * - `starting`: the image, network or container is being set up.
+ * - `backoff`: it exited or failed to start, and will be retried.
+ * - `completed`: it exited, and its restart policy does not restart it.
+ * - `stopped`: nothing of it remains on the node.
  */
 export const instancePhases = [
   "admitted",
@@ -52,9 +57,11 @@ export const instancePhases = [
 export type InstancePhase = (typeof instancePhases)[number];
 
 /**
- * Where one container of an instance is. `waiting` for its image or its turn; `starting`; `running`;
- * `backoff` ended or failed to start, will be tried again; `completed` ended and is not started again;
- * `stopping` on its way to an end that the node wants.
+ * The phases of one container.
+ * - `waiting`: for its image, or for earlier containers.
+ * - `backoff`: it exited or failed to start, and will be retried.
+ * - `completed`: it exited and is not restarted.
+ * - `stopping`: the node is stopping it.
  */
 export const containerPhases = [
   "waiting",
@@ -66,48 +73,48 @@ export const containerPhases = [
 ] as const;
 export type ContainerPhase = (typeof containerPhases)[number];
 
-/** The `lastEnd` of a run that somebody has ended on purpose. Nodes of every release say exactly this. */
+/** The `lastEnd` of a container that a user restarted. Nodes of all releases must use exactly this text. */
 export const askedRestartCause = "a restart was asked for";
 
-/** Why a run ended that was stopped for its machine to go off. */
+/** The cause recorded when a container is stopped for its node's shutdown. */
 export const haltCause = "its machine was shut down";
 
-/** Why a run ended that was stopped for the last pass over its volumes. */
+/** The cause recorded when a container is stopped for the final copy pass of a volume move. */
 export const moveCause = "stopped while its data moves";
 
 /** The `lastEnd` of a sidecar that the node has stopped. */
 export const sidecarStopCause = "stopped because the other containers have ended";
 
-/** The node has ended the run for a reason that has nothing to do with the program. */
+/** Returns whether the node stopped the container for a reason that is unrelated to its process. */
 export function isPlannedEnd(cause: string | undefined): boolean {
   return cause === haltCause || cause === moveCause || cause === sidecarStopCause;
 }
 
 export interface ContainerReport {
-  /** As the template has it. */
+  /** The container's name in the template. */
   readonly name: string;
-  /** Of those that run to their end before the others start. */
+  /** Whether this is an init container, which runs to completion before the others start. */
   readonly isInit: boolean;
   readonly phase: ContainerPhase;
-  /** Runs, and its startup and readiness probes, as far as it has any, say that it is well. */
+  /** Whether the container is running and passes its startup and readiness probes, if it has any. */
   readonly ready: boolean;
-  /** Starts after the first one. */
+  /** The number of starts after the first. */
   readonly restarts: number;
-  /** Of the last run that ended; absent as well when nobody saw it end. */
+  /** The last exit code. Also absent if the exit was not observed. */
   readonly exitCode?: number;
-  /** The last run that ended was killed because memory ran out. */
+  /** Whether the last exit was an OOM kill. */
   readonly oomKilled?: boolean;
-  /** Of the run that goes on; absent when there are none. Logged only while every node knows the field. */
+  /** Limit hits of the current run, if any. Logged only while every node supports the field. */
   readonly limitHits?: LimitHits;
-  /** Why the last run ended, in words for people; stays while the next one runs. */
+  /** The human-readable reason for the last exit. It is kept after a restart. */
   readonly lastEnd?: string;
-  /** Why, in words for people. */
+  /** The human-readable reason for the current phase. */
   readonly message?: string;
-  /** What keeps it from running is in its declaration: it would fail everywhere, so that nothing but another one helps. */
+  /** The spec itself prevents the start. The container would fail on any node, so only a new spec helps. */
   readonly needsChange?: true;
   /** Digest of the image that runs. */
   readonly imageDigest?: string;
-  /** What its tag meant for it. Logged only where all know it. */
+  /** The digest that the container's tag resolved to. Logged only while every node supports the field. */
   readonly pin?: Pin;
 }
 
@@ -129,28 +136,28 @@ export function isReadyOrDone(replica: {
   );
 }
 
-/** A node's newest word on one of its promises. A greater `seq` replaces a smaller one. */
+/** A node's latest report on one of its promises. A higher `seq` supersedes a lower one. */
 export interface InstanceReport {
   readonly promise: PromiseId;
   readonly seq: number;
   readonly phase: InstancePhase;
-  /** Running, and each container that runs is ready: it can be given traffic. */
+  /** Whether the replica is running and every running container is ready, so that it can receive traffic. */
   readonly ready: boolean;
-  /** Of all containers together. */
+  /** The sum over all containers. */
   readonly restarts: number;
   /** Exit code of the last run that ended. */
   readonly exitCode?: number;
-  /** Why, in words for people: what failed or what the node waits for. */
+  /** A human-readable reason: what failed, or what the node is waiting for. */
   readonly message?: string;
-  /** Wall clock, milliseconds since 1970, when this phase began on the node. */
+  /** When this phase began on the node, in wall-clock milliseconds since the Unix epoch. */
   readonly sinceMs: number;
   /** Digest of the image that the first container runs. */
   readonly imageDigest?: string;
   /** The template's ports with `anyPort`, as the node published them; absent when there are none. */
   readonly chosenPorts?: readonly PortSpec[];
-  /** With the end of a job's try: the last of its output, sealed. */
+  /** When a job's try finishes: the sealed tail of its output. */
   readonly sealedOutput?: string;
-  /** Told only while every node knows the field. */
+  /** Reported only while every node supports the field. */
   readonly network?: ReplicaNetwork;
   /** The problems that its program reports. Absent when there are none, and while a machine lacks `reportedProblemsSince`. */
   readonly problems?: readonly ReportedProblem[];
@@ -158,24 +165,27 @@ export interface InstanceReport {
   readonly containers: readonly ContainerReport[];
 }
 
-/** Of a report that a promise is not in the book: greater than any number a book counts up to, since nothing is newer than that. */
+/**
+ * The `seq` of a report that a promise is not in the promise table. It exceeds any real sequence number,
+ * because such a report is final.
+ */
 export const absentSeq = 2 ** 40;
 
-/** The members of a cohort as a holder needs them: whom to report to. */
+/** Identifies a cohort and its members, so that a replica's node knows where to send reports. */
 export interface CohortRef {
   readonly group: GroupId;
   readonly deployment: DeploymentId;
   readonly epoch: number;
-  /** These two make it a `Rank`. */
+  /** `founder` and `first` make this a `Rank`. */
   readonly founder?: NodeId;
   readonly first?: Lineage;
-  /** That of the steward who says it. */
+  /** The Raft term of the leader that sent this. */
   readonly term: number;
   readonly voters: readonly NodeId[];
-  /** Index of the newest log entry that this goes by: messages overtake each other. Undefined: nobody says. */
+  /** The latest log index that this reflects, because messages can be reordered. Undefined if unknown. */
   readonly asOf?: number;
-  /** Where its replicas may be, also beside whom: each holder sees to it. */
+  /** The placement rules, including affinity to other deployments. Each replica's node enforces them. */
   readonly place?: Place;
-  /** Lineages whose promises are this one's now; undefined: none. */
+  /** The lineages whose promises this one has inherited. Undefined if there are none. */
   readonly groupsBefore?: readonly GroupId[];
 }

@@ -51,7 +51,7 @@ test.each<[field: string, table: Record<string, number>]>([
   }
 });
 
-test("an outdated machine holds nothing back", () => {
+test("an outdated machine does not hold back new features", () => {
   const versions = [oldestProtocol - 1, oldestProtocol, nextVersion];
   expect(versions.map((protocol) => isBehind(protocol, nextVersion))).toEqual([false, true, false]);
 });

@@ -1,9 +1,9 @@
 /**
- * What the nodes of a fleet know of each other's words.
+ * Protocol versions, for fleets that run mixed releases.
  *
- * Releases share a fleet while it is upgraded, machine by machine. So a new kind of log entry, a new field of a spec, a new
- * piece of gossip or a new question comes with a version of the protocol, and is logged, declared, gossiped or asked only
- * when every node knows that version: whoever does not would drop it, or stumble over it.
+ * A fleet is upgraded one node at a time. Every new kind of log entry, spec field, gossip field or RPC
+ * therefore comes with a protocol version, and is used only when every node supports that version. An older
+ * node would drop it or fail on it.
  */
 import type { ConfigCopy } from "./config.ts";
 import type { Problem } from "./problem.ts";
@@ -21,10 +21,16 @@ import {
   type ReplicaTemplate,
 } from "./spec.ts";
 
-/** The oldest version that this release shares a fleet with. Nothing is held back for it: every member knows it. */
+/**
+ * The oldest version that can share a fleet with this release. Every member supports it, so its features need
+ * no check.
+ */
 export const oldestProtocol = 3;
 
-/** Lowest and highest version that this release knows; each node gossips its own. Version 3 is closed (test/releases): an addition is version 4. */
+/**
+ * The lowest and highest versions that this release supports. Each node gossips its own range. Version 3 is
+ * frozen (test/releases), so additions belong to version 4.
+ */
 export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 4];
 
 /** The version with the call `node.port-holders`. */
@@ -45,7 +51,7 @@ export const comparesSettingsSince = 4;
 /** The version with the field `wildcards` in a quota. */
 export const wildcardQuotaSince = 4;
 
-/** The version that brought the problems which programs report. */
+/** The version that added problems reported by programs. */
 export const reportedProblemsSince = 4;
 
 /** Whether a machine whose newest version is `protocol` has to be upgraded before it takes part in anything. */
@@ -53,7 +59,7 @@ export function isOutdated(protocol: number): boolean {
   return protocol < oldestProtocol;
 }
 
-/** Whether such a machine holds back what `version` brings. */
+/** Returns whether a machine with this protocol holds back the features of `version`. */
 export function isBehind(protocol: number, version: number): boolean {
   return protocol < version && !isOutdated(protocol);
 }
@@ -63,13 +69,13 @@ export function outdatedWords(machine: string): string {
   return `${machine} runs a release that is too old for this fleet: upgrade it to 0.2.0 or later; it keeps its data. A fleet of 0.1.0 must run 0.2.0 on all machines before any later release`;
 }
 
-/** The newest version that a field of `part` came with. */
+/** Returns the newest version that any field set in `part` requires. */
 function newestIn(part: object, since: Readonly<Record<string, number>>): number {
   const given = Object.entries(part).filter(([, value]) => value !== undefined);
   return Math.max(oldestProtocol, ...given.map(([field]) => since[field] ?? oldestProtocol));
 }
 
-/** The version that a node has to know to run this as it is declared. */
+/** Returns the version that a node must support to run this template. */
 function protocolOf(template: ReplicaTemplate): number {
   const all = [...template.initContainers, ...template.containers];
   return Math.max(
@@ -84,7 +90,9 @@ export function protocolOfCopies(copies: readonly Pick<ConfigCopy, "binary">[]):
   return Math.max(oldestProtocol, ...copies.map(({ binary }) => newestIn({ binary }, fileSince)));
 }
 
-/** The same for one replica of a deployment: what it runs, and by what right. */
+/**
+ * Returns the version that a node must support to run one replica, including its guarantee and job settings.
+ */
 export function protocolOfReplica({ template, guarantee, job }: DeploymentSpec): number {
   return Math.max(protocolOf(template), newestIn({ guarantee, job }, deploymentSince));
 }
@@ -101,12 +109,12 @@ function protocolOfContainer(container: ContainerTemplate): number {
   );
 }
 
-/** The version that a node has to know to lead a deployment that is declared so. */
+/** Returns the version that a node must support to lead a deployment with this spec. */
 export function protocolOfSpec(spec: DeploymentSpec): number {
   return Math.max(protocolOf(spec.template), newestIn(spec, deploymentSince));
 }
 
-/** Says which machines keep a fleet from what a newer release offers. */
+/** Returns the problem that names the machines whose older release blocks a feature. */
 export function behindProblem(names: readonly string[]): Problem {
   const [are, them] = names.length === 1 ? ["runs", "it"] : ["run", "them"];
   return {

@@ -52,7 +52,9 @@ export function areSameProblems(
   );
 }
 
-/** Returns one problem for each id, the oldest first, with the text of the replica that has reported it longest. */
+/**
+ * Returns one problem for each id, oldest first, with the text from the replica that has reported it longest.
+ */
 export function troublesOfReports(
   deployment: DeploymentName,
   replicas: readonly ReplicaView[],

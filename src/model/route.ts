@@ -1,41 +1,47 @@
-/** What a program that leads connections is told of the deployments that name it. docs/reference/watch.md has the rules. */
+/**
+ * The routes that a proxy program receives for the deployments that name it. docs/reference/watch.md has the
+ * rules.
+ */
 import type { DeploymentName } from "./ids.ts";
 import type { AddressFamily } from "./network/endpoints.ts";
 import type { Json } from "./programs.ts";
 import type { PortSpec } from "./spec.ts";
 
 /**
- * So long a stop waits for a program's `took`. A proxy on a busy machine needs seconds, and requests fail where it is passed over;
- * one that hangs costs this time once.
+ * How long a replica's stop waits for a program's ack. A proxy on a busy node needs seconds, and requests
+ * fail if it is skipped. A hung proxy causes this delay only once.
  */
 export const tookMs = 10_000;
 
 export interface RouteReplica {
   readonly replica: number;
-  /** Letters, digits and a hyphen. Another one when the replica is replaced. */
+  /** An id of letters, digits and a hyphen. It changes when the replica is replaced. */
   readonly instance: string;
-  /** The name of its machine. */
+  /** The name of the replica's node. */
   readonly node: string;
   readonly ipv4: string;
   readonly ipv6: string;
-  /** Those that it listens on; absent while nobody has looked. */
+  /** The address families on which the replica listens. Absent until they have been checked. */
   readonly families?: readonly AddressFamily[];
 }
 
 export interface Route {
-  /** What the deployment's `programs` says to this program. */
+  /** This program's entry in the deployment's `programs`. */
   readonly settings: Json;
   readonly ports: readonly PortSpec[];
   /** The deployment has the field `api`, so an operator has declared it. A leader of 0.2.0 never reports this. */
   readonly hasApi?: true;
-  /** Ready: new connections go to these. */
+  /** Ready replicas, which get new connections. */
   readonly replicas: readonly RouteReplica[];
-  /** They run, and take no new connections. An instance in neither list has ended, or its machine is lost. */
+  /**
+   * Running replicas that get no new connections. An instance in neither list has stopped, or its node is
+   * lost.
+   */
   readonly draining: readonly RouteReplica[];
 }
 
-/** `n` grows within a stream. `took` with it answers this line and all before it. */
+/** `n` increases within a stream. An ack with `n` covers this line and all earlier ones. */
 export type RouteLine =
   | { readonly route: DeploymentName; readonly n: number; readonly version: string; readonly is: Route }
-  /** The deployment is being deleted, or names the program no more. */
+  /** The deployment is being deleted, or no longer names the program. */
   | { readonly route: DeploymentName; readonly n: number; readonly gone: true };

@@ -1,22 +1,28 @@
-/** Scale by load as it is declared. `replicas` of such a spec is the number of the moment, or 0 while it is stopped. */
+/**
+ * Autoscaling settings. In a spec that has them, `replicas` is the current count, or 0 while the deployment
+ * is stopped.
+ */
 import type { ReplicaTemplate } from "./spec.ts";
 import { reservationOf } from "./template.ts";
 
 export interface Scale {
   readonly min: number;
   readonly max: number;
-  /** The mean that the ready replicas are to use, of the CPU that each reserves. */
+  /** Target mean CPU usage of the ready replicas, as a percentage of their reserved CPU. */
   readonly cpuPercent: number;
 }
 
 /** A replica may use more than it reserves. */
 export const cpuPercentMax = 1_000;
 
-/** How a deployment with `scale` stands. */
+/** The status of an autoscaled deployment. */
 export interface ScaleView extends Scale {
-  /** The load asks for more replicas than `max`. */
+  /** The load requires more replicas than `max`. */
   readonly isOverloaded?: true;
-  /** The last minute's mean. Only a steward that is asked tells it, and only while it has figures. */
+  /**
+   * The mean over the last minute. Present only in a direct response from the leader, and only while it has
+   * measurements.
+   */
   readonly loadPercent?: number;
 }
 
@@ -29,35 +35,41 @@ export function withinRange({ min, max }: Scale, replicas: number): number {
   return Math.min(max, Math.max(min, replicas));
 }
 
-/** The load decides its number: it has `scale`, and is not stopped. */
+/** Returns whether the deployment is autoscaled: it has `scale`, and is not stopped. */
 export function followsLoad<Spec extends Sized>(spec: Spec): spec is Spec & { readonly scale: Scale } {
   return spec.scale !== undefined && spec.replicas > 0;
 }
 
-/** A declaration with `scale` keeps the number that runs, as far as its range allows. Its own number counts where nothing runs. */
+/**
+ * Returns the spec with the current replica count, clamped to the `scale` range. The spec's own count applies
+ * only if nothing is running.
+ */
 export function keepingNumber<Spec extends Sized>(before: Sized | undefined, spec: Spec): Spec {
   if (!followsLoad(spec)) return spec;
   const running = before?.replicas ?? 0;
   return { ...spec, replicas: withinRange(spec.scale, running > 0 ? running : spec.replicas) };
 }
 
-/** Init containers have ended when a replica is ready, so their reservation is no measure. */
+/**
+ * Returns a replica's reserved CPU. Init containers are ignored, because they have exited by the time it is
+ * ready.
+ */
 export function reservedCpuOf({ containers }: ReplicaTemplate): number {
   return containers.reduce((sum, { resources }) => sum + reservationOf(resources).cpuMillis, 0);
 }
 
-/** Equal for equal ones. */
+/** Formats the settings. Equal settings give equal text, which is stored in histories and must not change. */
 export function scaleWords(scale: Scale | undefined): string {
   if (scale === undefined) return "none";
   return `${scale.min} to ${scale.max} replicas at ${scale.cpuPercent}% of the reserved CPU`;
 }
 
-/** Why `muster scale` and its like are refused. */
+/** Returns the reason why `muster scale` and similar requests are refused. */
 export function followsLoadWords(name: string, scale: Scale): string {
   return `${name} follows its load, by the field scale: ${scaleWords(scale)}`;
 }
 
-/** Why a spec cannot have its `scale`, as a phrase about that field. */
+/** Returns why the spec's `scale` is invalid, as a phrase whose subject is that field. */
 export function scaleConflict(spec: {
   readonly scale?: Scale | undefined;
   readonly place?: { readonly everywhere?: boolean | undefined } | undefined;

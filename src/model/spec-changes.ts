@@ -1,4 +1,4 @@
-/** What two specs of a deployment say otherwise, beside the template and the number of replicas. */
+/** Describes the differences between two specs, apart from the template and the replica count. */
 import { programsChange } from "./programs.ts";
 import { jobWords } from "./jobs/job.ts";
 import { areSamePrerequisites, prerequisiteWords } from "./order.ts";
@@ -10,7 +10,10 @@ import { scaleWords } from "./scale.ts";
 
 type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | "template" | keyof Reach>;
 
-/** For people: `application shop`. Empty when nothing is. The compiler asks for every field: a change without words would be none. */
+/**
+ * Returns a phrase such as `application shop` for each change. The type requires every field, because a
+ * change without a phrase would go undetected. The text is stored in histories, so it must not change.
+ */
 export function changesBeside(before: DeploymentSpec, spec: DeploymentSpec): readonly string[] {
   const { application, after = {}, update = {}, place, guarantee } = spec;
   const changes: Readonly<Record<Beside, string | false>> = {

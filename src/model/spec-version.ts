@@ -1,4 +1,4 @@
-/** A declaration as somebody has read it, so that a change can say on what it builds. */
+/** Spec versions for optimistic concurrency: a write can name the version on which it is based. */
 import { areSamePrerequisites, parsePrerequisites, prerequisiteWords, type Prerequisites } from "./order.ts";
 import { isEverywhere, parsePlaceText, placeText, type Place } from "./place.ts";
 import { reachChanges, type Reach } from "./network/reach.ts";
@@ -7,9 +7,8 @@ import type { DeploymentView } from "./views.ts";
 import { scaleWords, type Scale } from "./scale.ts";
 
 /**
- * The hash of a template says which version of it runs.
- * A restart makes all replicas anew without another template: behind the hash stands then, after a `+`,
- * the number of the declaration that asked for it.
+ * A template's hash identifies the running version. A rolling restart replaces all replicas without changing
+ * the template, so it appends `+` and the number of the declaration that requested it.
  */
 export function restartedHash(templateHash: string, declaration: number): string {
   return `${hashAlone(templateHash)}+${declaration}`;
@@ -22,17 +21,20 @@ export function numberInHash(templateHash: string): number {
 
 const strayMark = "+stray";
 
-/** Of a replica that began with another image than its version has: to an update it is of another version. */
+/**
+ * Returns the hash for a replica that started with a different image than its version pins. An update treats
+ * it as another version.
+ */
 export function strayHash(templateHash: string): string {
   return `${templateHash}${strayMark}`;
 }
 
-/** The version that a replica was awarded as. */
+/** Returns the hash with which a replica was awarded. */
 export function awardedHash(templateHash: string): string {
   return templateHash.endsWith(strayMark) ? templateHash.slice(0, -strayMark.length) : templateHash;
 }
 
-/** Without the restart: that of the template itself. */
+/** Returns the template's own hash, without the restart suffix. */
 export function hashAlone(templateHash: string): string {
   return templateHash.split("+", 1)[0] ?? "";
 }
@@ -46,14 +48,17 @@ export interface SpecVersion extends Reach {
   readonly programsDigest?: string;
 }
 
-/** A whole spec has the field itself. */
+/** A full spec has `programs` itself instead of its digest. */
 type Compared = SpecVersion & { readonly programs?: Programs };
 
 function digestIn({ programsDigest, programs }: Compared): string | undefined {
   return programsDigest ?? programsDigestOf(programs);
 }
 
-/** The machines or the load decide how many replicas it has: of the number only 0 is declared. */
+/**
+ * Returns whether the nodes or the load determine the replica count. The declared count then only
+ * distinguishes 0 from running.
+ */
 export function hasOwnNumber({ place, scale }: Pick<SpecVersion, "place" | "scale">): boolean {
   return isEverywhere(place) || scale !== undefined;
 }
@@ -70,10 +75,10 @@ export function isSameVersion(one: Compared, other: Compared): boolean {
   );
 }
 
-/** As the headers ETag and If-Match carry it (RFC 9110, section 8.8.3). */
+/** Returns the version as an entity tag for ETag and If-Match (RFC 9110, section 8.8.3). */
 export function versionTag({ spec, templateHash }: DeploymentView): string {
   const { allow = [], aliases = [], after, scale } = spec;
-  // A step by load is no other declaration.
+  // An autoscaling step does not count as a new version.
   const replicas =
     scale === undefined
       ? spec.replicas
@@ -87,7 +92,7 @@ export function versionTag({ spec, templateHash }: DeploymentView): string {
   return `"${[replicas, templateHash, ...callers].join("-")}${order}${others}${mark}${place}${programs}"`;
 }
 
-/** Undefined for a text that no deployment has for its tag. */
+/** The inverse of `versionTag`. Returns undefined for an invalid tag. */
 export function parseVersionTag(tag: string): SpecVersion | undefined {
   const [, replicas, min, max, cpuPercent, templateHash, allow, order, aliases, mark, place, programsDigest] =
     /^"(\d{1,9})(?::([1-9]\d{0,4}):([1-9]\d{0,4}):([1-9]\d{0,3}))?-([0-9a-f]{1,110}(?:\+\d{1,16})?)(?:-([a-z0-9/*,-]{1,16384}))?(?:;([a-z0-9/,=-]{1,16384}))?(?:~([a-z0-9_.,-]{1,16384}))?(!)?(?:\|([A-Za-z0-9_.,/!=|-]{1,16384}))?(?:@([0-9a-f]{16}))?"$/.exec(

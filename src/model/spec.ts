@@ -1,6 +1,6 @@
 /**
- * What a user declares, after parsing, validation and defaults: no optional field has a hidden meaning left. The tables below the
- * types say what else the model knows of each field.
+ * The spec of a deployment, after parsing, validation and defaults. The meaning of an absent field is
+ * documented at that field. The tables below the types hold further metadata for each field.
  */
 import type { Programs } from "./programs.ts";
 import type { JobSpec } from "./jobs/job.ts";
@@ -18,27 +18,28 @@ import type { ConfigCopy, FromConfig } from "./config.ts";
 export const protocols = ["tcp", "udp"] as const;
 export type Protocol = (typeof protocols)[number];
 
-/** A port the program listens on, and where the node that runs it publishes it. */
+/** A port on which the container listens, and how it is published. */
 export interface PortSpec {
   readonly container: number;
-  /** The node's own port, or `anyPort`; undefined when the port is not published. */
+  /** The host port, or `anyPort`. Undefined if the port is not published. */
   readonly published?: number;
-  /** The published port is for programs of the node itself; undefined: it is there on every address of the node. */
+  /** Publishes the port only to the node itself. By default it is published on every address. */
   readonly local?: true;
   /**
-   * The published port is there on this address alone, and so only on machines that have it: one without zeros to spare, as `192.0.2.7` and
-   * `2001:db8::7`. Not with `local`, nor with `anyPort`.
+   * Publishes the port only on this address, and so only on nodes that have it. The address is in canonical
+   * form, such as `192.0.2.7` or `2001:db8::7`. Cannot be combined with `local` or `anyPort`.
    */
   readonly address?: string;
   /**
-   * The published port is there only on nodes that run a replica, and leads to that one: a node has one replica at most. Undefined: it is on
-   * every node, and leads to any that is ready. Not with `anyPort`, which is so anyway.
+   * Publishes the port only on nodes that run a replica, and routes it to that replica, which limits each
+   * node to one. By default the port is on every node and routes to any ready replica. Cannot be combined
+   * with `anyPort`, which implies it.
    */
   readonly direct?: true;
   readonly protocol: Protocol;
 }
 
-/** As `published`: the node chooses a port that it has free, and tells which. */
+/** The `published` value that lets the node choose a free port and report it. */
 export const anyPort = 0;
 
 /** What one replica reserves on its node; 0 means nothing is reserved and no limit is set. */
@@ -48,118 +49,143 @@ export interface Resources {
   readonly memoryBytes: number;
 }
 
-/** What one container may use; all but `pids`: 0 means no limit. */
+/** One container's resource limits. Except for `pids`, 0 means no limit. */
 export interface ContainerResources extends Resources {
-  /** Reserved on the node; undefined: as much as the limit. Never more than a limit that there is. */
+  /** The reservation on the node. Defaults to the limit, and never exceeds a limit that is set. */
   readonly reservedCpuMillis?: number;
   readonly reservedMemoryBytes?: number;
-  /** Most processes and threads at a time; always set, so that no container can take the node's last one. */
+  /**
+   * Maximum number of processes and threads. Always set, so that no container can exhaust the node's pids.
+   */
   readonly pids: number;
-  /** Most bytes in the container's writable layer and logs. */
+  /** Maximum size of the container's writable layer and logs. */
   readonly ephemeralBytes: number;
 }
 
-/** When an instance that ended is started again: always, only after a failure, or not at all. */
+/** When an exited container is restarted: always, only after a failure, or never. */
 export const restartPolicies = ["always", "on-failure", "never"] as const;
 export type RestartPolicy = (typeof restartPolicies)[number];
 
-/** When the registry is asked what a tag means for a new version: when the node has no such image, always, or never. */
+/** When a new version resolves a tag at its registry: if the node lacks the image, always, or never. */
 export const pullPolicies = ["missing", "always", "never"] as const;
 export type PullPolicy = (typeof pullPolicies)[number];
 
-/** Whether mounts that are made inside a path of the machine later are seen in the container, too, or on both sides. */
+/**
+ * Mount propagation for a bind mount: from the host to the container (`slave`), or in both directions
+ * (`shared`).
+ */
 export const propagations = ["slave", "shared"] as const;
 export type Propagation = (typeof propagations)[number];
 
-/** What is put into the container's file tree beside its image. Targets are absolute and normal paths; one may lie in another. */
+/** A mount in the container's file system. Targets are absolute, normalized paths, and may be nested. */
 export type Mount =
-  /** A directory that the node keeps under this name; outlives replicas, stays on its node. */
+  /** A named directory that the node manages. It outlives replicas, and stays on its node. */
   | {
       readonly kind: "volume";
       readonly volume: string;
       readonly target: string;
       readonly readOnly: boolean;
-      /** It can be lost: the replica may go on elsewhere with an empty one. Undefined: it stays where its data is. */
+      /**
+       * The data is disposable, so the replica may move to another node with an empty volume. By default it
+       * stays with its data.
+       */
       readonly cache?: true;
-      /** Each replica has one of its own; undefined: those on one node share it. */
+      /** Each replica gets its own volume. By default, the replicas on one node share it. */
       readonly perReplica?: true;
       /**
-       * It is the namespace's: whoever mounts it sees one directory, and so runs on the node that has it. Undefined: it is the
-       * deployment's own. Neither with `cache` nor with `perReplica`.
+       * The volume belongs to the namespace. All deployments that mount it see one directory, and so run on
+       * the node that has it. Cannot be combined with `cache` or `perReplica`.
        */
       readonly shared?: true;
-      /** What is mounted of it: a relative and normal path. Undefined: all of it. */
+      /** The relative, normalized path within the volume to mount. Defaults to the whole volume. */
       readonly subpath?: string;
     }
-  /** A path of the machine itself. */
+  /** A bind mount of a host path. */
   | {
       readonly kind: "bind";
       readonly source: string;
       readonly target: string;
       readonly readOnly: boolean;
-      /** Undefined: what is mounted in it later stays on its side, unless all of the machine's files are in it. */
+      /**
+       * By default, later mounts do not propagate, unless the source contains the host's whole file system.
+       */
       readonly propagation?: Propagation;
     }
-  /** Memory that counts towards the container's; 0 bytes: half of the machine's memory at most, as the kernel has it. */
+  /**
+   * A tmpfs, which counts towards the container's memory. Size 0 means the kernel's default of half the
+   * host's memory.
+   */
   | { readonly kind: "tmpfs"; readonly target: string; readonly sizeBytes: number };
 
-/** A file with a literal content or that of a config, written before the container starts; read-only inside. */
+/**
+ * A read-only file that is written before the container starts, with literal content or the content of a
+ * config.
+ */
 export interface FileSpec {
   readonly path: string;
-  /** Of a secret file sealed (secret-file.ts). Undefined, while such a one is being declared: as it is now. */
+  /**
+   * Sealed for a secret file (secret-file.ts). If undefined when a secret file is applied, the current
+   * content is kept.
+   */
   readonly content?: string;
-  /** The content is bytes: in base64, unless it is sealed. */
+  /** The content is binary: base64, unless it is sealed. */
   readonly binary?: true;
   /** Permission bits, such as 0o644. */
   readonly mode: number;
-  /** `user[:group]`, names of the image or numbers; without it, the container's user. */
+  /** `user[:group]`, as names from the image or as numbers. Defaults to the container's user. */
   readonly owner?: string;
-  /** Its content is shown nowhere, and is in memory on the machine that runs it; undefined: it stands in the declaration as it is. */
+  /**
+   * The content is never shown, and is kept in memory on the replica's node. By default it is stored in the
+   * spec as plain text.
+   */
   readonly secret?: true;
-  /** The config or secret that is its content; then there is neither `content` nor `secret`. */
+  /** The config or secret that provides the content. Excludes `content` and `secret`. */
   readonly from?: string;
-  /** With `from`: a new version is written into the file, and the container gets this signal. Undefined: the replica is replaced. */
+  /**
+   * With `from`: a new version is written into the file, and the container gets this signal. By default the
+   * replica is replaced instead.
+   */
   readonly reload?: string;
 }
 
-/** Names without CAP_, upper case; `ALL` is understood. The defaults are those that Docker gives. */
+/** Upper-case names without CAP_, or `ALL`. The defaults are Docker's. */
 export interface Capabilities {
   readonly add: readonly string[];
   readonly drop: readonly string[];
 }
 
-/** How much of a container's output is kept: files of so many bytes, the oldest is dropped. */
+/** Log rotation: the size of each file, and how many files are kept. */
 export interface LogLimits {
   readonly fileBytes: number;
   readonly files: number;
 }
 
-/** What the agent hands on to the runtime as it was declared. */
+/** Settings that the agent passes to the runtime unchanged. */
 export interface RuntimeSettings {
   readonly capabilities: Capabilities;
   readonly readOnlyRoot: boolean;
-  /** Processes may gain privileges by set-user-id programs; off unless asked for. */
+  /** Whether processes may gain privileges through setuid executables. Off by default. */
   readonly allowNewPrivileges: boolean;
-  /** Root inside is an unprivileged user of the machine. */
+  /** Whether root in the container maps to an unprivileged host user. */
   readonly userNamespace: boolean;
-  /** A small init is its first process: it ends what the program leaves behind, and passes signals on. Undefined: the program itself is. */
+  /** Runs a small init as PID 1, which cleans up leftover processes and forwards signals. */
   readonly init?: true;
-  /** Its standard input stays open for those who attach; undefined: it has none. */
+  /** Keeps standard input open for attached clients. By default the container has none. */
   readonly stdin?: true;
-  /** It has a terminal of its own, and all it says is `stdout`; undefined: it has none. */
+  /** Allocates a terminal. All output is then `stdout`. */
   readonly terminal?: true;
-  /** `SOFT:HARD` by the names of `ulimitNumbers`, each a number or `unlimited`; undefined: none is asked for. */
+  /** `SOFT:HARD` values, keyed by the names in `ulimitNumbers`. Each part is a number or `unlimited`. */
   readonly ulimits?: Readonly<Record<string, string>>;
   /**
-   * Root inside is root of the machine: every capability and device, nothing masked, read-only or filtered. Undefined:
-   * it is confined.
+   * Gives the container the host's full root privileges: all capabilities and devices, with nothing masked,
+   * read-only or filtered.
    */
   readonly privileged?: true;
-  /** No system call is refused to it; undefined: those that Docker refuses are. */
+  /** Disables the seccomp filter. By default, the system calls that Docker blocks are blocked. */
   readonly allSystemCalls?: true;
-  /** More groups of its user, names of the image or numbers, in order; undefined: those that the image gives. */
+  /** Sorted supplementary groups, as names from the image or as numbers. Defaults to the image's groups. */
   readonly groups?: readonly string[];
-  /** Of the machine; undefined: none but those that every container has. */
+  /** Host devices, in addition to the standard devices of every container. */
   readonly devices?: readonly Device[];
   readonly files: readonly FileSpec[];
   readonly logs: LogLimits;
@@ -174,98 +200,109 @@ export interface ContainerTemplate extends RuntimeSettings {
   readonly entrypoint?: readonly string[];
   /** Replaces the image's command (its arguments); undefined keeps it. */
   readonly command?: readonly string[];
-  /** Added to the image's environment, the same name replaced. */
+  /** Added to the image's environment, overriding variables with the same name. */
   readonly env: Readonly<Record<string, string | FromConfig>>;
-  /** Undefined: the image's. */
+  /** Defaults to the image's working directory. */
   readonly workingDirectory?: string;
-  /** `user[:group]`, names or numbers; undefined: the image's. */
+  /** `user[:group]`, as names or numbers. Defaults to the image's user. */
   readonly user?: string;
   readonly resources: ContainerResources;
   readonly ports: readonly PortSpec[];
   readonly probes: Probes;
   readonly preStop?: StopHook;
-  /** The container runs for as long as the others do, and has no part in the replica's result. */
+  /** The container runs for as long as the others do, and does not affect the replica's result. */
   readonly sidecar?: true;
-  /** A name such as SIGTERM; undefined: the image's. */
+  /** A name such as SIGTERM. Defaults to the image's stop signal. */
   readonly stopSignal?: string;
   readonly mounts: readonly Mount[];
 }
 
 /**
- * Other networks than a replica's own with a way to everybody: the machine's, none at all, or one that leads to replicas of
- * the fleet and not out of it.
+ * Alternatives to the default network. `host` uses the host's network, `none` has no network, and `internal`
+ * reaches only the fleet's replicas.
  */
 export const networkModes = ["host", "none", "internal"] as const;
 export type NetworkMode = (typeof networkModes)[number];
 
-/** What replicas share with the machine when they ask for it; Docker's word. */
+/** The value, as in Docker, that makes a replica share a namespace with the host. */
 export const ofMachine = "host";
 
-/** Of resolv.conf(5), each in place of what the machine says. The fleet's own names are found whatever stands here. */
+/** Overrides for the host's resolv.conf(5) settings. The fleet's own names resolve regardless of them. */
 export interface Resolvers {
-  /** Who is asked for names outside, first ones first: IP addresses. */
+  /** IP addresses of the DNS servers for external names, in order of preference. */
   readonly servers?: readonly string[];
-  /** Where short names are looked for, after the fleet's. */
+  /** Search domains, which are tried after the fleet's. */
   readonly domains?: readonly string[];
   readonly options?: readonly string[];
 }
 
-/** Stands for no domain at all in `domains`; Docker's word. */
+/** The entry in `domains` that means no search domain, as in Docker. */
 export const noDomain = ".";
 
 /** `NAME:ADDRESS`, such as `db.example.com:192.0.2.7`; the address may be `nodeAsHost`. */
 export type ExtraHost = string;
 
-/** Stands for the address at which a replica reaches its node; Docker's word. */
+/** Stands for the address at which a replica reaches its node, as in Docker. */
 export const nodeAsHost = "host-gateway";
 
-/** What the containers of a replica have in common; the agent hands it on to the runtime with each of them. */
+/**
+ * Settings that all containers of a replica share. The agent passes them to the runtime with each container.
+ */
 export interface SharedSettings {
-  /** Size of the /dev/shm that its containers share; undefined: `sharedMemoryBytesDefault`. */
+  /** Size of the /dev/shm that the containers share. Defaults to `sharedMemoryBytesDefault`. */
   readonly sharedMemoryBytes?: number;
-  /** Lines of /etc/hosts beside its own, in order; undefined: none. */
+  /** Sorted additional entries for /etc/hosts. */
   readonly extraHosts?: readonly ExtraHost[];
-  /** Settings of the kernel that the replica's network and IPC have for themselves, by names such as `net.core.somaxconn`; undefined: none. */
+  /** Sysctls of the replica's network and IPC namespaces, such as `net.core.somaxconn`. */
   readonly sysctls?: Readonly<Record<string, string>>;
-  /** Undefined: as the machine has it. */
+  /** Defaults to the host's settings. */
   readonly resolvers?: Resolvers;
 }
 
-/** A run for a caller who waits for it: its program begins when somebody attaches, and the steward deletes what is left of it. */
+/**
+ * A run for a waiting client. Its process starts when a client attaches, and the leader deletes it
+ * afterwards.
+ */
 export interface OneOff {
-  /** The deployment of its namespace that it counts as: it is let in where that one is, and mounts that one's own volumes. */
+  /** The deployment in the same namespace whose network access and volumes the one-off uses. */
   readonly from?: string;
-  /** The replica of `from` whose data it mounts; undefined: 0. */
+  /** The replica of `from` whose data it mounts. Defaults to 0. */
   readonly replica?: number;
 }
 
-/** What every replica of a deployment runs. Its hash is the identity of what runs: equal hash, nothing is replaced. */
+/**
+ * The definition of every replica of a deployment. Its hash identifies the version: replicas are not replaced
+ * while the hash is unchanged.
+ */
 export interface ReplicaTemplate extends SharedSettings {
   readonly labels: Readonly<Record<string, string>>;
-  /** Run one after another to a successful end, before any of `containers` starts. */
+  /** Containers that run to successful completion, one after another, before any of `containers` starts. */
   readonly initContainers: readonly ContainerTemplate[];
   /** At least one; they share network, host name and IPC. Started in this order, stopped in the reverse. */
   readonly containers: readonly ContainerTemplate[];
   readonly restart: RestartPolicy;
-  /** How often each container is started again at most; after that it stays ended. Undefined: as often as it ends. */
+  /** Maximum number of restarts per container, after which it stays exited. Unlimited if undefined. */
   readonly restartLimit?: number;
   /** Milliseconds between the stop signal and SIGKILL. */
   readonly stopTimeoutMs: number;
-  /** Name of a runtime of the node, such as `runc`; undefined: the node's default. */
+  /** The name of a runtime on the node, such as `runc`. Defaults to the node's default runtime. */
   readonly runtime?: string;
-  /** Undefined: the deployment's name and the replica's number. */
+  /** Defaults to the deployment's name and the replica's number. */
   readonly hostname?: string;
-  /** Undefined: a network of its own, with a way to everybody. */
+  /** By default, the replica has its own network namespace with outbound access. */
   readonly networkMode?: NetworkMode;
-  /** Its programs see all processes of the machine; undefined: each container its own. */
+  /** Shares the host's PID namespace. By default, each container has its own. */
   readonly pid?: typeof ofMachine;
-  /** IPC and /dev/shm are the machine's; undefined: the replica's own. */
+  /** Shares the host's IPC namespace and /dev/shm. By default, the replica has its own. */
   readonly ipc?: typeof ofMachine;
-  /** Undefined: it begins by itself, and stays until it is deleted. */
+  /** If undefined, the replica starts automatically and stays until it is deleted. */
   readonly oneOff?: OneOff;
-  /** What its programs may ask of the API, at a socket of their own; undefined: they have no socket. */
+  /** The scope of the replica's own API socket. If undefined, it has no socket. */
   readonly api?: ApiScope;
-  /** A copy of each config that it names, by name. The fleet's to add, and no part of the hash. Undefined: it names none. */
+  /**
+   * A copy of each config that the template uses, sorted by name. Muster adds these, and they are not part of
+   * the hash. Undefined if it uses none.
+   */
   readonly configs?: readonly ConfigCopy[];
 }
 
@@ -273,28 +310,34 @@ export interface DeploymentSpec extends Reach {
   readonly namespace: string;
   readonly name: string;
   readonly replicas: number;
-  /** The number of replicas follows the load. Undefined: it is as declared. */
+  /** Autoscaling settings. If undefined, the replica count is fixed. */
   readonly scale?: Scale;
   readonly template: ReplicaTemplate;
-  /** What it is a part of, by a name of its namespace: who applies the rest of that can tell what has left it. Undefined: it stands alone. */
+  /**
+   * The application in this namespace to which the deployment belongs. It lets an apply detect deployments
+   * that were removed from the application.
+   */
   readonly application?: string;
-  /** What others have to have come to before its first replica starts; undefined: nothing. */
+  /** The states that other deployments must reach before the first replica starts. */
   readonly after?: Prerequisites;
-  /** Undefined: no program is to do anything with it. */
+  /** Settings for programs, such as the ingress, that act on this deployment. */
   readonly programs?: Programs;
-  /** Undefined: as `update.ts` says. */
+  /** The defaults are in `update.ts`. */
   readonly update?: UpdatePolicy;
-  /** Undefined: wherever there is room. */
+  /** By default, replicas run on any node with enough capacity. */
   readonly place?: Place;
-  /** At most one instance of each replica runs (lease.ts). Undefined: one is there again as soon as may be. */
+  /**
+   * At most one instance of each replica runs (lease.ts). By default, a lost replica is replaced as soon as
+   * possible.
+   */
   readonly guarantee?: "exclusive";
-  /** Undefined: a service, whose replicas are to be there all the time. */
+  /** If undefined, the deployment is a service, whose replicas run continuously. */
   readonly job?: JobSpec;
 }
 
 /**
- * The version of the protocol (protocol.ts) that brought each field that a part of a spec may do without. The compiler asks
- * for every one: what has no version would reach nodes that drop it.
+ * The protocol version (protocol.ts) that added each optional field of a spec. The type requires every field,
+ * because one without a version would reach nodes that drop it.
  */
 type Since<Shape> = {
   readonly [Field in keyof Shape as object extends Pick<Shape, Field> ? Field : never]-?: number;
@@ -357,12 +400,13 @@ export const deploymentSince: Since<DeploymentSpec> = {
   job: 3,
 };
 
-/** What a runtime is handed, as far as a container may ask for it. */
+/** The runtime settings that a container can request. */
 export type Setting = keyof RuntimeSettings | keyof SharedSettings | "mounts" | "ephemeralBytes";
 
 /**
- * What takes a file tree of its own, in words: the runtime `process` refuses it. Undefined: that runtime carries it out. The
- * compiler asks for every setting, so none is silently left out.
+ * Describes each setting that needs a separate root file system, which the runtime `process` therefore
+ * refuses. Undefined means that this runtime supports it. The type requires every setting, so that none is
+ * silently ignored.
  */
 export const treeNeeds: Readonly<Record<Setting, string | undefined>> = {
   mounts: "mounts",
@@ -387,7 +431,7 @@ export const treeNeeds: Readonly<Record<Setting, string | undefined>> = {
   logs: undefined,
 };
 
-/** Most replicas one deployment may ask for. */
+/** Maximum number of replicas per deployment. */
 export const replicasMax = 10_000;
 
 export function deploymentName(spec: { readonly namespace: string; readonly name: string }): DeploymentName {

@@ -8,10 +8,10 @@ export interface StoreKey {
 }
 
 export const valueBytesMax = 128 * 1024;
-/** Of all values of a store together. */
+/** Limit on the total size of a store's values. */
 export const storeBytesMax = 4 * 1024 * 1024;
 export const storeKeysMax = 1_000;
-/** Of one namespace. */
+/** Limit per namespace. */
 export const storesMax = 100;
 export const writesPerSecond = 20;
 export const writeBurstMax = 100;
@@ -23,19 +23,19 @@ export const pauseKey = "muster.pause";
 /** The value that `muster remove` writes last into an add-on's store. Only operators write it. */
 export const removalMarkerKey = "muster.removed";
 
-/** One segment of a URL's path without escapes, and no flag of a command. */
+/** A key must be a URL path segment without escapes, and must not look like a command-line flag. */
 export const valueKeyPattern = new RegExp(`^[A-Za-z0-9_][A-Za-z0-9_.:@=+-]{0,${valueKeyLengthMax - 1}}$`);
 export const valueKeyWords = `a key of at most ${valueKeyLengthMax} letters, digits and _ . : @ = + -, which begins with a letter, a digit or _`;
 
-/** No deployment has a colon in its name, so a store's cohort meets none. */
+/** Deployment names cannot contain a colon, so a store's cohort never collides with a deployment's. */
 export const storePrefix = "store:";
 
-/** What the directory and the cohort call the store. */
+/** Returns the store's name in the directory and in its cohort. */
 export function cohortKeyOf({ namespace, name }: StoreKey): StoreKey {
   return { namespace, name: `${storePrefix}${name}` };
 }
 
-/** Of a charter, a spec or an entry of an index. */
+/** Returns whether a directory record, spec or index entry belongs to a store. */
 export function isStore({ name }: { readonly name: string }): boolean {
   return name.startsWith(storePrefix);
 }
@@ -51,7 +51,7 @@ export function storeName({ namespace, name }: StoreKey): string {
 
 export const storeWords = "the store ";
 
-/** For messages about any cohort: `shop/web`, or `the store shop/web`. */
+/** Names any cohort in a message: `shop/web`, or `the store shop/web`. */
 export function cohortWords(cohort: StoreKey): string {
   return isStore(cohort) ? `${storeWords}${storeName(storeKeyOf(cohort))}` : storeName(cohort);
 }
@@ -63,10 +63,10 @@ export interface ValueConditions {
   readonly ifHeld?: Holding;
 }
 
-/** All but the content. */
+/** A value's metadata, without its content. */
 export interface ValueView {
   readonly key: string;
-  /** Greater than every version that the store has given before. */
+  /** Greater than every version that the store has assigned before. */
   readonly version: number;
   /** The length of the content. */
   readonly bytes: number;
@@ -74,7 +74,10 @@ export interface ValueView {
 }
 
 export interface StoreFreshness {
-  /** `steward`: a majority has confirmed that nothing is newer. `member`: what one machine knew last. */
+  /**
+   * `steward`: the leader confirmed with a majority that nothing is newer. `member`: one node's last known
+   * state.
+   */
   readonly source: "steward" | "member";
   /** The name of the machine. */
   readonly node: string;
@@ -89,46 +92,46 @@ export interface ReadValue {
   readonly bytes: Uint8Array;
   readonly version: number;
   readonly secret: boolean;
-  /** It comes from a member without a majority, and may be outdated. */
+  /** Whether the value came from a member without a quorum, and may be outdated. */
   readonly isStale: boolean;
 }
 
 export interface ValueWritten {
-  /** Of the value; after a removal, of the store. */
+  /** The value's version or, after a removal, the store's. */
   readonly version: number;
   readonly changed: boolean;
 }
 
 export interface StoreView extends StoreKey {
-  /** Names of machines. */
+  /** Names of the voting nodes. */
   readonly voters: readonly string[];
-  /** These three are absent when no member answers. */
+  /** These three are absent if no member responds. */
   readonly keys?: number;
   readonly bytes?: number;
   readonly freshness?: StoreFreshness;
 }
 
-/** What a recovery of a store with these voters does not find. */
+/** Describes the writes that a recovery of a store with these voters loses. */
 export function recoveryLoss({ voters }: { readonly voters: readonly string[] }): string {
   return voters.length === 1
     ? "the writes that the voter took while the other machine was off or cut off"
     : "the last writes, which only the lost voters may have";
 }
 
-/** What a person says who has a store founded anew. */
+/** The confirmations that a user gives for a store's recovery. */
 export interface RecoveryConsent {
-  /** The lost voters are off. */
+  /** The user confirms that the lost voters are powered off. */
   readonly lostAreOff?: boolean;
-  /** Also when no machine that is up has a copy. */
+  /** Recovers even if no live node has a copy. */
   readonly evenEmpty?: boolean;
 }
 
-/** A store as a backup has it. Locks are left out: their holders do not outlive a fleet. */
+/** A store in a backup. Locks are omitted, because their holders do not outlive the fleet. */
 export interface SavedStore extends StoreKey {
   readonly epoch: number;
-  /** The last one that the store had given. */
+  /** The last version that the store assigned. */
   readonly version: number;
-  /** `content` is in base64, and of a secret sealed. */
+  /** `content` is base64, and is sealed for a secret. */
   readonly values: readonly (ValueView & { readonly content: string })[];
 }
 

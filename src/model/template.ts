@@ -1,4 +1,4 @@
-/** What follows from a template, and templates made of little. */
+/** Template defaults, constructors, and properties derived from a template. */
 import { defined } from "./assert.ts";
 import { machineAccessOf, processRuntime } from "./rights/machine-access.ts";
 import type { Place } from "./place.ts";
@@ -20,16 +20,18 @@ import { copyWords, isReloaded } from "./config.ts";
 
 export const stopTimeoutMsDefault = 10_000;
 
-/** The container of a replica that has one and does not name it. */
+/** The default name of a replica's only container. */
 export const mainContainerName = "main";
 
-/** As generous as a container needs and a machine can bear. */
+/** High enough for typical containers, and low enough to protect the node. */
 export const pidsDefault = 4_096;
 
-/** Of /dev/shm, as Docker has it. */
+/** Docker's default size of /dev/shm. */
 export const sharedMemoryBytesDefault = 64 * 1024 * 1024;
 
-/** The greatest number of a user or group that a runtime runs a container as: runc's bound, below the kernel's. */
+/**
+ * The highest uid or gid that a container can run as. This is runc's limit, which is lower than the kernel's.
+ */
 export const userIdMax = 2 ** 31 - 1;
 
 export const containerResourcesDefault: ContainerResources = {
@@ -39,7 +41,7 @@ export const containerResourcesDefault: ContainerResources = {
   ephemeralBytes: 0,
 };
 
-/** Everything of a container but its image has a default. */
+/** Defaults for every container field except the image. */
 export const containerDefaults: Omit<ContainerTemplate, "image"> = {
   name: mainContainerName,
   pull: "missing",
@@ -63,7 +65,7 @@ export const templateDefaults: Omit<ReplicaTemplate, "containers"> = {
   stopTimeoutMs: stopTimeoutMsDefault,
 };
 
-/** A replica of one container. */
+/** Returns the template of a replica with one container. */
 export function singleContainer(
   container: Partial<ContainerTemplate> & Pick<ContainerTemplate, "image">,
   replica: Partial<ReplicaTemplate> = {},
@@ -71,12 +73,12 @@ export function singleContainer(
   return { ...templateDefaults, ...replica, containers: [{ ...containerDefaults, ...container }] };
 }
 
-/** The one that stands for the replica where only one can: the first. */
+/** Returns the first container, which represents the replica wherever only one can. */
 export function mainContainer(template: ReplicaTemplate): ContainerTemplate {
   return defined(template.containers[0], "a replica's first container");
 }
 
-/** What a container reserves on its node, whatever its limits are. */
+/** Returns the resources that a container reserves on its node. They default to its limits. */
 export function reservationOf({
   cpuMillis,
   memoryBytes,
@@ -86,7 +88,10 @@ export function reservationOf({
   return { cpuMillis: reservedCpuMillis, memoryBytes: reservedMemoryBytes };
 }
 
-/** What a replica reserves: all its containers together, or the greatest of those that run before them. */
+/**
+ * Returns a replica's reservation: the sum over its containers, or the largest init container if that is
+ * greater.
+ */
 export function requestOf({ containers, initContainers }: ReplicaTemplate): Resources {
   let cpuMillis = 0;
   let memoryBytes = 0;
@@ -103,20 +108,20 @@ export function requestOf({ containers, initContainers }: ReplicaTemplate): Reso
   return { cpuMillis, memoryBytes };
 }
 
-/** They share one network, so their ports are the replica's. */
+/** Returns the ports of all containers, which share the replica's network. */
 export function portsOf({ containers }: ReplicaTemplate): readonly PortSpec[] {
   return containers.flatMap(({ ports }) => ports);
 }
 
 const defaults: Readonly<Record<string, unknown>> = { ...containerDefaults, ...containerResourcesDefault };
 
-/** Whether a container, or its resources, have something else than the default in that field. */
+/** Returns whether a field of a container, or of its resources, differs from the default. */
 export function asksFor(container: object, key: string): boolean {
   const value: unknown = Reflect.get(container, key);
   return value !== undefined && JSON.stringify(value) !== JSON.stringify(defaults[key]);
 }
 
-/** What of these settings a program of the machine cannot have. */
+/** Returns the settings that the runtime `process` cannot support. */
 export function treeNeedsOf(
   settings: Partial<Record<Setting, unknown>>,
 ): readonly { readonly key: string; readonly words: string }[] {
@@ -125,7 +130,7 @@ export function treeNeedsOf(
   );
 }
 
-/** All but what the agent itself deals with. */
+/** Returns the settings for the runtime, without those that the agent handles itself. */
 export function sharedOf({
   labels: _labels,
   initContainers: _initContainers,
@@ -144,12 +149,15 @@ export function sharedOf({
   return shared;
 }
 
-/** Who is asked for names that are not the fleet's; nobody where there is no way out. Undefined: the machine's resolvers. */
+/**
+ * Returns the DNS servers for external names: none for an internal network, and undefined for the host's
+ * resolvers.
+ */
 export function resolversOf({ networkMode, resolvers }: ReplicaTemplate): readonly string[] | undefined {
   return networkMode === "internal" ? [] : resolvers?.servers;
 }
 
-/** Namespaces of the machine that a replica's containers are in, in place of their own. */
+/** Host namespaces that a replica's containers can join instead of having their own. */
 export type MachineNamespace = "network" | "pid" | "ipc";
 
 export function machineNamespacesOf({ networkMode, pid, ipc }: ReplicaTemplate): readonly MachineNamespace[] {
@@ -160,7 +168,7 @@ export function machineNamespacesOf({ networkMode, pid, ipc }: ReplicaTemplate):
   ];
 }
 
-/** What stands in the place of an image where a runtime takes none. */
+/** The placeholder image name for a runtime that uses no images. */
 export const noImageName = "none";
 
 export function needsImages({ runtime }: ReplicaTemplate): boolean {
@@ -177,19 +185,19 @@ export function allVolumeMountsOf({ initContainers, containers }: ReplicaTemplat
   return [...initContainers, ...containers].flatMap(volumeMountsOf);
 }
 
-/** Writes to a volume of the node: what it leaves there is to be found again. */
+/** Returns whether the template mounts a volume with persistent data, as opposed to a cache. */
 export function keepsData(template: ReplicaTemplate): boolean {
   return allVolumeMountsOf(template).some(({ cache }) => cache !== true);
 }
 
-/** The names of those volumes, each once. */
+/** Returns the distinct names of the volumes with persistent data. */
 export function dataVolumesOf(template: ReplicaTemplate): readonly string[] {
   return [
     ...new Set(allVolumeMountsOf(template).flatMap(({ cache, volume }) => (cache === true ? [] : volume))),
   ];
 }
 
-/** As `keepsData`, of volumes that belong to the deployment alone. */
+/** Like `keepsData`, but ignores shared volumes. */
 export function keepsOwnData(template: ReplicaTemplate): boolean {
   return allVolumeMountsOf(template).some(({ cache, shared }) => cache !== true && shared !== true);
 }
@@ -197,7 +205,7 @@ export function keepsOwnData(template: ReplicaTemplate): boolean {
 /** A volume of a namespace, as `shop/data`. */
 export type SharedVolume = string;
 
-/** Each once. */
+/** Returns the distinct shared volumes that the template mounts. */
 export function sharedVolumesOf({
   namespace,
   template,
@@ -209,22 +217,28 @@ export function sharedVolumesOf({
   return [...new Set(shared.map(({ volume }) => `${namespace}/${volume}`))];
 }
 
-/** What a volume is called on the node, among those of its owner. No name that a user may give has a dot. */
+/**
+ * Returns a volume's name on the node, within its owner. The replica suffix cannot collide, because users'
+ * volume names contain no dot.
+ */
 export function volumeName({ volume, perReplica }: VolumeMount, replica: number): string {
   return perReplica === true ? `${volume}.${replica}` : volume;
 }
 
-/** Each image once, in the order in which they are needed. */
+/** Returns the distinct images, in the order in which they are needed. */
 export function imagesOf(template: ReplicaTemplate): readonly string[] {
   if (!needsImages(template)) return [];
   const { initContainers, containers } = template;
   return [...new Set([...initContainers, ...containers].map(({ image }) => image))];
 }
 
-/** What of a machine's ports a replica needs. */
+/** The host ports that a replica needs. */
 export interface PortNeeds {
   readonly ports: readonly PortSpec[];
-  /** Its programs have ports of the machine themselves, or direct ones: one replica on a machine. Undefined: ports lead to any replica. */
+  /**
+   * The replica binds host ports itself or has direct ports, which limits each node to one replica. Otherwise
+   * ports route to any replica.
+   */
   readonly holdsPorts?: true;
 }
 
@@ -235,7 +249,7 @@ export function portNeedsOf(template: ReplicaTemplate): PortNeeds {
   return { ports: ports.map((port) => ({ ...port, published: port.container })), holdsPorts: true };
 }
 
-/** What a replica needs of its node. */
+/** Returns a replica's requirements on its node. */
 export function needsOf(
   template: ReplicaTemplate,
 ): PortNeeds & Pick<PlacementRequest, "resources" | "images" | "access"> {
@@ -248,13 +262,13 @@ export function needsOf(
   };
 }
 
-/** Paths of the machine that its containers mount. */
+/** Returns the host paths that the containers bind-mount. */
 export function boundPathsOf({ initContainers, containers }: ReplicaTemplate): readonly string[] {
   const mounts = [...initContainers, ...containers].flatMap((container) => container.mounts);
   return [...new Set(mounts.flatMap((mount) => (mount.kind === "bind" ? mount.source : [])))];
 }
 
-/** What a call for volunteers asks for. */
+/** Returns the requirements for a request for offers. */
 export function callNeedsOf(spec: {
   readonly namespace: string;
   readonly name: string;
@@ -272,27 +286,31 @@ export function callNeedsOf(spec: {
   };
 }
 
-/** For a line of a table: the first image, and how many more there are. */
+/** Returns the first image and a count of the others, for a table row. */
 export function imageWords(template: ReplicaTemplate): string {
   const { image } = mainContainer(template);
   const more = template.containers.length - 1;
   return more === 0 ? image : `${image} and ${more} more`;
 }
 
-/** The same with the versions of configs, which may be all that two versions of a deployment differ in. */
+/** Like `imageWords`, plus the config versions, which may be the only difference between two versions. */
 export function versionContents(template: ReplicaTemplate): string {
   const fixed = (template.configs ?? []).filter(({ name }) => !isReloaded(template, name));
   return [imageWords(template), ...fixed.map(copyWords)].join(", ");
 }
 
-/** Two of them may run at a time: nothing that both would write to, or that only one can have. */
+/**
+ * Returns whether two instances may run at the same time, because they share no writable data or exclusive
+ * resource.
+ */
 export function canOverlap(template: ReplicaTemplate): boolean {
   return !isSolitary(template) && !keepsData(template);
 }
 
 /**
- * An update may begin the next replica beside this one. Who asks for that by name vouches that two programs may use its shared
- * volumes at a time. A direct port would have to go to another machine for it.
+ * Returns whether an update may start the new replica before it stops this one. With an explicit
+ * `start-first`, the user vouches that two processes may use the shared volumes concurrently. A direct port
+ * rules it out, because the port would have to move to another node.
  */
 export function canUpdateBeside(template: ReplicaTemplate, order: string | undefined): boolean {
   const isDataInWay = order === "start-first" ? keepsOwnData(template) : keepsData(template);
@@ -304,13 +322,13 @@ export function canUpdateBeside(template: ReplicaTemplate, order: string | undef
   );
 }
 
-/** Whatever its volumes are. */
+/** Returns whether the replica must not overlap with another instance, regardless of its volumes. */
 function isSolitary(template: ReplicaTemplate): boolean {
   const containers = [...template.initContainers, ...template.containers];
   const isAlone = containers.some(
     ({ devices, mounts }) =>
       devices !== undefined || mounts.some((mount) => mount.kind === "bind" && !mount.readOnly),
   );
-  // In the machine's network both would want the same ports, also such as nobody has declared.
+  // In the host's network, both instances would bind the same ports, including undeclared ones.
   return template.restart === "never" || template.networkMode === "host" || isAlone;
 }

@@ -1,6 +1,5 @@
 /**
- * A word out of a list, as another node said it.
- * One of a newer release may say a word that is not on this one's list: it is handed on to people as it was said,
- * and is none of those that this release asks for.
+ * An open enum: a value from a known list, as another node reported it. A newer release may send a value that
+ * this one does not know. Such a value is displayed unchanged, and matches none of the known values.
  */
 export type Told<Word extends string> = Word | (string & Record<never, never>);

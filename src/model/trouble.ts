@@ -1,6 +1,7 @@
 /**
- * What is wrong with a deployment, as data: the one judgement that tables, waits and metrics ask. A deployment is well when it has
- * no trouble. The words for people are in src/format/trouble-words.ts.
+ * Diagnoses a deployment's problems (`troubles` in the API). Tables, waits and metrics all use this one
+ * diagnosis. A deployment is healthy if it has no problem. src/format/trouble-words.ts formats the problems
+ * as text.
  */
 import type { Advice } from "./advice.ts";
 import type { DeploymentName } from "./ids.ts";
@@ -19,11 +20,14 @@ import { portsOf } from "./template.ts";
 import type { ContainerView, DeploymentView, Freshness, ReplicaView } from "./views.ts";
 import type { WatchedDeployment } from "./watch.ts";
 
-/** `time`: it is work under way. `attention`: it is wrong, and may pass by itself. `person`: it stays until somebody acts. */
+/**
+ * What a problem needs. `time`: work is in progress. `attention`: something is wrong, but may resolve itself.
+ * `person`: a user must act.
+ */
 export const needs = ["time", "attention", "person"] as const;
 export type Need = (typeof needs)[number];
 
-/** What somebody can do that is not done by one command. */
+/** A suggested fix that is not a single command. */
 export type Chore =
   | { readonly kind: "declare-anew" | "declare-working" | "make-room" | "raise-limit" | "raise-max" }
   | { readonly kind: "apply-again" }
@@ -38,9 +42,9 @@ interface OfReplica {
   readonly replica: number;
   readonly nodeName: string;
   readonly restarts: number;
-  /** The one that it is about, where the replica has several. */
+  /** The affected container, if the replica has several. */
   readonly container?: string;
-  /** What its node says, in words for people. */
+  /** The node's human-readable message. */
   readonly message?: string;
 }
 
@@ -50,17 +54,17 @@ interface OfPort {
   readonly address?: string;
 }
 
-/** What a machine's firewall keeps from a deployment. */
+/** The deployment's traffic that a node's firewall blocks. */
 interface Walled {
   readonly nodeName: string;
   readonly chains: readonly string[];
-  /** What others send to its published ports. */
+  /** Whether inbound traffic to its published ports is blocked. */
   readonly stopsIn: boolean;
-  /** What its replicas send out of the fleet. */
+  /** Whether outbound traffic from its replicas is blocked. */
   readonly stopsOut: boolean;
 }
 
-/** What is so, by kind. */
+/** The observed facts of a problem, by kind. */
 export type Symptom =
   | RunSymptom
   | OpenRun
@@ -94,7 +98,9 @@ export type Symptom =
 
 export type Trouble = Symptom & { readonly needs: Need; readonly helps: readonly Help[] };
 
-/** As the API answers it, which knows nothing of the network; the command line adds that. */
+/**
+ * A deployment with its problems, as the API returns it. The API omits network problems, which the CLI adds.
+ */
 export interface JudgedDeployment extends DeploymentView {
   readonly troubles: readonly Trouble[];
 }
@@ -103,26 +109,32 @@ export function withTroubles(view: DeploymentView, around: Circumstances): Judge
   return { ...view, troubles: troublesOf(view, around) };
 }
 
-/** What is known beside the deployment itself. Nothing is said of what is not given. */
+/** Context for the diagnosis. Problems that depend on an omitted field are not reported. */
 export interface Circumstances {
-  /** Wall clock, milliseconds since 1970. */
+  /** Wall-clock time in milliseconds since the Unix epoch. */
   readonly nowMs: number;
   readonly network?: NetworkView | undefined;
-  /** Deployments that it may wait for. */
+  /** Other deployments that this one may wait for. */
   readonly others?: readonly Pick<Judged, "namespace" | "name" | "awaits">[];
 }
 
-/** What has just begun is work, and no more than that. */
+/** A transitional state needs only time for this long, and attention afterwards. */
 export const patienceMs = 15_000;
-/** A program that has ended is well again when it has run for so long for each of its restarts, of which so many count. */
+/**
+ * A restarted container is healthy again once it has run this long per restart, counting at most
+ * `restartsCountedMax` restarts.
+ */
 export const wellAgainMs = 60_000;
 const restartsCountedMax = 10;
-/** A schedule has no due times while its job waits for other deployments, so no missed run would show that. */
+/**
+ * How long a scheduled job may wait for other deployments before it needs attention. It has no due times
+ * meanwhile, so no missed run would reveal the wait.
+ */
 const scheduleWaitMs = 15 * 60_000;
 
 type Judged = Omit<WatchedDeployment, "images" | "labels">;
 
-/** The gravest first; empty when it is well. */
+/** Returns the problems, most severe first. The list is empty for a healthy deployment. */
 export function troublesOf(view: DeploymentView, around: Circumstances): readonly Trouble[] {
   const { template } = view.spec;
   return troublesOfWatched(
@@ -132,7 +144,7 @@ export function troublesOf(view: DeploymentView, around: Circumstances): readonl
   );
 }
 
-/** The same of a deployment without its spec. `source` says whose word the state is. */
+/** Like `troublesOf`, for a deployment without its spec. `source` says where the state came from. */
 export function troublesOfWatched(
   view: Judged,
   source: Freshness["source"],
@@ -151,7 +163,8 @@ export function troublesOfWatched(
   const ofReplicas = view.replicas.flatMap(
     (replica) => ofReplica(view, replica, { nowMs: around.nowMs, isSurplus }) ?? [],
   );
-  // How a try ends is told by its run. A try is never restarted, so its back-off is that of a start that fails.
+  // For a job, the run reports how a try ended. A try is never restarted, so its backoff always means a
+  // failed start.
   const ofWork =
     job === undefined
       ? [...ofReplicas, ...ofVersions(view)]
@@ -175,7 +188,7 @@ export function troublesOfWatched(
       : []),
     ...(around.network === undefined ? [] : ofNetwork(view, around.network)),
   ];
-  // The caller of a one-off is told, and the steward clears it away: nobody else has to act.
+  // A one-off's caller sees the error and the leader cleans up, so nobody else has to act.
   if (view.outline.isOneOff === true) return [...unled, ...all.map((one) => trouble(one, "time"))];
   return [...unled, ...all.toSorted((a, b) => needs.indexOf(b.needs) - needs.indexOf(a.needs))];
 }
@@ -184,17 +197,20 @@ function trouble(symptom: Symptom, need: Need, ...helps: readonly Help[]): Troub
   return { ...symptom, needs: need, helps };
 }
 
-/** It does not count towards its deployment any more. */
+/** Returns whether the replica is being removed, and so does not count towards its deployment. */
 function isGoing({ phase }: ReplicaView): boolean {
   return phase === "releasing" || phase === "stopping" || phase === "stopped";
 }
 
-/** The program of any other replica has ended for good, or cannot be reached. */
+/**
+ * Returns whether the replica's reported problems still count. Other replicas have exited permanently or are
+ * unreachable.
+ */
 function mayReport(replica: ReplicaView): boolean {
   return !isGoing(replica) && replica.phase !== "broken" && replica.phase !== "completed";
 }
 
-/** Exactly as many are there as are wanted. */
+/** Returns whether the deployment has exactly the desired number of replicas. */
 function isComplete({ replicas, desired }: Judged): boolean {
   return replicas.length === desired && !replicas.some(isGoing);
 }
@@ -238,7 +254,10 @@ function ofObstacle(view: Judged, obstacle: Obstacle): Trouble {
   return trouble(found, need, { kind: "fit-node", nodeName }, ...move, { kind: "remove-data", nodeName });
 }
 
-/** Not where its registry is asked for every version, nor for a digest: `docker save` writes such an image without its name. */
+/**
+ * Suggests loading the image, except with `pull: always` or for a digest. `docker save` writes the latter
+ * without its name.
+ */
 function loading({ outline: { images } }: Judged, image: string | undefined): readonly Help[] {
   if (image === undefined || image.includes("@") || images.length === 0) return [];
   return images.some((one) => one.image === image && one.isAlwaysPulled)
@@ -270,7 +289,7 @@ function ofVersions(view: Judged): readonly Trouble[] {
     const { images, reasons } = view.heldUpdate;
     found.push(trouble({ kind: "held", images, reasons }, "time"));
   }
-  // Replicas that have a successor already are replaced in spite of a pause.
+  // Replicas that already have a replacement are replaced despite a pause.
   const isHeld = isMixed && fresh.length < desired;
   if (rollout?.status === "paused" && isTakenBack)
     found.push(trouble({ kind: "paused" }, isHeld ? "person" : "attention", { kind: "resume", deployment }));
@@ -278,7 +297,7 @@ function ofVersions(view: Judged): readonly Trouble[] {
   return found;
 }
 
-/** `isSurplus`: the deployment has more replicas than it wants. */
+/** `isSurplus` means that the deployment has more replicas than desired. */
 function ofReplica(
   view: Judged,
   replica: ReplicaView,
@@ -287,7 +306,7 @@ function ofReplica(
   if (isGoing(replica)) return undefined;
   const { phase, containers, nodeName } = replica;
   const deployment = deploymentName(view);
-  // A clock that is ahead by hours must not keep what is over for hours.
+  // Use the absolute value, so that a clock that is hours ahead does not keep a past problem alive for hours.
   const agoMs = Math.abs(nowMs - replica.sinceMs);
   const need = agoMs < patienceMs ? "time" : "attention";
   const isAwaited = view.obstacles?.some((one) => one.kind === "data-away" && one.nodeName === nodeName);
@@ -296,7 +315,7 @@ function ofReplica(
     return trouble({ kind: "lost", ...about(replica) }, "attention", { kind: "start-node", nodeName });
   if (containers.some((one) => one.phase !== "running" && one.message === moveCause))
     return trouble({ kind: "moving", ...about(replica) }, need, { kind: "read-events", deployment });
-  // What is about to be replaced, or may be one too many, asks for nobody.
+  // A replica that is about to be replaced, or may be surplus, never needs user action.
   const finalNeed = replica.templateHash === view.templateHash && !isSurplus ? "person" : "attention";
   const unfit = containers.find(({ needsChange }) => needsChange);
   if (unfit !== undefined) {
@@ -345,7 +364,7 @@ function ofOpenRun(deployment: DeploymentName, replica: ReplicaView): readonly T
   return [trouble(open, open.exitCode === 0 ? "time" : "attention", { kind: "end-run", deployment })];
 }
 
-/** What the kernel did lately to containers that go on. */
+/** Returns the recent limit hits of containers that are still running. */
 function ofLimits(replica: ReplicaView, nowMs: number): readonly Trouble[] {
   if (isGoing(replica) || replica.phase === "broken") return [];
   return replica.containers.flatMap((container) => {
@@ -357,7 +376,7 @@ function ofLimits(replica: ReplicaView, nowMs: number): readonly Trouble[] {
   });
 }
 
-/** What cannot run twice for a moment stays where it is; the rest moves by itself. */
+/** A replica that cannot briefly run twice stays on its node. Other replicas move automatically. */
 function ofMisfit(view: Judged, replica: ReplicaView): Trouble | undefined {
   const { outline, homes = [] } = view;
   const { misfit, nodeName, wantedOn } = replica;
@@ -372,7 +391,10 @@ function ofMisfit(view: Judged, replica: ReplicaView): Trouble | undefined {
   return trouble(symptom, outline.canOverlap ? "time" : "attention", { kind: "fit-node", nodeName });
 }
 
-/** And is started again. An end that nobody saw is its machine's, and says nothing of the program. */
+/**
+ * Returns whether the container exited on its own and is being restarted. An unobserved exit is the node's
+ * fault, and does not count.
+ */
 function hasEndedByItself({ phase, isInit, exitCode, lastEnd }: ContainerView): boolean {
   return (
     !isInit &&
@@ -403,7 +425,7 @@ function logsOf(deployment: DeploymentName, replica: ReplicaView, container?: Co
   return { kind: "read-logs", deployment, replica: replica.replica, ...named(replica, container) };
 }
 
-/** The images that a replica which starts still waits for, as far as its node has told. */
+/** Returns the images that a starting replica is still waiting for, according to its node's report. */
 export function pullsOf({ images }: Outline, replica: ReplicaView): readonly string[] {
   if (replica.phase !== "starting") return [];
   const isHere = new Map(replica.containers.map((one) => [one.name, one.imageDigest !== undefined]));
@@ -439,7 +461,7 @@ function ofNetwork(
   return [...cut, ...taken, ...nowhere, ...ofFirewalls(ports, outline, nodes, hosts)];
 }
 
-/** `hosts` are the names of the nodes where its replicas run. */
+/** `hosts` are the names of the nodes that run the deployment's replicas. */
 export function ofFirewalls(
   ports: readonly PortSpec[],
   { networkMode }: Pick<Outline, "networkMode">,
@@ -448,7 +470,7 @@ export function ofFirewalls(
 ): readonly Trouble[] {
   return nodes.flatMap(({ nodeName, firewall = [], addresses = [] }) => {
     const isHost = hosts.has(nodeName);
-    // What the machine itself sends, and what its own programs take, is not forwarded.
+    // Traffic to or from the host's own processes is not forwarded, so these chains do not affect it.
     const isAsked =
       !(isHost && networkMode === "host") &&
       ports.some(

@@ -1,19 +1,20 @@
 /**
- * Unnamed data: files that a replica has written to a `VOLUME` of its image without a mount. They end with the replica, so a request
- * that replaces the replica as a side effect is refused unless it discards them.
+ * Unnamed data: files that a replica has written to a `VOLUME` of its image without a mount. They are deleted
+ * with the replica, so a request that replaces the replica as a side effect is refused unless it discards
+ * them.
  */
 import type { Problem } from "./problem.ts";
 import { deploymentName } from "./spec.ts";
 import type { PromiseView } from "./views.ts";
 
 export interface DiscardOption {
-  /** Go on although replicas lose their unnamed data. */
+  /** Proceeds even if replicas lose their unnamed data. */
   readonly discardUnnamed?: boolean;
 }
 
 export type UnnamedDataHolder = Pick<PromiseView, "namespace" | "name" | "replica" | "unnamedData">;
 
-/** Most paths that are reported for one replica. */
+/** Maximum number of paths that are reported for one replica. */
 export const unnamedPathsMax = 10;
 const namedMax = 5;
 

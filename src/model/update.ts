@@ -1,26 +1,37 @@
-/** How a deployment goes over to a new version. It is no part of what runs, so that a change of it replaces no replica. */
+/**
+ * A deployment's rolling update policy. It is not part of the template, so changing it replaces no replica.
+ */
 
-/** Whether the next replica serves before the old one stops, or begins after it. */
+/** Whether the new replica is ready before the old one stops, or starts after it. */
 export const updateOrders = ["start-first", "stop-first"] as const;
 
 export const failureActions = ["rollback", "pause"] as const;
 
 export interface UpdatePolicy {
-  /** So many replicas are replaced at a time once the first has proved itself. Undefined: `parallelOf`. */
+  /**
+   * The number of replicas replaced at a time, once the first has succeeded. See `parallelOf` for the
+   * default.
+   */
   readonly parallel?: number;
-  /** So long a new replica runs before it counts. Undefined: the first is watched for a moment, the others are not. */
+  /**
+   * How long a new replica must run before it counts as successful. By default, only the first is watched
+   * briefly.
+   */
   readonly watchMs?: number;
-  /** So long a new replica may run without being ready before its version has failed. Undefined: `readyWithinMsDefault`. */
+  /** How long a new replica may stay unready before its version fails. Defaults to `readyWithinMsDefault`. */
   readonly readyWithinMs?: number;
-  /** Undefined: the next one first, where there is room for both and they may run at a time. */
+  /** Defaults to `start-first` if there is capacity for both replicas and they may overlap. */
   readonly order?: (typeof updateOrders)[number];
-  /** A version that fails stays where it is, in place of being taken back. */
+  /** Pauses a failed update instead of rolling it back. */
   readonly onFailure?: "pause";
 }
 
 export const readyWithinMsDefault = 300_000;
 
-/** Of a deployment that keeps data one at a time: its replicas mostly need each other. */
+/**
+ * Returns the batch size. Replicas with data default to one at a time, because they usually depend on each
+ * other.
+ */
 export function parallelOf(
   { parallel }: UpdatePolicy,
   { replicas, keepsData }: { readonly replicas: number; readonly keepsData: boolean },
@@ -32,7 +43,10 @@ export function areSameUpdates(one: UpdatePolicy = {}, other: UpdatePolicy = {})
   return updateWords(one) === updateWords(other);
 }
 
-/** Such as `parallel 3, watch 30 s`; `default` where nothing is said. */
+/**
+ * Formats a policy as `parallel 3, watch 30 s`, or `default` if it is empty. The text is stored in histories,
+ * so it must not change.
+ */
 export function updateWords({ parallel, watchMs, readyWithinMs, order, onFailure }: UpdatePolicy): string {
   const words = [
     ...(parallel === undefined ? [] : [`parallel ${parallel}`]),

@@ -1,12 +1,18 @@
-/** Order within one apply: a declaration waits for the very versions of its prerequisites that were declared with it. */
+/**
+ * Ordering within one apply: an update waits for exactly the versions of its prerequisites that were applied
+ * with it.
+ */
 import type { DeploymentName } from "./ids.ts";
 import { isReached, type Milestone, type Standing } from "./order.ts";
 
-/** A version of a prerequisite, as the answer to its declaration names it. */
+/** A prerequisite's version, as returned by the write that declared it. */
 export interface AwaitedVersion {
-  /** Empty: it is yet to be declared. */
+  /** Empty if the version has not been declared yet. */
   readonly templateHash: string;
-  /** What its cohort said before this place in its log is about earlier versions, also under the same hash. */
+  /**
+   * The write's log position. Earlier reports from the cohort are about earlier versions, even if they have
+   * the same hash.
+   */
   readonly epoch: number;
   readonly index: number;
 }
@@ -15,11 +21,14 @@ export type AwaitedVersions = Readonly<Record<DeploymentName, AwaitedVersion>>;
 
 export const undeclaredVersion: AwaitedVersion = { templateHash: "", epoch: 0, index: 0 };
 
-/** What goes along with a declaration. Logged only where all know it. */
+/** Ordering options that accompany a declaration. Logged only while every node supports them. */
 export interface DeclaredOrder {
-  /** Of deployments in its `after`: a new version begins only when these have reached their milestones. */
+  /**
+   * Versions of the deployments in `after`. The new version starts only once these have reached their
+   * milestones.
+   */
   readonly afterVersions?: AwaitedVersions;
-  /** New replicas also where the template is the same: a job runs again. */
+  /** Replaces the replicas even if the template is unchanged, so that a job runs again. */
   readonly runsAgain?: true;
 }
 
@@ -40,43 +49,49 @@ export function isSameAwaited(one: AwaitedVersion | undefined, other: AwaitedVer
   );
 }
 
-/** `idle` also while replicas of another version serve; `paused`: and will go on serving. `stopped`: no replica is wanted. */
+/**
+ * The states of a version. `idle` also applies while replicas of another version serve, and `paused` if they
+ * will keep serving. `stopped` means that no replica is desired.
+ */
 export const versionStandings = ["idle", "started", "ready", "ended", "failed", "paused", "stopped"] as const;
 
-/** Characters of a cause in a listing. */
+/** Maximum length of a cause in an endpoint list. */
 export const listedCauseMax = 500;
 
-/** What a listing says of a deployment's versions. */
+/** The version status in a deployment's endpoint list. */
 export interface ListedVersion {
   readonly templateHash: string;
   readonly standing: (typeof versionStandings)[number];
-  /** Of the last write. So each write changes the listing, whose index then shows that it is no older than the write. */
+  /**
+   * The log index of the last write. Every write thus changes the list, whose index then shows that it
+   * includes the write.
+   */
   readonly writeIndex: number;
-  /** Of an update that waits for others itself. */
+  /** The hash of an update that is itself waiting for other deployments. */
   readonly heldHash?: string;
-  /** The newest version that will not get there: the wanted one, or one that was taken back. */
+  /** The newest version that will never reach its milestone: the desired one, or one that was rolled back. */
   readonly failure?: { readonly templateHash: string; readonly cause: string };
 }
 
-/** A listing, as far as it concerns those that wait for a version. */
+/** The part of an endpoint list that matters to deployments waiting for a version. */
 export interface HeardVersion {
   readonly epoch: number;
   readonly index: number;
-  /** Undefined where a steward of an earlier release tells. */
+  /** Undefined if the leader runs an earlier release. */
   readonly version?: ListedVersion;
 }
 
 export type Verdict =
   | { readonly kind: "reached" | "missing" }
   | { readonly kind: "waiting"; readonly hindrance?: string }
-  /** `words` follow the prerequisite's name. */
+  /** `words` is a phrase whose subject is the prerequisite. It is stored in histories. */
   | { readonly kind: "failed"; readonly words: string; readonly cause?: string };
 
 function isNoOlder({ epoch, index }: HeardVersion, awaited: AwaitedVersion): boolean {
   return epoch === awaited.epoch ? index >= awaited.index : epoch > awaited.epoch;
 }
 
-/** For a held update, which takes no other version for the awaited one. */
+/** Evaluates a prerequisite of a held update, which accepts only the exact awaited version. */
 export function verdictOn(
   awaited: AwaitedVersion,
   milestone: Milestone,
@@ -99,7 +114,10 @@ export function verdictOn(
   return { kind: "waiting" };
 }
 
-/** For a first start. It has nothing to go back to, so it also begins after a later version that mends the awaited one. */
+/**
+ * Evaluates a prerequisite of a first start. With nothing to roll back to, it also accepts a later version
+ * that fixes the awaited one.
+ */
 export function standingSince(awaited: AwaitedVersion, heard: HeardVersion | "missing"): Standing {
   if (heard === "missing" || awaited.templateHash === "") return "missing";
   const { version } = heard;

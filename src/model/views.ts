@@ -1,4 +1,4 @@
-/** What the API answers and the CLI prints: one set of types for both ends. */
+/** The API's response types, which the server and the CLI share. */
 import type { OldCopyView } from "./move.ts";
 import type { JobView } from "./jobs/job.ts";
 import type { Advice } from "./advice.ts";
@@ -18,42 +18,45 @@ import type { ScaleView } from "./scale.ts";
 export interface NodeView {
   readonly id: NodeId;
   readonly name: string;
-  /** Of one that stands still, `suspect`, and `dead` when it counts as lost. */
+  /** A stalled node is shown as `suspect`, and as `dead` once it counts as lost. */
   readonly status: MemberStatus;
-  /** Of a dead one: when the answering node last heard it, by that node's wall clock. Absent when it never has. */
+  /**
+   * For a dead node: the responding node's last contact with it, on that node's wall clock. Absent if there
+   * was none.
+   */
   readonly heardMs?: number;
-  /** When the answering agent last saw it come back from a death, by the same clock. */
+  /** When the responding agent last saw the node return from being dead, on the same clock. */
   readonly returnedMs?: number;
-  /** Another number after each start of its agent. */
+  /** A boot id, which changes with each start of the node's agent. */
   readonly life?: number;
-  /** What the node says of itself: `leaving`, `stalled` or `lost`. */
+  /** The node's self-reported condition, such as `leaving`, `stalled` or `lost`. */
   readonly condition?: MemberCondition;
   readonly addresses: readonly string[];
   readonly version: string;
-  /** The newest version of the protocol that the node knows. */
+  /** The newest protocol version that the node supports. */
   readonly protocol?: number;
   readonly architecture: string;
   readonly capacity: Resources;
   readonly free: Resources;
   readonly zone?: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** Words that keep away replicas; absent when there are none. */
+  /** Absent if the node has no taints. */
   readonly taints?: readonly string[];
-  /** A firewall of its machine drops what is forwarded for replicas; the view of the network says what. */
+  /** A host firewall drops traffic that is forwarded for replicas. The network view has the details. */
   readonly hasFirewall?: true;
-  /** This is the node that answers. */
+  /** Whether this is the responding node. */
   readonly self: boolean;
 }
 
-/** The member that let a machine in. */
+/** The member that admitted a joining node. */
 export interface Admitter {
-  /** Where it was asked. */
+  /** The address at which it was contacted. */
   readonly address: string;
-  /** As it says itself; undefined: it is of a release that does not. */
+  /** Its self-reported name. Undefined if its release does not report one. */
   readonly name?: string;
 }
 
-/** The answering node itself. */
+/** The status of the responding node. */
 export interface StatusView {
   readonly id: NodeId;
   readonly name: string;
@@ -67,16 +70,16 @@ export interface StatusView {
     readonly suspect: number;
     readonly dead: number;
   };
-  /** Why a machine of the fleet does not let this node in. */
+  /** Why a member of the fleet refuses to admit this node. */
   readonly refusal?: string;
-  /** Undefined: the node has not joined with this start of its agent. */
+  /** Undefined unless the node joined during this run of its agent. */
   readonly admittedBy?: Admitter;
   readonly promises: number;
   readonly groups: number;
   readonly rssBytes: number;
 }
 
-/** As its node reported it. */
+/** A container's status, as its node reported it. */
 export interface ContainerView extends Omit<ContainerReport, "phase"> {
   readonly phase: Told<ContainerPhase>;
 }
@@ -87,7 +90,9 @@ export interface ReplicaView {
   readonly node: NodeId;
   readonly nodeName: string;
   readonly phase: Told<InstancePhase | "awarded" | "broken" | "releasing">;
-  /** It runs, and all its containers are well: it counts as running. */
+  /**
+   * Whether the replica is running and all its containers are healthy. Only then does it count as running.
+   */
   readonly ready: boolean;
   readonly restarts: number;
   readonly exitCode?: number;
@@ -97,17 +102,19 @@ export interface ReplicaView {
   readonly sinceMs: number;
   readonly templateHash: string;
   readonly address: string;
-  /** Why its node is none for it any more, such as `without disk=ssd`. */
+  /** Why the replica's node no longer matches its placement, such as `without disk=ssd`. */
   readonly misfit?: string;
-  /** Beside `misfit`: the machine that its deployment asks for by name. */
+  /** With `misfit`: the node that the placement requires by name. */
   readonly wantedOn?: string;
   /** Published ports that its node chose. */
   readonly chosenPorts?: readonly PortSpec[];
-  /** By which it is reached besides `address`; absent where its node has no part in the fleet's network. */
+  /**
+   * The replica's IPv4 address, in addition to `address`. Absent if its node is not in the overlay network.
+   */
   readonly ipv4?: string;
   /** The problems that its program reports; absent when there are none. */
   readonly problems?: readonly ReportedProblem[];
-  /** Init containers first; empty before the node has told of them and while they are being stopped. */
+  /** Init containers come first. Empty until the node has reported them, and while they are being stopped. */
   readonly containers: readonly ContainerView[];
 }
 
@@ -117,7 +124,7 @@ export interface DeploymentView {
   readonly name: string;
   readonly spec: DeploymentSpec;
   readonly templateHash: string;
-  /** What the tags of the spec mean for this version; absent while nothing is settled. */
+  /** The digests of the spec's tags for this version. Absent until one is resolved. */
   readonly pins?: readonly Pin[];
   readonly status: Told<"active" | "deleting" | "deleted">;
   readonly running: number;
@@ -125,31 +132,39 @@ export interface DeploymentView {
   readonly steward?: NodeId;
   /** The nodes that keep its Raft log. */
   readonly voters?: readonly NodeId[];
-  /** How many more voters may die before changes wait. */
+  /** How many more voters can fail before writes block. */
   readonly tolerates?: number;
   readonly epoch: number;
   readonly replicas: readonly ReplicaView[];
-  /** Which node has the data of each slot, also of slots that run nothing. Absent without data. */
+  /**
+   * The node that has each slot's data, including slots that run nothing. Absent if the deployment has no
+   * data.
+   */
   readonly homes?: readonly { readonly replica: number; readonly node: NodeId; readonly nodeName: string }[];
-  /** Why replicas are not placed, one line a reason; empty when all are. */
+  /** Why replicas are not scheduled, with one line per reason. Empty if all are scheduled. */
   readonly unplaced: readonly string[];
-  /** The same as data. Absent while nodes are asked anew. */
+  /** The same reasons in structured form. Absent while new offers are being requested. */
   readonly obstacles?: readonly Obstacle[];
-  /** The obstacles for display, one entry a reason; absent when they are. */
+  /** `obstacles` prepared for display, with one entry per reason. Absent when `obstacles` is. */
   readonly why?: readonly Why[];
   /** The commands that `unplaced` names, as data. */
   readonly helps?: readonly Advice[];
-  /** Absent where no member of its cohort answers. */
+  /** Absent if no cohort member responds. */
   readonly rollout?: RolloutView;
-  /** Of `after` in its spec, what has not been seen yet; absent once it has begun. */
+  /** The prerequisites in `after` that have not been met yet. Absent once the deployment has started. */
   readonly awaits?: Prerequisites;
-  /** One of these has ended otherwise, or has failed for good: it will not get there by itself. */
+  /**
+   * A prerequisite has exited or failed permanently, and will not reach its milestone without intervention.
+   */
   readonly awaitsInVain?: true;
-  /** A declaration that waits for versions of other deployments. All other fields are about the one before it. */
+  /**
+   * An update that is waiting for versions of other deployments. All other fields describe the previous
+   * version.
+   */
   readonly heldUpdate?: HeldUpdateView;
-  /** Of a job; absent where no member of its cohort answers. */
+  /** The status of a job. Absent if no cohort member responds. */
   readonly job?: JobView;
-  /** Absent without `scale` in its spec. */
+  /** Absent if the spec has no `scale`. */
   readonly scale?: ScaleView;
   readonly freshness: Freshness;
 }
@@ -158,41 +173,49 @@ export interface HeldUpdateView {
   readonly templateHash: string;
   readonly declaredMs: number;
   readonly images: string;
-  /** The `replicas` that it would begin with now. */
+  /** The replica count with which the update would start now. */
   readonly desired: number;
   /** With `scale` or `job`: the most replicas at once, as a quota counts them unless it is stopped. */
   readonly peak?: number;
   /** The resources that one replica counts towards a quota. */
   readonly limits: ReplicaLimits;
-  /** How it reaches the machine; absent when it does not. */
+  /** The update's host access. Absent if it has none. */
   readonly machineAccess?: readonly Told<MachineAccess>[];
   /** The configs and secrets that it uses; absent when there are none. */
   readonly configNames?: readonly string[];
-  /** Of `after` in its spec, what has not been seen yet. */
+  /** The prerequisites in `after` that have not been met yet. */
   readonly awaits: Prerequisites;
-  /** The same in words, with what hinders each. */
+  /** The same prerequisites as text, with the reason for each. */
   readonly reasons: readonly string[];
 }
 
-/** `ran`: in all replicas, for a while. `replaced`: by another one before that. */
+/**
+ * `ran`: the version ran in all replicas for a while. `replaced`: another version superseded it before that.
+ */
 export const versionOutcomes = ["ran", "failed", "replaced"] as const;
 export type VersionOutcome = (typeof versionOutcomes)[number];
 
 export const rolloutStatuses = ["under-way", "paused", "done"] as const;
 
-/** How the version that is declared comes out, and those before it. */
+/** The rollout status of the current version, and the earlier versions. */
 export interface RolloutView {
-  /** The number of the declaration that brought it. */
+  /** The number of the declaration that created this version. */
   readonly version: number;
   readonly declaredMs: number;
-  /** `done`: it has run for a while in all replicas; of the first version, a replica has started. */
+  /**
+   * `done` means that it has run in all replicas for a while or, for the first version, that a replica has
+   * started.
+   */
   readonly status: Told<(typeof rolloutStatuses)[number]>;
-  /** Of this version, which is paused for it; or of the one in whose place it came back, until it is declared again. */
+  /**
+   * The failure that paused this version, or that caused the rollback to it. The latter is kept until this
+   * version is applied again.
+   */
   readonly failure?: {
     readonly version: number;
     readonly templateHash: string;
     readonly cause: string;
-    /** It never began: the fault is a prerequisite's. */
+    /** The version never started, because a prerequisite failed. */
     readonly wasHeld?: true;
   };
   /** Oldest first. */
@@ -204,9 +227,9 @@ export interface FormerVersionView {
   readonly declaredMs: number;
   readonly templateHash: string;
   readonly images: string;
-  /** The same with the versions of its configs and secrets; absent when it names none. */
+  /** `images` plus the versions of its configs and secrets. Absent if it uses none. */
   readonly contents?: string;
-  /** How it reaches the machine; absent when it does not. */
+  /** The version's host access. Absent if it has none. */
   readonly machineAccess?: readonly Told<MachineAccess>[];
   /** The resources that one replica counts towards a quota. */
   readonly limits?: ReplicaLimits;
@@ -221,11 +244,14 @@ export interface FormerVersionView {
   readonly cause?: string;
 }
 
-/** How fresh an answer is: straight from the steward, or another member's or guardian's last knowledge. */
+/**
+ * The source of a response: the leader (`steward`), or the last known state of another member or of a
+ * directory node (`charter`).
+ */
 export interface Freshness {
   readonly source: Told<"steward" | "member" | "charter">;
   readonly node: NodeId;
-  /** The log index the answer reflects. */
+  /** The log index that the response reflects. */
   readonly index: number;
   readonly note?: string;
 }
@@ -243,17 +269,17 @@ export interface CohortView {
     readonly name: string;
     readonly roles: readonly Told<"steward" | "voter" | "learner" | "holder" | "witness">[];
     readonly status: Told<MemberStatus | "unknown">;
-    /** Last log index known to be on that voter, where the answering steward knows it. */
+    /** The last log index known to be on that voter. Present only if the leader responds and knows it. */
     readonly match?: number;
   }[];
   readonly commitIndex: number;
-  /** How many voters may die with nothing lost, in words where that is none. */
+  /** How many voters can fail without loss. `note` explains a value of 0. */
   readonly tolerates: number;
   readonly note?: string;
   readonly freshness: Freshness;
 }
 
-/** A promise in one node's book. */
+/** An entry in one node's promise table. */
 export interface PromiseView {
   readonly promise: PromiseId;
   readonly namespace: string;
@@ -271,45 +297,45 @@ export interface PromiseView {
   readonly unnamedData?: readonly string[];
 }
 
-/** A directory that the answering node keeps for a deployment. */
+/** A volume on the responding node. */
 export interface VolumeView {
   readonly namespace: string;
-  /** Absent: the deployments of the namespace share it. */
+  /** Absent for a volume that the namespace shares. */
   readonly name?: string;
   readonly volume: string;
-  /** A replica on this node may write there. */
+  /** Whether a replica on this node may write to it. */
   readonly isInUse: boolean;
-  /** Absent when it takes too long to find out. */
+  /** Absent if measuring the size takes too long. */
   readonly bytes?: number;
-  /** When a replica last came for what is here; wall clock, milliseconds since 1970. */
+  /** When a replica last requested the volume, in wall-clock milliseconds since the Unix epoch. */
   readonly usedAtMs: number;
 }
 
-/** Without the token, which is a secret. */
+/** An invite's metadata, without its secret token. */
 export interface MadeInvite {
   readonly id: string;
   readonly madeAtMs: number;
   readonly expiresAtMs: number;
-  /** It lets one machine in, at the member that made it. */
+  /** Whether it admits only one machine, through the member that created it. */
   readonly once: boolean;
 }
 
-/** Those that still let machines in. */
+/** The invites that are still valid. */
 export interface InvitesView {
   readonly invites: readonly (MadeInvite & { readonly node: NodeId; readonly nodeName: string })[];
-  /** Names of nodes that did not answer: what they made is not told. */
+  /** Names of the nodes that did not respond. Their invites are missing. */
   readonly unreachable: readonly string[];
 }
 
-/** Of the whole fleet. */
+/** The volumes of the whole fleet. */
 export interface VolumesView {
   readonly nodes: readonly {
     readonly node: NodeId;
     readonly nodeName: string;
     readonly volumes: readonly VolumeView[];
-    /** Absent where there are none. */
+    /** Absent if there are none. */
     readonly oldCopies?: readonly OldCopyView[];
   }[];
-  /** Names of nodes that did not answer: what they have is not told. */
+  /** Names of the nodes that did not respond. Their volumes are missing. */
   readonly unreachable: readonly string[];
 }

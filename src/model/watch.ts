@@ -1,6 +1,6 @@
 /**
- * One stream of all that changes in the fleet: what a reader asks for, and the lines that it gets.
- * A line replaces what the reader had of that name. docs/internals/protocols/watch.md has the rules.
+ * The request and line types of the watch stream, which reports all changes in the fleet. Each line replaces
+ * the reader's state for that object. docs/internals/protocols/watch.md has the rules.
  */
 import type { Programs } from "./programs.ts";
 import type { RouteLine } from "./route.ts";
@@ -15,18 +15,21 @@ import type { DeploymentView, NodeView } from "./views.ts";
 export const watchKinds = ["deployment", "node", "namespace", "event", "usage", "value"] as const;
 export type WatchKind = (typeof watchKinds)[number];
 
-/** For a request that names no kinds. */
+/** The default for a request that names no kinds. */
 export const usualWatchKinds: readonly WatchKind[] = ["deployment", "node", "namespace"];
 
 /** A node sends a line at least this often. */
 export const watchBeatMs = 1_000;
-/** After so long without a line a reader goes to another node. */
+/** A reader fails over to another node after this long without a line. */
 export const watchSilenceMs = 4_000;
 
-/** By name, the `version` of the last line about it. A reader keeps versions as they are, and compares none. */
+/**
+ * The `version` of the last line for each name. Versions are opaque: a reader stores them and never compares
+ * them.
+ */
 export type Versions = Readonly<Record<string, string>>;
 
-/** What a reader has from earlier streams, of this node or of any other. */
+/** The versions that a reader has from earlier streams, from any node. */
 export interface Have {
   readonly deployment?: Versions;
   readonly node?: Versions;
@@ -37,23 +40,27 @@ export interface Have {
 }
 
 export interface WatchRequest {
-  /** `route` stands alone: stops wait for its reader, so no other lines may hold that reader up. */
+  /**
+   * `route` cannot be combined with other kinds. Replica stops wait for its reader, so other lines must not
+   * delay that reader.
+   */
   readonly kinds?: readonly (WatchKind | "route")[];
-  /** Whose routes. Absent: those of the caller, which is a replica. */
+  /** The program whose routes to stream. Defaults to the calling replica's deployment. */
   readonly program?: string;
-  /** Only this namespace, with its deployments, their events and their containers' usage. */
+  /** Limits the stream to this namespace, with its deployments, their events and their containers' usage. */
   readonly namespace?: string;
   readonly have?: Have;
   /**
-   * Of each history that `have` does not name, only the last so many lines from before now; 0: only what comes.
-   * Absent: all that is kept. A reader that resumes after `synced` leaves it out: what it lacks then is new.
+   * The number of past events to send for each history that is not in `have`. 0 sends only new events, and
+   * the default is all retained events. A reader that resumes after `synced` omits this, because everything
+   * that it lacks is new.
    */
   readonly tail?: number;
 }
 
-/** A deployment without its spec: commands, variables and files may hold passwords. */
+/** A deployment without its spec, because commands, variables and files may contain passwords. */
 export interface WatchedDeployment extends Omit<DeploymentView, "spec" | "epoch" | "freshness"> {
-  /** Of its containers, in their order. */
+  /** The containers' images, in container order. */
   readonly images: readonly string[];
   readonly ports: readonly PortSpec[];
   readonly labels: Readonly<Record<string, string>>;
@@ -63,10 +70,10 @@ export interface WatchedDeployment extends Omit<DeploymentView, "spec" | "epoch"
 
 export type DeploymentLine =
   | { readonly deployment: DeploymentName; readonly version: string; readonly is: WatchedDeployment }
-  /** The directory has its tombstone. The reader drops the name from `have.deployment`. */
+  /** The directory has a tombstone for the deployment. The reader drops the name from `have.deployment`. */
   | { readonly deployment: DeploymentName; readonly gone: true };
 
-/** By the node's name, as the answering node sees it. */
+/** A node as the responding node sees it, keyed by its name. */
 export type NodeLine =
   | { readonly node: string; readonly version: string; readonly is: NodeView }
   | { readonly node: string; readonly gone: true };
@@ -75,17 +82,19 @@ export type NamespaceLine =
   | { readonly namespace: string; readonly version: string; readonly is: NamespaceView }
   | { readonly namespace: string; readonly gone: true };
 
-/** Each `version` goes into `have.event`: the next stream goes on with the line after it. */
+/** The reader stores each `version` in `have.event`, so that the next stream resumes after it. */
 export type EventLine =
   | { readonly event: DeploymentName; readonly version: string; readonly is: HistoryEvent }
-  /** Only where the reader stands in a history of which it is told no line now, as with `tail: 0`. */
+  /** Reports only the reader's position in a history for which no event is sent, as with `tail: 0`. */
   | { readonly event: DeploymentName; readonly version: string }
-  /** Lines between the last one and the next are lost. */
+  /** Events between the previous line and the next were lost. */
   | { readonly event: DeploymentName; readonly missed: true }
-  /** The history has ended with its deployment. The reader drops the name from `have.event`. */
+  /** The deployment and its history are deleted. The reader drops the name from `have.event`. */
   | { readonly event: DeploymentName; readonly gone: true };
 
-/** By `NAMESPACE/STORE/KEY`, without the content. `version` is the value's own. */
+/**
+ * A store value without its content, keyed by `NAMESPACE/STORE/KEY`. `version` is the value's own version.
+ */
 export type ValueLine =
   | {
       readonly value: string;
@@ -94,28 +103,28 @@ export type ValueLine =
     }
   | { readonly value: string; readonly gone: true };
 
-/** Every two seconds. */
+/** Sent every two seconds. */
 export interface UsageLine {
   readonly usage: UsageView;
 }
 
 /**
- * Everything has been told once. No steward speaks for the deployments in `unsure`: what the reader has of them may be
- * out of date, and the reader keeps it. The line comes again whenever that list changes.
+ * Marks the end of the initial state. The deployments in `unsure` have no reachable leader, so the reader
+ * keeps its possibly outdated state for them. The line is repeated whenever that list changes.
  */
 export interface SyncedLine {
   readonly synced: true;
   readonly unsure: readonly DeploymentName[];
-  /** The same for stores, as `NAMESPACE/STORE`. Only for a reader of values. */
+  /** The same for stores, as `NAMESPACE/STORE`. Present only if the reader watches values. */
   readonly unsureStores?: readonly string[];
 }
 
-/** The node's wall clock, milliseconds since 1970. */
+/** A heartbeat with the node's wall-clock time, in milliseconds since the Unix epoch. */
 export interface BeatLine {
   readonly beat: number;
 }
 
-/** Over HTTP a stream that the node ends has a last line `{"problem": …}`, as every other stream has. */
+/** Over HTTP, a stream that the node closes ends with a line `{"problem": …}`, like every other stream. */
 export type WatchLine =
   | DeploymentLine
   | NodeLine

@@ -1,6 +1,7 @@
 /**
- * The few facts that a history has only in the words of a cause. Cohorts of all releases must write a history alike, so these words
- * stay; where one is not recognized, the story is plainer and still true.
+ * Extracts the few facts that a history has only in the text of a cause. All releases must write identical
+ * histories, so that text never changes. If a cause is not recognized, the timeline is less detailed but
+ * still correct.
  */
 import type { HistoryEvent } from "../../model/event.ts";
 import { askedRestartCause, haltCause } from "../../model/promise.ts";
@@ -13,7 +14,7 @@ export function isDeath({ kind, heardMs, cause }: HistoryEvent): boolean {
   );
 }
 
-/** Another template is declared, so replicas are replaced until an `updated` says that it runs. */
+/** Returns whether the event starts a rolling update, which lasts until an `updated` event. */
 export function beginsUpdate({ kind, cause }: HistoryEvent): boolean {
   return kind === "resumed" || (kind === "declared" && cause.includes(" replicas of "));
 }
@@ -22,7 +23,10 @@ export function isRestart({ kind, cause }: HistoryEvent): boolean {
   return kind === "declared" && cause.startsWith("restart of ");
 }
 
-/** How the run before this start ended by itself. The first restart comes at once, so no `backoff` tells of that end. */
+/**
+ * Returns how the process exited before this start, unless it was stopped on purpose. The first restart is
+ * immediate, so no `backoff` event records that exit.
+ */
 export function endBefore({ kind, cause }: HistoryEvent): string | undefined {
   if (kind !== "starting" && kind !== "running") return undefined;
   const end = /^(ended|exited) with /.test(cause) ? cause : /^restart \d+: (.*)/s.exec(cause)?.[1];
@@ -33,14 +37,17 @@ export function hasEndedBadly({ kind, cause }: HistoryEvent): boolean {
   return kind === "completed" && /with [1-9]|killed/.test(cause);
 }
 
-/** Empty where the cause says no more than the kind; without the number of a restart, so that restarts read alike. */
+/**
+ * Returns the cause, or "" if it adds nothing to the kind. Drops the restart number, so that repeated
+ * restarts have the same text.
+ */
 export function newsIn(event: HistoryEvent): string {
   return /^(reported|admitted by the node|restart \d+)$/.test(event.cause)
     ? ""
     : formatCause(event).replace(/^restart \d+: /, "");
 }
 
-/** `replica 0 exited with 1`, where the cause goes on as a sentence. */
+/** Joins a subject and an exit cause into a sentence, such as `replica 0 exited with 1`. */
 export function endWords(who: string, cause: string): string {
   const shown = formatReason(cause);
   return `${who}${/^(exited|ended|was) /.test(shown) ? "" : " failed:"} ${shown}`;

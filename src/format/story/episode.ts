@@ -1,53 +1,62 @@
-/** What happened to a deployment, told as episodes. All words in them are harmless. */
+/**
+ * The types of a deployment's timeline, which is a list of incidents. All text is stripped of control
+ * characters.
+ */
 import type { HistoryEvent } from "../../model/event.ts";
 import type { DeploymentName, NodeId } from "../../model/ids.ts";
 
 export type NodeNames = (node: NodeId) => string;
 
 export interface Episode {
-  /** Stays while the episode grows or repeats, and no other one of the history has it. */
+  /** Unique within the history, and stable while the incident grows or repeats. */
   readonly key: string;
   readonly deployment: DeploymentName;
-  /** What its headline is made of. */
+  /** The category from which the headline was built. */
   readonly kind: "death" | "failure" | "exit" | "change" | "move" | "no-place" | "return" | "lead" | "other";
-  /** Such as `n2 died: 1 replica moved to n1`; it ends with `, 12 times` where it repeats. */
+  /** For example `n2 died: 1 replica moved to n1`. A repeated incident gets a suffix such as `, 12 times`. */
   readonly headline: string;
-  /** It did not end well. Whether that still holds is for the deployment's troubles to say. */
+  /** Whether the incident ended badly. The deployment's current problems say whether that still applies. */
   readonly isBad: boolean;
-  /** Episodes in a row that say the same are one. All that follows is of the last of them. */
+  /**
+   * The number of consecutive incidents with this headline that were merged. The fields below describe the
+   * last one.
+   */
   readonly times: number;
-  /** Wall clock, milliseconds since 1970. Of a death: when the machine was last heard. */
+  /** Start time in milliseconds since the Unix epoch. For a node death: when the node was last seen. */
   readonly atMs: number;
-  /** From `atMs` until the replicas that it began were ready; absent where it began none, or one is not. */
+  /**
+   * Time from `atMs` until the replicas that the incident started were ready. Absent if it started none, or
+   * one is not ready.
+   */
   readonly tookMs?: number;
-  /** From `atMs` to the last step: the width of a timeline. */
+  /** Time from `atMs` to the last step, which is the width of the drawn timeline. */
   readonly spanMs: number;
   readonly steps: readonly Step[];
-  /** By replica. */
+  /** One lane per replica, in replica order. */
   readonly lanes: readonly Lane[];
 }
 
 export interface Step {
-  /** Since the episode's `atMs`; never less than that of the step before. */
+  /** Offset from the incident's `atMs`. Never less than the previous step's. */
   readonly afterMs: number;
-  /** Of its event; `heard` is a dead machine's last word. */
+  /** The kind of the step's event. `heard` marks the last contact with a dead node. */
   readonly kind: HistoryEvent["kind"];
-  /** They end with `, 3 times` where the step came again. */
+  /** The step's text. A repeated step gets a suffix such as `, 3 times`. */
   readonly words: string;
 }
 
 export interface Lane {
   readonly replica: number;
-  /** Without gaps, up to the episode's `spanMs`. */
+  /** Contiguous segments, up to the incident's `spanMs`. */
   readonly stretches: readonly Stretch[];
 }
 
 export interface Stretch {
   readonly state: "lost" | "promised" | "starting" | "running" | "failing" | "ended";
   readonly nodeName: string;
-  /** Such as `lost with n2`, `runs on n1`. */
+  /** For example `lost with n2` or `runs on n1`. */
   readonly words: string;
-  /** Since the episode's `atMs`. */
+  /** Offset from the incident's `atMs`. */
   readonly fromMs: number;
   readonly untilMs: number;
 }

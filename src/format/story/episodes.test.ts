@@ -1,4 +1,4 @@
-/** The transcripts are histories of the shipping agent, with the names of machines in place of their ids. */
+/** Loads a history recorded from a real agent, with node names in place of node ids. */
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { formatOffset, formatElapsed } from "../duration.ts";
@@ -60,7 +60,7 @@ test.each([
   expect(rest.map(lineOf)).toEqual(lines);
 });
 
-test("a failover is timed from the machine's last word, in steps and in a lane", () => {
+test("the steps and lanes of a failover are timed from the last contact with the node", () => {
   const death = told(transcript("steward-dies")).at(-1);
   expect(death?.steps.map(({ afterMs, words }) => `${formatOffset(afterMs)} ${words}`)).toEqual([
     "+0.00 n1 was last heard",
@@ -81,12 +81,12 @@ test("a failover is timed from the machine's last word, in steps and in a lane",
   ]);
 });
 
-test("a death is known as one where an earlier release wrote the history", () => {
+test("a death is recognized in a history that an earlier release wrote", () => {
   const history = transcript("steward-dies").map(({ heardMs: _heardMs, ...event }) => event);
   expect(told(history).map(lineOf).at(-1)).toBe("n1 died: 1 replica moved to n4 (0.1 s)");
 });
 
-/** The history, with everything from the last event of that kind on later by so much. */
+/** Returns the history with the last event of this kind, and all later events, delayed by `ms`. */
 function delayed(history: readonly HistoryEvent[], kind: string, ms: number): readonly HistoryEvent[] {
   const from = history.findLastIndex((event) => event.kind === kind);
   return history.map((event, at) => (at < from ? event : { ...event, atMs: event.atMs + ms }));
@@ -96,12 +96,12 @@ test.each([
   ["an election long before the death is found", "broken", 3_000, "4.1 s"],
   ["a lease that has to run out", "awarded", 13_000, "14 s"],
   ["a slow pull", "running", 60_000, "61 s"],
-])("%s stays in the episode of the death", (_what, kind, ms, took) => {
+])("%s stays in the incident of the death", (_what, kind, ms, took) => {
   const [, ...rest] = told(delayed(transcript("steward-dies"), kind, ms));
   expect(rest.map(lineOf)).toEqual([`n1 died: 1 replica moved to n4 (${took})`]);
 });
 
-test("an episode keeps its key while it grows, and says how far it is", () => {
+test("an incident keeps its key while it grows, and its headline shows the progress", () => {
   const history = transcript("steward-dies");
   const from = history.findLastIndex(({ kind }) => kind === "steward");
   const growing = [1, 2, 3, 5].flatMap((count) => told(history.slice(0, from + count)).slice(-1));
@@ -114,7 +114,7 @@ test("an episode keeps its key while it grows, and says how far it is", () => {
   expect(new Set(growing.map(({ key }) => key)).size).toBe(1);
 });
 
-test("a crash loop is told once, also where its program runs for minutes in between", () => {
+test("a crash loop is one incident, even if the process runs for minutes between crashes", () => {
   const history = transcript("crash-loop");
   const [loop, ...rest] = told(history);
   expect([loop?.headline, loop?.steps.length, rest]).toEqual([
@@ -127,7 +127,7 @@ test("a crash loop is told once, also where its program runs for minutes in betw
   expect(told(slow).map(lineOf)).toEqual(["! replica 0 exited with 3, 9 times"]);
 });
 
-test("an exit counts once, though the start and the run after it name it again", () => {
+test("an exit is counted once, although the following start and run repeat it", () => {
   const history = transcript("crash-loop-of-containers");
   const restarts = history.filter(({ cause }) => cause.startsWith("restart ")).length;
   expect(told(history).map(lineOf)).toEqual([`! replica 0 exited with 3, ${restarts + 1} times`]);
@@ -160,7 +160,7 @@ function anyHistory(seed: number, length: number, gaps: readonly number[]): read
 }
 
 test.each(seeds(20, 2_000))(
-  "seed %d: any kinds in any order, by clocks that jump, are told in order and harmlessly",
+  "seed %d: random events with jumping clocks give ordered steps without control characters",
   (seed) => {
     const episodes = told(
       anyHistory(seed, 200, [0, 0, 5, 40, 900, 1_500, 9_000, -700, -3_600_000, 3_600_000]),
@@ -195,6 +195,6 @@ test.each([
     const history = anyHistory(1, length, gaps);
     return cpuMsOf(() => told(history));
   };
-  // Sixteen times the events: a square would cost 256 times as much.
+  // With 16 times the events, a quadratic algorithm would take 256 times as long.
   expect(costOf(32_000) / Math.max(5, costOf(2_000))).toBeLessThan(80);
 });

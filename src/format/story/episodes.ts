@@ -1,4 +1,4 @@
-/** From a deployment's history to its episodes: the one account of what happened that the command line and both views give. */
+/** Turns a deployment's history into incidents: the timeline that the CLI and both dashboards show. */
 import type { HistoryEvent } from "../../model/event.ts";
 import { harmless } from "../../model/unseen.ts";
 import { isDeath } from "./causes.ts";
@@ -8,7 +8,10 @@ import { lanesOf, tookMsOf } from "./lanes.ts";
 import { scenesOf } from "./scenes.ts";
 import { stepsOf, withTimes } from "./steps.ts";
 
-/** Oldest first. `history` is of one deployment, in the order of its log, and may lack its beginning. */
+/**
+ * Returns the incidents, oldest first. `history` is one deployment's events in log order, and may lack its
+ * beginning.
+ */
 export function episodesOf(history: readonly HistoryEvent[], names: NodeNames): readonly Episode[] {
   const lost = new Set(history.filter(isDeath).flatMap(({ promise }) => promise ?? []));
   const episodes: Episode[] = [];
@@ -19,7 +22,7 @@ export function episodesOf(history: readonly HistoryEvent[], names: NodeNames): 
     const { kind, isBad, words, times = 1 } = headlineOf(scene, { lanes, names, lost });
     const headline = harmless(words);
     const repeated = episodes.at(-1)?.headline === headline ? episodes.pop() : undefined;
-    // Lines that a lineage has inherited share one index.
+    // The key uses the time, because events that a lineage inherited share one index.
     const own = `${first.epoch}.${first.atMs}`;
     const key = repeated?.key ?? (keys.has(own) ? `${own}.${episodes.length}` : own);
     keys.add(key);

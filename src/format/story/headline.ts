@@ -1,4 +1,7 @@
-/** The one line of an episode, made of what it holds: deaths first, then failures and exits, changes by people, moves. */
+/**
+ * Builds an incident's headline. Node deaths take precedence, then failures and exits, changes by users, and
+ * moves.
+ */
 import { counted, joined } from "../counting.ts";
 import type { HistoryEvent } from "../../model/event.ts";
 import type { PromiseId } from "../../model/ids.ts";
@@ -10,7 +13,7 @@ import { formatCause } from "../event-cause.ts";
 
 export interface Headline extends Pick<Episode, "kind" | "isBad"> {
   readonly words: string;
-  /** Absent: once. */
+  /** Defaults to 1. */
   readonly times?: number;
 }
 
@@ -18,9 +21,9 @@ interface Material {
   readonly events: readonly HistoryEvent[];
   readonly lanes: readonly Lane[];
   readonly names: NodeNames;
-  /** Promises that a death has broken, in the whole history. */
+  /** The promises that a node death broke, in the whole history. */
   readonly lost: ReadonlySet<PromiseId>;
-  /** The `unplaceable` that holds at its end. */
+  /** The `unplaceable` event that still applies at the end of the incident. */
   readonly stuck: HistoryEvent | undefined;
 }
 
@@ -98,7 +101,7 @@ function ofDeaths({ events, lanes, names, stuck }: Material): Headline | undefin
 
 function ofExits({ events }: Material): Headline | undefined {
   const exits: HistoryEvent[] = [];
-  /** Replicas whose last end is counted: their next start names it again. */
+  /** Replicas whose last exit is already counted. Their next start event repeats that exit. */
   const known = new Set<number | undefined>();
   for (const event of events) {
     const { kind, replica, cause } = event;
@@ -147,7 +150,7 @@ function ofMoves({ events, names, stuck }: Material): Headline | undefined {
   const [first] = moves;
   if (first === undefined || awards.length === 0) return undefined;
   const isOver = lastOf(events, "releasing") !== undefined;
-  // A successor may be refused or fail, and the replica then stays.
+  // The replacement may be refused or fail, in which case the replica stays.
   if (!isOver && lastOf(events, "kept") !== undefined) return undefined;
   const way = `from ${nodesOf(moves, names)} to ${nodesOf(awards, names)}`;
   return {
@@ -163,7 +166,7 @@ function ofReturn({ events, names, lost }: Material): Headline | undefined {
   );
   if (back.length === 0) return undefined;
   const nodes = new Set(back.map(({ node }) => node));
-  // In place, or by a new promise: a replica with data has waited for it.
+  // The node resumes a replica in place, or with a new promise if the replica waited for its data there.
   const kept = events.filter(({ kind, node }) => kind === "promised" && nodes.has(node));
   const [is, has, goes] = nodes.size === 1 ? ["is", "has", "goes"] : ["are", "have", "go"];
   const what =
@@ -183,7 +186,10 @@ function ofLead({ events, names }: Material): Headline | undefined {
   };
 }
 
-/** An end says more than the start before it; otherwise the first event is the reason for the others. */
+/**
+ * Builds the fallback headline. A final state is more informative than the start before it. Otherwise uses
+ * the first event, which caused the others.
+ */
 function ofRest(
   events: readonly HistoryEvent[],
   first: HistoryEvent,

@@ -1,4 +1,4 @@
-/** What each replica was at during an episode. */
+/** Computes each replica's states over the course of an incident. */
 import { harmless } from "../../model/unseen.ts";
 import { hasEndedBadly } from "./causes.ts";
 import type { Lane, NodeNames, Stretch } from "./episode.ts";
@@ -47,11 +47,11 @@ function stretchesOf(moments: readonly Moment[], names: NodeNames, spanMs: numbe
   for (const moment of moments) {
     const state = stateOf(moment);
     if (state === undefined) continue;
-    // A machine that is back lets go of a promise that counts no more.
+    // Ignore a returning node's release of an obsolete promise.
     if (moment.kind === "released" && (moment.promise !== promise || begun.at(-1)?.state === "lost"))
       continue;
     ({ promise } = moment);
-    // One report says that a replica with probes runs, and that it is not ready.
+    // A replica with probes produces both `running` and `unready` from a single report.
     if (moment.kind === "unready" && begun.at(-1)?.index === moment.index) begun.pop();
     const last = begun.at(-1);
     const nodeName = moment.node === undefined ? "" : harmless(names(moment.node));
@@ -68,7 +68,9 @@ function stretchesOf(moments: readonly Moment[], names: NodeNames, spanMs: numbe
   }));
 }
 
-/** Until the last replica was ready; undefined while one is not, and where none has started. */
+/**
+ * Returns the time until the last replica was ready. Undefined if one is not ready yet, or none was started.
+ */
 export function tookMsOf(lanes: readonly Lane[]): number | undefined {
   const ends = lanes
     .flatMap(({ stretches }) => stretches.at(-1) ?? [])

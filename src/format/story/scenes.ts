@@ -1,12 +1,15 @@
-/** Which events belong together, and when each one came. */
+/** Groups history events into incidents, and computes each event's time offset. */
 import type { HistoryEvent } from "../../model/event.ts";
 import { beginsUpdate, isDeath } from "./causes.ts";
 
-/** Quiet that ends an episode. */
+/** A gap of this length ends an incident. */
 const quietMs = 8_000;
-/** Quiet after which a new cause begins another one. */
+/** After a gap of this length, an event with a new cause starts a new incident. */
 const pauseMs = 1_000;
-/** Quiet that ends an episode even while it waits: for a pull, a lease, a back-off or the next replica of an update. */
+/**
+ * A gap of this length ends an incident even if it waits for a pull, a lease, a backoff or the next replica
+ * of an update.
+ */
 const waitMs = 300_000;
 
 const causes: ReadonlySet<string> = new Set([
@@ -37,11 +40,11 @@ const beginnings: ReadonlySet<string> = new Set([
 const arrivals: ReadonlySet<string> = new Set(["running", "ready", "completed", "releasing"]);
 
 export interface Moment extends HistoryEvent {
-  /** Since the scene's `atMs`. A clock that goes back counts as one that stands. */
+  /** Offset from the group's `atMs`. A clock that jumps back counts as zero elapsed time. */
   readonly afterMs: number;
 }
 
-/** The events of one episode. */
+/** The events of one incident. */
 export interface Scene {
   readonly atMs: number;
   readonly first: HistoryEvent;
@@ -57,7 +60,10 @@ export function scenesOf(history: readonly HistoryEvent[]): readonly Scene[] {
   return all.map((one) => one.close());
 }
 
-/** When the dead machine was last heard, since the scene's `atMs`; undefined where the event does not say. */
+/**
+ * Returns when the dead node was last seen, as an offset from the group's `atMs`. Undefined if the event does
+ * not record it.
+ */
 export function heardAfterMs({ afterMs, atMs, heardMs }: Moment): number | undefined {
   return heardMs === undefined ? undefined : afterMs - Math.max(0, atMs - heardMs);
 }
@@ -65,12 +71,15 @@ export function heardAfterMs({ afterMs, atMs, heardMs }: Moment): number | undef
 class OpenScene {
   readonly #first: HistoryEvent;
   readonly #moments: Moment[] = [];
-  /** Replicas on their way to run. */
+  /** Replicas that are not running yet. */
   readonly #awaited = new Set<number | undefined>();
   #isUpdating = false;
-  /** Data is being copied, which may take hours without an event. */
+  /** Whether data is being copied, which may take hours without an event. */
   #isMoving = false;
-  /** It has a death, or nothing but changes of the cohort: a death that is found later may be their reason. */
+  /**
+   * Whether the group contains a death, and whether it contains only cohort changes. In both cases, a death
+   * that is detected later may be the cause.
+   */
   #hasDeath = false;
   #isOfLeading = true;
 
@@ -103,7 +112,7 @@ class OpenScene {
     this.#isOfLeading &&= ofLeading.has(kind);
   }
 
-  /** A history tells of a death only once it is found, so the scene begins earlier than its first event. */
+  /** A death is recorded only when it is detected, so the group may start before its first event. */
   close(): Scene {
     const leadMs = this.#moments.reduce((most, one) => Math.max(most, -(heardAfterMs(one) ?? 0)), 0);
     return {

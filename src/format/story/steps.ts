@@ -1,4 +1,4 @@
-/** The events of an episode, each as a sentence. */
+/** Formats each event of an incident as a sentence. */
 import type { HistoryEvent } from "../../model/event.ts";
 import { harmless } from "../../model/unseen.ts";
 import { endBefore, endWords, isDeath, newsIn } from "./causes.ts";
@@ -7,7 +7,9 @@ import { heardAfterMs, type Moment } from "./scenes.ts";
 import { moveCause } from "../../model/promise.ts";
 import { formatCause, formatKind } from "../event-cause.ts";
 
-/** A step that repeats stands where it came last, so that the last word on a replica is the one that holds. */
+/**
+ * A repeated step is listed at its last occurrence, so that a replica's last step shows its current state.
+ */
 export function stepsOf(moments: readonly Moment[], names: NodeNames): readonly Step[] {
   const heard = new Map<string, Step>();
   const told = new Map<string, Omit<Step, "words"> & { readonly times: number }>();
@@ -90,7 +92,7 @@ export function stepWords(event: HistoryEvent, names: NodeNames): string {
     case "held":
       return formatCause(event);
     default: {
-      // Changes by people, and the kinds of newer releases.
+      // This handles changes by users, and event kinds from newer releases.
       const about = [
         formatKind(event.kind),
         event.replica === undefined ? "" : replica,

@@ -49,13 +49,16 @@ export const allCapabilities = "ALL";
 
 export const capabilityNames: readonly string[] = names;
 
-/** `net_admin` and `CAP_NET_ADMIN` are `NET_ADMIN`; undefined for what is none, and `ALL` is one here. */
+/**
+ * Normalizes `net_admin` and `CAP_NET_ADMIN` to `NET_ADMIN`. Accepts `ALL`, and returns undefined for unknown
+ * names.
+ */
 export function parseCapability(text: string): string | undefined {
   const name = text.toUpperCase().replace(/^CAP_/, "");
   return name === allCapabilities || capabilityNames.includes(name) ? name : undefined;
 }
 
-/** Docker's default set: enough for common images run as root, nothing that reaches the machine. */
+/** Docker's default set: enough for common images that run as root, without access to the host. */
 export const defaultCapabilities: readonly string[] = [
   ...["AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE"],
   ...["NET_RAW", "SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"],

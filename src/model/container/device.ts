@@ -1,12 +1,12 @@
-/** A device of the machine that a container has: `SOURCE[:TARGET][:ACCESS]`, what is as usual left out. */
+/** A host device that is passed to a container: `SOURCE[:TARGET][:ACCESS]`, with default parts omitted. */
 export type Device = string;
 
 export interface DeviceParts {
-  /** Of the machine: a device, or a directory of them. */
+  /** Host path of a device, or of a directory of devices. */
   readonly source: string;
-  /** Inside. */
+  /** Path inside the container. */
   readonly target: string;
-  /** Of `rwm`: to read, to write, to make nodes of it. */
+  /** A subset of `rwm`: read, write, mknod. */
   readonly access: string;
 }
 

@@ -8,7 +8,7 @@ export interface TerminalSize {
 export interface ExecRequest {
   readonly args: readonly string[];
   readonly env: readonly string[];
-  /** Undefined: no terminal, stdout and stderr apart. */
+  /** If undefined, there is no terminal, and stdout and stderr are separate. */
   readonly terminal?: { readonly columns: number; readonly rows: number };
   readonly user?: string;
   readonly workingDirectory?: string;
@@ -16,7 +16,7 @@ export interface ExecRequest {
   readonly hasInput?: false;
 }
 
-/** A process started inside a running container, or the container's own when one attaches to it. */
+/** A process started inside a running container, or the container's main process for an attach. */
 export interface ExecSession {
   /** Output in order; with a terminal all of it is `stdout`. Ends when the process has ended. */
   readonly output: AsyncIterable<{
@@ -24,16 +24,19 @@ export interface ExecSession {
     readonly data: Uint8Array;
   }>;
   write(data: Uint8Array): Promise<void>;
-  /** Ends its standard input. */
+  /** Closes the process's standard input. */
   closeInput(): Promise<void>;
   resize(columns: number, rows: number): void;
-  /** Only a session with a one-off passes signals on; others drop them. */
+  /** Only a session with a one-off forwards signals. Other sessions ignore them. */
   signal?(signal: number): void;
   /**
-   * SIGKILL to the process; harmless when it ended. Before `closeInput` its process group is killed too, and so it is
-   * when the agent dies: no program takes a broken session for the end of its input.
+   * Sends SIGKILL to the process, unless it has exited. Before `closeInput`, and when the agent dies, its
+   * whole process group is killed, so that no process mistakes a broken session for the end of its input.
    */
   kill(): void;
-  /** 128 + signal for a death by signal. Rejects when the code is unknown, as after `kill` of an attached session. */
+  /**
+   * 128 + the signal number if a signal killed the process. Rejects if the code is unknown, as after `kill`
+   * of an attached session.
+   */
   readonly exitCode: Promise<number>;
 }

@@ -25,7 +25,7 @@ export function isBase64(text: string): boolean {
   return Buffer.from(joined, "base64").toString("base64") === joined;
 }
 
-/** Returns the two fields alone. */
+/** Returns only the `content` and `binary` fields. */
 export function contentIn({ content, binary }: FileContent): FileContent {
   return binary === true ? { content, binary } : { content };
 }

@@ -1,24 +1,27 @@
-/** A health check as Docker has it, in images and Compose files, and the readiness probe that asks the same. */
+/** Converts a Docker health check, from an image or a Compose file, to an equivalent readiness probe. */
 import type { Probe } from "./probe.ts";
 
-/** What is left out is Docker's default. */
+/** Omitted fields have Docker's defaults. */
 export interface HealthCheck {
   /** Run inside the container; exit code 0 is success. */
   readonly command: readonly string[];
   readonly intervalMs?: number;
   readonly timeoutMs?: number;
-  /** Failures in a row. */
+  /** Consecutive failures after which the container is unhealthy. */
   readonly retries?: number;
 }
 
 const spanMsDefault = 30_000;
 const retriesDefault = 3;
-/** The first question comes no later than this: a program is mostly well long before the first interval is over. */
+/**
+ * Maximum delay before the first check. A container is usually healthy long before the first interval has
+ * passed.
+ */
 const firstMsMax = 1_000;
 
 /**
- * Who is not well gets no connections and is not restarted, as with Docker. Its start period has no counterpart: failures
- * before the first success change nothing.
+ * As in Docker, an unhealthy container gets no traffic and is not restarted. Docker's start period needs no
+ * equivalent, because failures before the first success have no effect.
  */
 export function probeOf({ command, intervalMs = spanMsDefault, timeoutMs, retries }: HealthCheck): Probe {
   return {
@@ -31,7 +34,10 @@ export function probeOf({ command, intervalMs = spanMsDefault, timeoutMs, retrie
   };
 }
 
-/** The period of a health check lies between an answer and the next question, so its timeout may be the longer one. */
+/**
+ * Returns whether the probe follows Docker's timing: the period runs from the end of one check to the start
+ * of the next, so the timeout may exceed it.
+ */
 export function isHealthCheck(purpose: string, { action }: Probe): boolean {
   return purpose === "readiness" && action.kind === "exec";
 }

@@ -2,8 +2,8 @@
 
 export interface LogLine {
   readonly stream: "stdout" | "stderr";
-  /** Wall clock, milliseconds since 1970. */
+  /** Wall-clock time in milliseconds since the Unix epoch. */
   readonly atMs: number;
-  /** One line without its newline; a line over 256 KiB comes in parts. Bytes that are no UTF-8 are U+FFFD. */
+  /** One line without its newline. A line over 256 KiB is split. Invalid UTF-8 is replaced with U+FFFD. */
   readonly text: string;
 }

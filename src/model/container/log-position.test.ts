@@ -5,7 +5,7 @@ import { LogPosition } from "./log-position.ts";
 
 const line = (atMs: number, text: string): LogLine => ({ stream: "stdout", atMs, text });
 
-test("a reading that broke off anywhere, any number of times, misses nothing and tells nothing twice", () => {
+test("a read that is interrupted at arbitrary points loses and repeats no line", () => {
   fc.assert(
     fc.property(
       fc.array(fc.nat(3), { maxLength: 40 }),
@@ -31,7 +31,7 @@ test("a reading that broke off anywhere, any number of times, misses nothing and
   );
 });
 
-test("until a line has come the reading begins as it was asked to", () => {
+test("resume returns the original query until a line has been read", () => {
   const position = new LogPosition();
   expect(position.resume({ tail: 3, sinceMs: 5 })).toEqual({ tail: 3, sinceMs: 5 });
   position.passed(line(9, "x"));

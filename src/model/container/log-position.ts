@@ -1,14 +1,14 @@
 /**
- * Where a reader of one log has come to. A log is read again from a time on, and several lines bear one time: of
- * those of the last one, as many are left out as have been passed.
+ * A reader's position in one log. A read resumes at a timestamp, which several lines may share, so the lines
+ * with that timestamp that were already delivered are skipped.
  */
 import type { LogLine } from "./log-line.ts";
 
 export class LogPosition {
   #lastMs: number | undefined;
-  /** How many lines of that time have been passed. */
+  /** The number of delivered lines with the last timestamp. */
   #count = 0;
-  /** How many of them are still to come again. */
+  /** How many of those lines the resumed read has yet to repeat. */
   #toSkip = 0;
 
   passed({ atMs }: LogLine): void {
@@ -16,7 +16,7 @@ export class LogPosition {
     this.#lastMs = atMs;
   }
 
-  /** What to ask for, so that nothing is missing behind the position; `begin` while nothing has been passed. */
+  /** Returns the query that resumes at this position, or `begin` if no line has been delivered. */
   resume<Range extends { readonly tail?: number; readonly sinceMs?: number }>(
     begin: Range,
   ): Omit<Range, "tail"> & { readonly tail?: number; readonly sinceMs?: number } {
@@ -26,7 +26,7 @@ export class LogPosition {
     return { ...rest, sinceMs: this.#lastMs };
   }
 
-  /** Whether the line came before, as one of those that had been passed when the reading was taken up. */
+  /** Returns whether the line was already delivered before the read resumed. */
   isKnown({ atMs }: LogLine): boolean {
     if (this.#toSkip === 0 || atMs !== this.#lastMs) {
       this.#toSkip = 0;

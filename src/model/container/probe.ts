@@ -1,9 +1,9 @@
-/** How a container is asked whether it is well, and what is done before it is stopped. */
+/** Health probes and pre-stop hooks of a container. */
 
 export type ProbeAction =
-  /** Inside the container; exit code 0 is success. */
+  /** Runs a command inside the container. Exit code 0 is success. */
   | { readonly kind: "exec"; readonly command: readonly string[] }
-  /** To the replica's address; a status from 200 to 399 is success. */
+  /** Sends a request to the replica's address. A status from 200 to 399 is success. */
   | {
       readonly kind: "http";
       readonly port: number;
@@ -18,33 +18,33 @@ export type ProbeAction =
 
 export interface Probe {
   readonly action: ProbeAction;
-  /** Since the container's start. */
+  /** Measured from the container's start. */
   readonly initialDelayMs: number;
   readonly periodMs: number;
   readonly timeoutMs: number;
-  /** In a row, to be taken for well again. */
+  /** Consecutive successes after which the container is healthy again. */
   readonly successThreshold: number;
-  /** In a row, to be taken for failed. */
+  /** Consecutive failures after which the probe has failed. */
   readonly failureThreshold: number;
 }
 
-/** The others wait until `startup` has succeeded once; without it they begin at once. */
+/** The other probes start once `startup` has succeeded, or immediately if there is no startup probe. */
 export interface Probes {
-  /** Failed: the container is killed, and its restart policy decides. */
+  /** On failure, the container is killed and its restart policy applies. */
   readonly startup?: Probe;
-  /** Failed: the container gets no traffic. */
+  /** On failure, the container gets no traffic. */
   readonly readiness?: Probe;
   /**
-   * The image's own health check, if it has one, is the readiness probe; not beside `readiness`. Undefined: nobody asks it. That is no
-   * default, because what runs would change with an upgrade: containers that are ready as soon as they run would have to be well by a check
-   * that nobody has tried here.
+   * Uses the image's health check, if any, as the readiness probe. Cannot be combined with `readiness`. It is
+   * off by default, because otherwise an upgrade would make the readiness of existing containers depend on an
+   * untested check.
    */
   readonly asksImage?: true;
-  /** Failed: the container is killed, and its restart policy decides. */
+  /** On failure, the container is killed and its restart policy applies. */
   readonly liveness?: Probe;
 }
 
-/** For so long a container may take to start up by its probes. */
+/** Returns how long the probes allow a container to take to start. */
 export function startupAllowanceMs({ startup, readiness }: Probes): number {
   const startupMs =
     startup === undefined ? 0 : startup.initialDelayMs + startup.periodMs * startup.failureThreshold;

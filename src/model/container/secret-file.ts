@@ -1,12 +1,12 @@
 /**
- * Files whose content is shown nowhere. A declaration holds them sealed: only a node of the fleet opens what is in them, and whoever reads
- * the declaration finds out at most that it changed.
+ * Secret files. A spec stores their content sealed: only nodes of the fleet can decrypt it, and a reader of
+ * the spec can at most see that it changed.
  */
 import type { ContainerTemplate, FileSpec, ReplicaTemplate } from "../spec.ts";
 
-/** Before what a node has sealed; base64url follows. */
+/** The prefix of sealed content. Base64url follows. */
 export const sealedPrefix = "muster-sealed:";
-/** Sealed it still is a content that a file may have. */
+/** Small enough that the sealed content still fits within the size limit for files. */
 export const secretBytesMax = 95 * 1024;
 
 const sealedPattern = new RegExp(`^${sealedPrefix}[A-Za-z0-9_-]{100,}$`);
@@ -15,7 +15,7 @@ export function isSealed(content: string): boolean {
   return sealedPattern.test(content);
 }
 
-/** What may be told of a file: all but a secret that is not sealed yet. */
+/** Returns the content if it is safe to show, which excludes a secret that is not sealed yet. */
 export function toldContent({ secret, content }: FileSpec): string | undefined {
   return secret === true && content !== undefined && !isSealed(content) ? undefined : content;
 }
@@ -24,7 +24,7 @@ export function hasSecrets({ initContainers, containers }: ReplicaTemplate): boo
   return [...initContainers, ...containers].some(({ files }) => files.some(({ secret }) => secret === true));
 }
 
-/** Each file as `change` leaves it, which is given its container, too. */
+/** Returns the template with `change` applied to every file. */
 export function withFiles(
   template: ReplicaTemplate,
   change: (file: FileSpec, container: ContainerTemplate) => FileSpec,

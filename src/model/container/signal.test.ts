@@ -3,7 +3,7 @@ import { constants } from "node:os";
 import { parseCapability } from "./capability.ts";
 import { parseSignal, signalNames, signalNumberOf } from "./signal.ts";
 
-test("numbers are those of the system", () => {
+test("signal numbers match those of the operating system", () => {
   const system: ReadonlyMap<string, number> = new Map(Object.entries(constants.signals));
   for (const name of signalNames) expect([name, signalNumberOf(name)]).toEqual([name, system.get(name)]);
 });
@@ -23,11 +23,11 @@ test.each([
 });
 
 test.each(["", "0", "32", "65", "SIG", "SIGFOO", "RTMIN+31", "RTMAX-31", "RTMIN-1", "-9", "9x"])(
-  "%p is none",
+  "%p is not a signal",
   (text) => expect(parseSignal(text)).toBeUndefined(),
 );
 
-test("capabilities in every writing", () => {
+test("capability names are accepted in any case, with or without CAP_", () => {
   expect(["CAP_NET_ADMIN", "net_admin", "all", "Cap_Chown", "", "CAP_", "NET"].map(parseCapability)).toEqual([
     "NET_ADMIN",
     "NET_ADMIN",

@@ -1,4 +1,4 @@
-/** Signals of Linux by name (signal(7)); the numbers are those of amd64 and arm64. */
+/** Linux signals by name (signal(7)), with their numbers on amd64 and arm64. */
 
 const numbers: ReadonlyMap<string, number> = new Map([
   ["SIGHUP", 1],
@@ -38,16 +38,19 @@ const numbers: ReadonlyMap<string, number> = new Map([
 const realTimeMin = 34;
 const realTimeMax = 64;
 
-/** All names without those of real-time signals. */
+/** All signal names except those of real-time signals. */
 export const signalNames: readonly string[] = [...numbers.keys()];
 
-/** `TERM`, `sigterm` and `15` are `SIGTERM`; `37` and `RTMIN+3` are `SIGRTMIN+3`; undefined for what is no signal. */
+/**
+ * Normalizes `TERM`, `sigterm` and `15` to `SIGTERM`, and `37` and `RTMIN+3` to `SIGRTMIN+3`. Returns
+ * undefined for an unknown signal.
+ */
 export function parseSignal(text: string): string | undefined {
   const number = signalNumberOf(text);
   return number === undefined ? undefined : nameOf(number);
 }
 
-/** The number of whatever `parseSignal` understands. */
+/** Returns the number of any signal that `parseSignal` accepts. */
 export function signalNumberOf(text: string): number | undefined {
   if (/^\d{1,2}$/.test(text)) return nameOf(Number(text)) === undefined ? undefined : Number(text);
   const name = `SIG${text.toUpperCase().replace(/^SIG/, "")}`;

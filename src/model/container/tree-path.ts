@@ -1,4 +1,4 @@
-/** Whether an absolute and normal path is another or below it. */
+/** Returns whether an absolute, normalized path is `directory` or lies below it. */
 export function isWithin(path: string, directory: string): boolean {
   return path === directory || path.startsWith(directory === "/" ? "/" : `${directory}/`);
 }

@@ -1,6 +1,6 @@
-/** Limits of processes (getrlimit(2)), by the names that shells and Docker have for them. */
+/** Process resource limits (getrlimit(2)), under the names that shells and Docker use. */
 
-/** Each with its number, the same on x86-64 and arm64. */
+/** The `RLIMIT_*` numbers, which are the same on x86-64 and arm64. */
 export const ulimitNumbers: ReadonlyMap<string, number> = new Map([
   ["core", 4],
   ["cpu", 0],
@@ -19,5 +19,5 @@ export const ulimitNumbers: ReadonlyMap<string, number> = new Map([
   ["stack", 3],
 ]);
 
-/** In the place of a number. */
+/** The value that stands for no limit. */
 export const unlimited = "unlimited";

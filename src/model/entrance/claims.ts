@@ -20,7 +20,7 @@ export function withHosts(spec: DeploymentSpec, items: readonly Json[]): Deploym
   return { ...spec, programs: { ...spec.programs, [entranceProgram]: items } };
 }
 
-/** Returns whether the item leads to replicas, and does not say to which port. */
+/** Returns whether the item routes to replicas but specifies no port. */
 export function lacksPort(item: Item): boolean {
   return item["port"] === undefined && item["redirectTo"] === undefined;
 }

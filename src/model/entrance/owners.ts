@@ -13,25 +13,28 @@ export interface Claim {
   readonly hasApi?: true | undefined;
 }
 
-/** Stored, so later releases only add fields. */
+/** This is persisted, so later releases may only add fields. */
 export interface Owner {
   readonly namespace: string;
-  /** By `placeOf`. */
+  /** The owning deployment of each path or port, keyed by `placeOf`. */
   readonly places: Readonly<Record<string, DeploymentName>>;
   readonly unnamedSinceMs?: number | undefined;
-  /** The `priorityOf` of the deployments in `places`. Absent: 0. */
+  /** The `priorityOf` of the deployments in `places`. Defaults to 0. */
   readonly priority?: number | undefined;
 }
 
-/** By host. */
+/** Owners, keyed by host. */
 export type Owners = ReadonlyMap<string, Owner>;
 
 export interface Settling {
   readonly stored: Owners;
-  /** The last result here. Its claims that the store has not taken yet go before newer ones. */
+  /**
+   * This controller's previous result. Its claims take precedence over newer ones even before they are
+   * stored.
+   */
   readonly before: Owners;
   readonly claims: readonly Claim[];
-  /** Deployments whose claims nobody knows now. They keep what they have. */
+  /** Deployments whose current claims are unknown. They keep what they own. */
   readonly unheard: ReadonlySet<DeploymentName>;
   readonly nowMs: number;
 }
@@ -39,7 +42,7 @@ export interface Settling {
 export const namespaceOf = (deployment: DeploymentName): string => deployment.split("/")[0] ?? "";
 export const wildcardOver = (host: string): string => host.replace(/^[^.]+/, "*");
 
-/** Within a host: `/api/`, or `:993`. */
+/** Returns the site's key within its host: `/api/` or `:993`. */
 export function placeOf(site: Site): string {
   return site.kind === "tls" ? `:${site.listen}` : site.prefix;
 }
@@ -77,7 +80,7 @@ export function settle({ stored, before, claims, unheard, nowMs }: Settling): Ow
     else if (nowMs - unnamedSinceMs < hostReleaseMs)
       owners.set(host, { namespace, places: {}, unnamedSinceMs });
   }
-  // Of claims that come together an exact name goes first, so that a wildcard does not keep it out.
+  // Among simultaneous claims, an exact name comes first, so that a wildcard does not block it.
   const ranked = claims.map((claim) => ({
     claim,
     rank: `${has(before, claim) ? 0 : 1}${claim.site.host.startsWith("*") ? 1 : 0}${claim.deployment}`,
@@ -106,7 +109,7 @@ export function rivalOf(owners: Owners, claim: Claim): string | undefined {
   if (holder.namespace !== namespaceOf(deployment)) return holder.namespace;
   if (priorityOf(claim) < (holder.priority ?? 0)) return Object.values(holder.places)[0];
   const [own, passed] = [placeOf(site), `:${httpsPort}`];
-  // TLS is either passed on or ended.
+  // A host's TLS is either passed through or terminated, never both.
   const clashes = (place: string): boolean =>
     place === own || (own === passed ? place.startsWith("/") : own.startsWith("/") && place === passed);
   return Object.entries(owner?.places ?? {}).find(([place, by]) => by !== deployment && clashes(place))?.[1];

@@ -1,4 +1,7 @@
-/** The values of a site's fields. They end up in a proxy's configuration, maps and commands, so each has a small alphabet. */
+/**
+ * Parsers for the fields of an ingress host. The values end up in the proxy's configuration, maps and
+ * commands, so each allows only a small set of characters.
+ */
 import { parseIpv4 } from "../network/ipv4-range.ts";
 import { ok, refused, type Outcome } from "../outcome.ts";
 import type { Json } from "../programs.ts";
@@ -8,8 +11,9 @@ export interface SitePath {
   /** `/`, or `/api`: letters, digits and `-._~@` between slashes. */
   readonly path: string;
   /**
-   * A request belongs here when its path, with one more slash at its end, begins with this; the longest wins. `/api/` for `/api`,
-   * which takes whole segments, and `/api` for `/api*`, which also takes `/api.php`.
+   * A request matches if its path, with a slash appended, starts with this prefix. The longest prefix wins.
+   * `/api` has the prefix `/api/` and matches whole segments. `/api*` has the prefix `/api` and also matches
+   * `/api.php`.
    */
   readonly prefix: string;
 }
@@ -17,20 +21,20 @@ export interface SitePath {
 export interface Header {
   /** Letters, digits, `-` and `_`. */
   readonly name: string;
-  /** Printable ASCII, blanks and quotes included, without a backslash. */
+  /** Printable ASCII, including spaces and quotes, but no backslash. */
   readonly value: string;
 }
 
 export interface User {
   /** Letters, digits and `._@+-`. */
   readonly name: string;
-  /** As crypt(3) checks it: letters, digits and `$./=`. */
+  /** A crypt(3) hash: letters, digits and `$./=`. */
   readonly hash: string;
 }
 
 export interface RateLimit {
   readonly requests: number;
-  /** Whole seconds. */
+  /** A whole number of seconds. */
   readonly periodMs: number;
 }
 
@@ -41,14 +45,17 @@ export const isList = (value: Json): value is readonly Json[] => Array.isArray(v
 export const isMap = (value: Json): value is JsonMap =>
   typeof value === "object" && value !== null && !isList(value);
 
-/** For messages, which viewers and terminals get. */
+/** Quotes a value for an error message, without password hashes or control characters. */
 export function shown(value: Json): string {
   if (typeof value === "object") return value === null ? "nothing" : isList(value) ? "a list" : "a map";
   const text = withoutHashes(String(value), "...");
   return JSON.stringify(text.length > 80 ? `${text.slice(0, 80)}...` : text).replace(/\p{C}/gu, "?");
 }
 
-/** The short form, `shop.example.org/api`. An address with its scheme stays whole, for the message about it. */
+/**
+ * Expands the short form `shop.example.org/api`. A URL with a scheme is not split, so that the error can
+ * quote it.
+ */
 export function itemOfText(text: string): Readonly<Record<string, string>> {
   const slash = text.includes("://") ? -1 : text.indexOf("/");
   if (slash < 0) return { host: text };
@@ -56,7 +63,10 @@ export function itemOfText(text: string): Readonly<Record<string, string>> {
   return path === "/" ? { host } : { host, path };
 }
 
-/** `parse` gives a phrase without a subject. Manifests make numbers and flags of texts that look so. */
+/**
+ * Builds the parser of a scalar field. Errors from `parse` are phrases without a subject. Numbers and
+ * booleans are accepted too, because manifests convert text that looks like them.
+ */
 function scalar<Value>(what: string, parse: (text: string) => Read<Value> | undefined) {
   return (given: Json): Read<Value> => {
     const value = typeof given === "object" ? undefined : parse(String(given).trim());
@@ -71,7 +81,7 @@ function all<Value>(values: readonly Read<Value>[], max: number): Read<readonly 
   return fault ?? ok(values.flatMap((value) => (value.ok ? [value.value] : [])));
 }
 
-/** As people type it: in any case, with a dot at the end, in any script. */
+/** Normalizes a host name. Accepts any case, a trailing dot, and internationalized names. */
 export function parseHost(text: string): Read<string> {
   if (text.includes("://")) return refused("is an address: leave the scheme out, and write the name alone");
   if (/^[^:]+:\d+$/.test(text))
@@ -154,7 +164,7 @@ function parseTarget(text: string): Read<string> | undefined {
 const network = scalar("an address or a network such as 192.0.2.0/24", (text): Read<string> | undefined => {
   const [, address = "", bits] = /^([\da-f.:]{2,45})(?:\/(0|[1-9]\d{0,2}))?$/i.exec(text) ?? [];
   const isSix = address.includes(":");
-  // Some read a number with a zero before it as octal.
+  // Reject leading zeros, which some parsers read as octal.
   const isFour = parseIpv4(address) !== undefined && !/(?:^|\.)0\d/.test(address);
   const written = isSix
     ? URL.parse(`http://[${address}]`)?.hostname.slice(1, -1)
@@ -165,12 +175,12 @@ const network = scalar("an address or a network such as 192.0.2.0/24", (text): R
   return ok(bits === undefined ? written : `${written}/${bits}`);
 });
 
-/** An empty list would open the site to everybody, where its writer may have meant nobody. */
+/** Rejects an empty list, which would allow everybody although its author may have meant nobody. */
 function guards<Value>(values: readonly Read<Value>[]): Read<readonly Value[]> {
   return values.length === 0 ? refused("is empty: leave the field out to let everybody in") : all(values, 64);
 }
 
-/** They frame the message, and a wrong one lets a request hide in another. */
+/** Headers that frame the message. A wrong value would allow request smuggling. */
 const framing = /^(?:content-length|transfer-encoding|connection|upgrade|te|trailer|keep-alive)$/i;
 
 function headers(given: Json): Read<readonly Header[]> {
@@ -190,7 +200,7 @@ function headers(given: Json): Read<readonly Header[]> {
   return all(read, 32);
 }
 
-/** The proxy checks a password at each request, and serves nobody else meanwhile. */
+/** Limits on hash cost. The proxy verifies the password on every request, and blocks while it does. */
 const bcryptCostMax = 10;
 const shaRoundsMax = 50_000;
 
@@ -209,7 +219,7 @@ function hashFault(hash: string): string | undefined {
 
 export const userPattern = /^\w[\w.@+-]{0,63}$/;
 
-/** Lines as htpasswd writes them. No message quotes one: it may be a password. */
+/** Parses htpasswd lines. Errors never quote a line, because it may contain a password. */
 function users(given: Json): Read<readonly User[]> {
   const lines = (isList(given) ? given : [given]).map((line) =>
     typeof line === "string" ? line.trim() : "",
@@ -235,7 +245,7 @@ const proxyVersions = new Map<string, "v1" | "v2" | undefined>([
   ["false", undefined],
 ]);
 
-/** By the field of an item. */
+/** The parser for each field of an item. */
 export const siteValues = {
   host: scalar("a name such as shop.example.org", parseHost),
   path: scalar("a path such as /api", parsePath),

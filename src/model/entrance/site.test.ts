@@ -9,7 +9,7 @@ const places = (...items: readonly Json[]) =>
   read(...items).sites.map((site) => `${site.kind} ${placeOfSite(site)}`);
 const hash = `$2y$05$${"a".repeat(53)}`;
 
-test("a name alone gets the defaults", () => {
+test("a bare host name gets the defaults", () => {
   expect(read("a.org").sites).toEqual([
     {
       kind: "web",
@@ -30,7 +30,7 @@ test("a name alone gets the defaults", () => {
   ]);
 });
 
-test("names are taken as people type them", () => {
+test("host names are normalized", () => {
   expect(places(" Shop.Example.ORG.", "Bücher.de/api/", "*.a.org/x*")).toEqual([
     "web shop.example.org/",
     "web xn--bcher-kva.de/api/",
@@ -38,7 +38,7 @@ test("names are taken as people type them", () => {
   ]);
 });
 
-test("each field has its value", () => {
+test("every field is parsed to its value", () => {
   const web = {
     host: "a.org",
     maxBody: "10Mi",
@@ -81,11 +81,11 @@ test.each<[Json, string]>([
   expect(read(item).faults.map(faultWords).join()).toContain(words);
 });
 
-test("a port is asked for unless there is one", () => {
+test("a port is required unless the deployment has exactly one", () => {
   expect(readSites(["a.org"], []).faults[0]?.message).toContain("needs a port");
 });
 
-test("an item with a fault closes its path, or its host where the path is the fault", () => {
+test("an invalid item blocks its path, or its whole host if the path is invalid", () => {
   expect(places("a.org", { host: "a.org", path: "/admin", users: ["ann:plain"] })).toEqual([
     "web a.org/",
     "closed a.org/admin/",
@@ -98,7 +98,7 @@ test("an item with a fault closes its path, or its host where the path is the fa
   expect(JSON.stringify(read({ host: "a.org", users: ["ann:plain", "plain"] }))).not.toContain("plain");
 });
 
-test("no text of a site has a character that a configuration gives a meaning", () => {
+test("no parsed value contains a character that is special in the proxy's configuration", () => {
   const pieces = fc.constantFrom(
     "a.org",
     "/",

@@ -1,6 +1,7 @@
 /**
- * One item of `programs.entrance`, with its defaults filled in, and the one reader of that JSON: the API takes any. What the texts
- * may hold is in site-values.ts. Only the values of headers can have blanks, quotes, `#`, `$` or `%`, and need quoting.
+ * Parses the items of `programs.entrance` into sites with defaults. This is the only validation of that JSON,
+ * because the API accepts any value there. site-values.ts defines the allowed characters. Only header values
+ * can contain spaces, quotes, `#`, `$` or `%`, and need quoting.
  */
 import { ok, refused, type Outcome } from "../outcome.ts";
 import type { Json } from "../programs.ts";
@@ -10,68 +11,79 @@ import type { Header, RateLimit, SitePath, User } from "./site-values.ts";
 
 export type { Header, RateLimit, User } from "./site-values.ts";
 
-/** As `programs` names it. */
+/** The ingress's key in `programs`. */
 export const entranceProgram = "muster/entrance";
 export const sitesMax = 128;
 export const httpsPort = 443;
 
 interface Named {
-  /** Lower case and ASCII, without a dot at the end. `*.example.org` stands for one label in that place. */
+  /** Lower-case ASCII without a trailing dot. The `*` in `*.example.org` matches one label. */
   readonly host: string;
 }
 
 interface Guarded {
-  /** Networks such as `192.0.2.0/24` and `2001:db8::/32`, or single addresses; all others are refused. Empty: everybody may. */
+  /**
+   * Allowed client networks, such as `192.0.2.0/24` and `2001:db8::/32`, or single addresses. An empty list
+   * allows all.
+   */
   readonly addresses: readonly string[];
 }
 
 interface Answering extends Named, SitePath, Guarded {
-  /** Plain HTTP is sent on to HTTPS. False: the site is served by both. */
+  /** Whether plain HTTP is redirected to HTTPS. If false, the site is served on both. */
   readonly redirect: boolean;
-  /** Set in each answer. An empty value takes the header away. */
+  /** Headers to set in each response. An empty value removes the header. */
   readonly headers: readonly Header[];
-  /** One of them has to give the password. Empty: nobody is asked. */
+  /** Users for basic authentication. An empty list disables it. */
   readonly users: readonly User[];
-  /** For each address of a visitor, on each machine. */
+  /** Applies per client address and per node. */
   readonly rateLimit?: RateLimit;
 }
 
 interface Leading {
-  /** Of the replicas. */
+  /** The replicas' port. */
   readonly port: number;
-  /** How long the replica may be silent. */
+  /** How long the replica may send nothing. */
   readonly timeoutMs: number;
-  /** The replica is told the visitor's address by this version of the PROXY protocol. */
+  /** The PROXY protocol version with which the client's address is sent to the replica. */
   readonly proxyProtocol?: "v1" | "v2";
 }
 
-/** Requests go to the replicas. */
+/** A site whose requests are proxied to the replicas. */
 export interface WebSite extends Answering, Leading {
   readonly kind: "web";
   readonly protocol: "http" | "h2c" | "https";
-  /** Never with the path `/`. */
+  /** Always false for the path `/`. */
   readonly stripPath: boolean;
   readonly sticky: boolean;
   readonly maxBodyBytes?: number;
-  /** Set in each request. An empty value takes the header away. */
+  /** Headers to set in each request. An empty value removes the header. */
   readonly requestHeaders: readonly Header[];
 }
 
-/** Visitors are sent elsewhere, for good. */
+/** A site that responds with a permanent redirect. */
 export interface RedirectSite extends Answering {
   readonly kind: "redirect";
-  /** `https://example.org` or `https://example.org:8443/shop`, without a slash at the end: the request's path and query follow it. */
+  /**
+   * `https://example.org` or `https://example.org:8443/shop`, without a trailing slash. The request's path
+   * and query are appended.
+   */
   readonly to: string;
 }
 
-/** Connections that name the host in their TLS greeting go to the replicas as they are. The entrance needs no certificate. */
+/**
+ * TLS passthrough: connections are routed by SNI and forwarded unchanged. The ingress needs no certificate.
+ */
 export interface TlsSite extends Named, Guarded, Leading {
   readonly kind: "tls";
-  /** The entrance's port; never 80. */
+  /** The port on which the ingress listens. Never 80. */
   readonly listen: number;
 }
 
-/** Stands for an item with a fault, and must be answered with an error: else a wider site would serve its path without its password. */
+/**
+ * Stands in for an invalid item. Its requests must get an error, or a broader site would serve the path
+ * without its password.
+ */
 export interface ClosedSite extends Named, SitePath {
   readonly kind: "closed";
   readonly why: string;
@@ -80,9 +92,9 @@ export interface ClosedSite extends Named, SitePath {
 export type Site = WebSite | RedirectSite | TlsSite | ClosedSite;
 
 export interface SiteFault {
-  /** The item's index, then its field; empty for the list as a whole. */
+  /** The item's index, then its field. Empty for an error in the list as a whole. */
   readonly at: readonly (string | number)[];
-  /** Names no password hash. */
+  /** Never contains a password hash. */
   readonly message: string;
 }
 
@@ -110,10 +122,10 @@ const misplaced = {
 const root: SitePath = { path: "/", prefix: "/" };
 const timeoutMsOf = { web: 60_000, tls: 3_600_000 };
 
-/** Stands in for the ports where items are checked before their port is known. */
+/** Placeholder ports, for validating items before the deployment's ports are known. */
 export const somePort: readonly PortSpec[] = [{ container: 80, protocol: "tcp" }];
 
-/** `ports` are the deployment's. */
+/** Parses the settings. `ports` are the deployment's ports. */
 export function readSites(settings: Json, ports: readonly PortSpec[]): Sites {
   if (!isList(settings) || settings.length > sitesMax) {
     const message = isList(settings)
@@ -138,7 +150,7 @@ export function readSites(settings: Json, ports: readonly PortSpec[]): Sites {
     const [host, path] = [siteValues.host(item["host"] ?? null), siteValues.path(item["path"] ?? "/")];
     if (!host.ok) continue;
     const closed = { kind: "closed", host: host.value, why: faultWords(fault) } as const;
-    // Without its path nobody knows what the item was to guard.
+    // If the path is invalid, it is unknown what the item should protect, so block the whole host.
     if (path.ok) sites.set(placeOfSite({ ...closed, ...path.value }), { ...closed, ...path.value });
     else closedHosts.set(host.value, { ...closed, ...root });
   }
@@ -146,13 +158,13 @@ export function readSites(settings: Json, ports: readonly PortSpec[]): Sites {
   return { sites: [...others, ...closedHosts.values()], faults };
 }
 
-/** `item 2, port: ...`; of a fault within one item, `port: ...`. */
+/** Formats an error as `item 2, port: ...`, or as `port: ...` within one item. */
 export function faultWords({ at, message }: SiteFault): string {
   const place = at.map((key) => (typeof key === "number" ? `item ${key + 1}` : key)).join(", ");
   return place === "" ? message : `${place}: ${message}`;
 }
 
-/** What two sites cannot share: `shop.example.org/api/`, `mail.example.org:993`. */
+/** Returns the key that must be unique among sites: `shop.example.org/api/`, `mail.example.org:993`. */
 export function placeOfSite(site: Site): string {
   return site.kind === "tls" ? `${site.host}:${site.listen}` : `${site.host}${site.prefix}`;
 }

@@ -1,29 +1,37 @@
 /**
- * What the feeder of one machine knows of the entrance. It holds no password and no key.
- * A reader of another release may get it, so a later field is optional. Times are by the feeder's clock, since 1970.
+ * The status that one node's ingress controller reports. It contains no passwords or keys. A client of
+ * another release may read it, so new fields must be optional. Times are milliseconds since the Unix epoch,
+ * on the controller's clock.
  */
 import type { DeploymentName } from "../ids.ts";
 
 export const entranceKey = { namespace: "muster", name: "entrance" } as const;
 export const entranceName: DeploymentName = `${entranceKey.namespace}/${entranceKey.name}`;
 
-/** Of the feeder's replica. It is not published: readers come by the API's `forward`, which does not reach a loopback. */
+/**
+ * The controller's status port. It is not published: clients use the API's `forward`, which cannot reach a
+ * loopback address.
+ */
 export const statusPort = 8404;
 
 export interface FeederStatus {
-  /** Each valid item of each deployment, also those that lead nowhere. */
+  /** Every valid item of every deployment, including those that are not routed. */
   readonly names: readonly NameStatus[];
-  /** Items that are left out as invalid. */
+  /** Items that are skipped because they are invalid. */
   readonly invalid: readonly InvalidItem[];
-  /** One for each host whose TLS the entrance ends. */
+  /** One entry for each host whose TLS the ingress terminates. */
   readonly certificates: readonly CertificateStatus[];
-  /** This feeder holds the lock, so its reasons for missing certificates are the newest. */
+  /**
+   * Whether this controller holds the lock for requesting certificates, and so has the most recent errors.
+   */
   readonly isOrdering: boolean;
-  /** Why this feeder can neither order certificates nor learn who does. */
+  /** Why this controller can neither request certificates nor find out which controller does. */
   readonly storeFault?: StoreFault;
-  /** The proxy does not answer, or has refused the newest configuration and serves the one before. */
+  /**
+   * Set if the proxy does not respond, or rejected the latest configuration and still uses the previous one.
+   */
   readonly proxyFault?: { readonly kind: "silent" | "reload"; readonly message: string };
-  /** For how long the proxy has counted: a reload begins anew. Absent: the counters could not be read. */
+  /** The period that the counters cover, which a reload resets. Absent if the counters could not be read. */
   readonly countedMs?: number;
 }
 
@@ -32,22 +40,25 @@ export interface NameStatus {
   readonly host: string;
   /** `/` for the whole host. */
   readonly path: string;
-  /** Of a name whose TLS is passed on: the entrance's port. */
+  /** For TLS passthrough: the port on which the ingress listens. */
   readonly listen?: number;
   readonly deployment: DeploymentName;
-  /** Of the replicas. Absent: the entrance answers by itself, as with a redirect. */
+  /** The replicas' port. Absent if the ingress responds itself, as for a redirect. */
   readonly port?: number;
-  /** Replicas that get new requests from this machine. */
+  /** The number of replicas that get new requests from this node. */
   readonly ready: number;
-  /** So many of them fail the proxy's check. Absent without replicas, and from 0.2.0. */
+  /** How many of the ready replicas fail the proxy's health check. Absent without replicas, and in 0.2.0. */
   readonly down?: number;
   /** The ready replicas as the proxy sees them: up to 64, those that are down first. */
   readonly backends?: readonly BackendStatus[];
-  /** The item leads nowhere, since a namespace (`shop`) has the host, or a deployment (`shop/web`) has the path. */
+  /**
+   * Set if the item is not routed, because a namespace (`shop`) owns the host or a deployment (`shop/web`)
+   * owns the path.
+   */
   readonly takenBy?: string;
   /** With `takenBy`: the host or wildcard that the namespace no longer declares, and only keeps for `hostReleaseMs`. */
   readonly reserved?: string;
-  /** With `takenBy`: an operator's deployment has the host, and shares no path of it. */
+  /** With `takenBy`: an operator's deployment owns the host, so its paths cannot be shared. */
   readonly isExclusive?: true;
   readonly counters?: Counters;
 }
@@ -56,7 +67,7 @@ export interface BackendStatus {
   readonly replica: number;
   /** The replica's machine. */
   readonly node: string;
-  /** With the port. */
+  /** The address, including the port. */
   readonly address: string;
   /** `unchecked` for a few seconds after a reload or the replica's start. */
   readonly state: "up" | "down" | "unchecked";
@@ -64,7 +75,10 @@ export interface BackendStatus {
   readonly reason?: string;
 }
 
-/** A namespace keeps a host that it names no more: long enough to delete a deployment and declare it anew. */
+/**
+ * How long a namespace keeps a host that it no longer declares. This is enough to delete and recreate a
+ * deployment.
+ */
 export const hostReleaseMs = 600_000;
 
 export interface InvalidItem {
@@ -74,40 +88,53 @@ export interface InvalidItem {
 
 export interface CertificateStatus {
   readonly host: string;
-  /** What visitors get. Absent: the fallback, which browsers warn of. */
+  /**
+   * The certificate that clients get. If absent, they get the fallback certificate, which browsers warn
+   * about.
+   */
   readonly served?: {
     readonly notBeforeMs: number;
     readonly notAfterMs: number;
-    /** A person gave it, so nothing renews it. */
+    /** Whether a user uploaded it, in which case it is not renewed automatically. */
     readonly isOwn: boolean;
   };
-  /** Why there is none, or why it is not renewed. Absent without `served`: the order is under way, or waits its turn. */
+  /**
+   * Why the certificate is missing or not renewed. If `served` is absent too, issuance is in progress or
+   * queued.
+   */
   readonly obstacle?: CertificateObstacle;
 }
 
 export interface CertificateObstacle {
-  /** With what DNS or the authority has answered: `192.0.2.9 answers for shop.example.org, but is not of this fleet`. */
+  /**
+   * Includes the response from DNS or the CA, such as that the host resolves to an address outside the fleet.
+   */
   readonly message: string;
-  /** What helps, with its command where there is one. */
+  /** The suggested fix, with a command if there is one. */
   readonly next?: string;
   readonly retryAtMs?: number;
 }
 
 export interface StoreFault {
-  /** Of the API's problem: `no-quorum` for a store without a majority. */
+  /** The API's problem code, such as `no-quorum`. */
   readonly code: string;
   readonly message: string;
   readonly next?: string;
 }
 
 export interface Counters {
-  /** Connections, for a name whose TLS is passed on. */
+  /** For TLS passthrough, this counts connections. */
   readonly requests: number;
-  /** Answers with a status from 400 to 499. */
+  /** Responses with a status from 400 to 499. */
   readonly clientErrors: number;
-  /** Answers from 500 on, the proxy's own among them; failed connections, for a name whose TLS is passed on. */
+  /**
+   * Responses with a status of 500 or more, including the proxy's own. For TLS passthrough, this counts
+   * failed connections.
+   */
   readonly errors: number;
-  /** Until a replica's answer begins: the mean of the last 1,024 requests, and the longest of all. */
+  /**
+   * Time to a replica's first response byte: the mean of the last 1,024 requests, and the overall maximum.
+   */
   readonly meanMs: number;
   readonly longestMs: number;
 }

@@ -1,4 +1,4 @@
-/** Names of images as Docker reads them: `busybox` is docker.io/library/busybox. */
+/** Parses image names as Docker does: `busybox` is docker.io/library/busybox. */
 
 const defaultRegistry = "docker.io";
 
@@ -35,10 +35,10 @@ export function splitVersion(text: string): {
   };
 }
 
-/** Docker Hub answers by all of them. */
+/** Alternative host names of Docker Hub. */
 const defaultRegistryHosts = ["index.docker.io", "registry-1.docker.io", "registry.hub.docker.com"];
 
-/** One spelling for the names that lead to one repository: the host in lower case, without the port that its protocol has anyway. */
+/** Returns the canonical name of a repository, with a lower-case host and without a default port. */
 export function pulledName(name: string): string {
   const written = splitRegistry(name);
   const host = written.registry

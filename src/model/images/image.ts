@@ -1,7 +1,7 @@
 /** Images in a node's image store. */
 import type { HealthCheck } from "../container/health-check.ts";
 
-/** What the image says about how to run it (image-spec config). */
+/** The image's runtime defaults (image-spec config). */
 export interface ImageConfig {
   readonly entrypoint: readonly string[];
   readonly command: readonly string[];
@@ -12,51 +12,54 @@ export interface ImageConfig {
   readonly user: string;
   /** Such as SIGTERM; undefined means SIGTERM. */
   readonly stopSignal?: string;
-  /** Directories that the program writes to; undefined when the image names none. */
+  /** The image's `VOLUME` directories, or undefined if it has none. */
   readonly volumes?: readonly string[];
 }
 
 export interface Image {
-  /** As the user wrote it. */
+  /** The reference as the user wrote it. */
   readonly reference: string;
   /** `sha256:...` of the platform's manifest. */
   readonly digest: string;
   /** Absolute directories of the unpacked layers, lowest first. */
   readonly layers: readonly string[];
-  /** Paths of the machine that are mounted read-only on top of the layers; only the node's own image (own-image.ts) has any. */
+  /**
+   * Host paths that are mounted read-only on top of the layers. Only the node's own image (own-image.ts) has
+   * any.
+   */
   readonly machineFiles?: readonly { readonly source: string; readonly target: string }[];
   readonly config: ImageConfig;
-  /** As a registry holds it: configuration and compressed layers. */
+  /** The size in a registry: the configuration plus the compressed layers. */
   readonly sizeBytes: number;
 }
 
 /** An image as the store keeps it. */
 export interface StoredImage extends Image {
-  /** Wall clock, milliseconds since 1970; 0 when unknown. */
+  /** Wall-clock time in milliseconds since the Unix epoch, or 0 if unknown. */
   readonly pulledAtMs: number;
   readonly isInUse: boolean;
-  /** Its name is another image's since; only its digest finds it. */
+  /** Whether its name has moved to another image, so that it can only be found by digest. */
   readonly isReplaced: boolean;
 }
 
 export interface ImageLayer {
-  /** Digest of the archive as registries hold it. */
+  /** Digest of the compressed layer, as stored in registries. */
   readonly digest: string;
-  /** Digest of the archive when unpacked. */
+  /** Digest of the uncompressed layer. */
   readonly diffId: string;
   readonly sizeBytes: number;
 }
 
-/** All that an image says of itself. */
+/** The full metadata of an image. */
 export interface ImageDetails extends StoredImage {
   /** Such as `linux/amd64`. */
   readonly platform: string;
-  /** RFC 3339; undefined when the image does not say. */
+  /** An RFC 3339 timestamp, or undefined if the image has none. */
   readonly created?: string;
   readonly labels: Readonly<Record<string, string>>;
   /** Such as `80/tcp`. */
   readonly exposedPorts: readonly string[];
-  /** Undefined when it has none: those that are built as OCI images mostly do not. */
+  /** Undefined if the image has no health check, as is usual for images built in OCI format. */
   readonly healthCheck?: HealthCheck;
   readonly layerDetails: readonly ImageLayer[];
 }
@@ -69,8 +72,8 @@ export interface PullProgress {
 }
 
 export interface PruneReport {
-  /** References of the images that are gone. */
+  /** References of the removed images. */
   readonly images: readonly string[];
-  /** What the file system gained. */
+  /** The disk space that was freed. */
   readonly bytes: number;
 }

@@ -1,4 +1,4 @@
-/** An image that its registry lacks or refuses: the words for it, and the way around the registry. */
+/** Messages about an image that its registry lacks or denies, and the hint to load it without a registry. */
 import { advise } from "../advice-words.ts";
 import type { Advised } from "../advice.ts";
 
@@ -6,7 +6,7 @@ export function lacksImageWords(reference: string): string {
   return `there is no image ${reference}`;
 }
 
-/** What a registry does, without the subject. */
+/** Returns a phrase whose subject is the registry. */
 export function refusesImageWords(reference: string): string {
   return `does not let us at ${reference}`;
 }
@@ -15,7 +15,10 @@ export function loadImageAdvice(image: string): Advised {
   return advise`if you built the image yourself, load it on each machine that may run it: ${{ kind: "load-image", image }}`;
 }
 
-/** `next`, and how a local image gets in. Not for a digest: `docker save` writes such an image without its name. */
+/**
+ * Appends the hint for loading a local image to `next`. Skips it for a digest, because `docker save` writes
+ * such an image without its name.
+ */
 export function withLoadHint(next: string, reference: string): Advised {
   return reference.includes("@") ? { next } : advise`${next}; ${loadImageAdvice(reference)}`;
 }

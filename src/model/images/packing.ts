@@ -1,11 +1,11 @@
-/** How a file is packed, by its first bytes: names and media types often say something else. */
+/** Detects a file's compression from its magic bytes, because file names and media types are often wrong. */
 
 export type Packing = "gzip" | "zstd" | "xz" | "bzip2" | "lz4" | "lzip" | "compress" | "zip";
 
-/** In hexadecimal digits. */
+/** Magic bytes in hexadecimal. */
 const marks: readonly (readonly [RegExp, Packing])[] = [
   [/^1f8b/, "gzip"],
-  // The second is a frame to be passed over (RFC 8878 3.1.2), with which some writers begin.
+  // The second alternative is a skippable frame (RFC 8878, 3.1.2), with which some encoders start.
   [/^(28b52ffd|5.2a4d18)/, "zstd"],
   [/^fd377a585a00/, "xz"],
   [/^425a68/, "bzip2"],
@@ -15,10 +15,10 @@ const marks: readonly (readonly [RegExp, Packing])[] = [
   [/^504b0304/, "zip"],
 ];
 
-/** So many bytes have to be shown. */
+/** The number of leading bytes that `packingOf` needs. */
 export const markBytes = 6;
 
-/** Undefined for what is not packed, or in a way that is not known. */
+/** Returns undefined if the data is uncompressed or the format is unknown. */
 export function packingOf(first: Uint8Array): Packing | undefined {
   const digits = Array.from(first.subarray(0, markBytes), (byte) => byte.toString(16).padStart(2, "0")).join(
     "",

@@ -1,27 +1,31 @@
-/** A tag may mean another image at any moment. A pin says which one it means for one version of a deployment. */
+/** Image pins. A tag can move at any time, so a pin fixes its digest for one version of a deployment. */
 import type { ContainerTemplate, ReplicaTemplate } from "../spec.ts";
 import { needsImages } from "../template.ts";
 
 /**
- * `registry`: every machine can get it by the digest. `node`: it came from an archive, or no registry is to be asked, so other machines may
- * have another one under that name. `unknown`: either, in the store of a release that did not note it.
+ * `registry`: every node can pull the image by digest. `node`: it came from an archive, or no registry may be
+ * queried, so other nodes may have a different image under that name. `unknown`: the image was stored by a
+ * release that did not record its origin.
  */
 export const pinOrigins = ["registry", "node", "unknown"] as const;
 
 export interface Pin {
-  /** As the template has it. */
+  /** The image name as it appears in the template. */
   readonly image: string;
-  /** Of what the tag led to: an index where there is one, so that machines with other processors share it. */
+  /**
+   * The digest that the tag resolved to. It is the index's digest if there is one, so that all CPU
+   * architectures share it.
+   */
   readonly digest: string;
   readonly origin: (typeof pinOrigins)[number];
 }
 
-/** What a registry has said of a tag. */
+/** The result of resolving a tag at its registry. */
 export interface TagAnswer {
   readonly image: string;
-  /** Undefined: it has not said. */
+  /** Undefined if the tag was not resolved. */
   readonly digest?: string;
-  /** Why not, in words for people. */
+  /** The human-readable reason why the tag was not resolved. */
   readonly message?: string;
 }
 
@@ -29,16 +33,19 @@ export function isTag(image: string): boolean {
   return !image.includes("@");
 }
 
-/** The containers whose image a pin is for, init containers first. */
+/** Returns the containers whose image is a tag, init containers first. */
 export function taggedOf(template: ReplicaTemplate): readonly ContainerTemplate[] {
   if (!needsImages(template)) return [];
   return [...template.initContainers, ...template.containers].filter(({ image }) => isTag(image));
 }
 
-/** In one request to a node. */
+/** Maximum number of tags in one request to a node. */
 export const tagsAskedMax = 1_024;
 
-/** Tags whose registry may be asked; `isAlways`: only those of which the template wants that. */
+/**
+ * Returns the tags that may be resolved at their registry. With `isAlways`, returns only those with `pull:
+ * always`.
+ */
 export function tagsToAsk(template: ReplicaTemplate, isAlways: boolean): readonly string[] {
   const asked = taggedOf(template).filter(({ pull }) => (isAlways ? pull === "always" : pull !== "never"));
   return [...new Set(asked.map(({ image }) => image))];
@@ -48,12 +55,12 @@ export function pinFor(pins: readonly Pin[] | undefined, image: string): Pin | u
   return pins?.find((pin) => pin.image === image);
 }
 
-/** One for each image: the first. */
+/** Returns the first pin for each image. */
 export function distinctPins(pins: readonly Pin[]): readonly Pin[] {
   return pins.filter(({ image }, at) => pins.findIndex((pin) => pin.image === image) === at);
 }
 
-/** As a field of what does without it where there are none. */
+/** Returns a `pins` field to spread into an object, or no field if there are no pins. */
 export function pinsField(pins: readonly Pin[] | undefined): { readonly pins?: readonly Pin[] } {
   return pins === undefined || pins.length === 0 ? {} : { pins };
 }
@@ -62,12 +69,12 @@ export function pinnedReference({ image, digest }: Pick<Pin, "image" | "digest">
   return isTag(image) ? `${image}@${digest}` : image;
 }
 
-/** Enough to tell two apart. */
+/** Shortens a digest to 12 digits, which is enough to tell two apart. */
 export function shortDigest(digest: string): string {
   return digest.replace("sha256:", "").slice(0, 12);
 }
 
-/** Returns whether each tag that both lists pin has one digest. */
+/** Returns whether each tag that both lists pin has the same digest in both. */
 export function haveSameDigests(some: readonly Pin[] = [], others: readonly Pin[] = []): boolean {
   return some.every(({ image, digest }) => (pinFor(others, image)?.digest ?? digest) === digest);
 }

@@ -29,7 +29,10 @@ test.each([
   expect(times(schedule, zone, from, expected.split(" ").length)).toBe(expected);
 });
 
-/** As cron itself does it: look at the clock each quarter of an hour, and catch up with what it jumped over. */
+/**
+ * A reference implementation that works like cron: it checks the clock every 15 minutes and catches up on
+ * skipped times.
+ */
 function byWatching(timeZone: string, fromMs: number, isDue: (shown: Date) => boolean, isFixed: boolean) {
   const stepMs = 900_000;
   const format = new Intl.DateTimeFormat("sv-SE", { timeZone, dateStyle: "short", timeStyle: "short" });
@@ -53,7 +56,7 @@ test.each([
   ["Australia/Lord_Howe", "2026-04-03", "2026-10-02"],
   ["Pacific/Chatham", "2026-04-03", "2026-09-25"],
   ["Antarctica/Troll", "2026-03-28", "2026-10-24"],
-])("around the changes of %s the times are those of one who watches the clock", (timeZone, one, other) => {
+])("around the DST changes of %s the due times match a cron that polls the clock", (timeZone, one, other) => {
   for (const fromMs of [one, other].map(Date.parse))
     for (const hour of ["0", "1", "2", "3", "23", "*"]) {
       const timetable = { schedule: `0,45 ${hour} * * *`, timeZone };
@@ -67,7 +70,7 @@ test.each([
     }
 });
 
-test("a zone or schedule that cannot be read is never due", () => {
+test("an invalid zone or schedule is never due", () => {
   expect(isTimeZone("Europe/Berlim")).toBe(false);
   expect(nextDue({ schedule: "@daily", timeZone: "Europe/Berlim" }, 0)).toBeUndefined();
   expect(lastDue({}, 0)).toBeUndefined();

@@ -1,7 +1,8 @@
 /**
- * When a schedule is due in a time zone; times are milliseconds since 1970. Clocks change as in Debian's cron: a fixed time that does
- * not exist is due when the gap ends, and one that exists twice is due the first time. With a star for the minute or the hour, each
- * moment counts at which a clock shows the time.
+ * Computes a schedule's due times in a time zone, in milliseconds since the Unix epoch. DST changes follow
+ * Debian's cron: a fixed time in a gap is due when the gap ends, and a fixed time that occurs twice is due
+ * the first time. With `*` for the minute or the hour, every moment at which the clock shows a matching time
+ * is due.
  *
  * Cores must not import this file: its results depend on the node's time zone database.
  */
@@ -11,7 +12,7 @@ import { lastDay, parseSchedule, type Schedule } from "./schedule.ts";
 
 export interface Timetable {
   readonly schedule?: string | undefined;
-  /** Undefined: UTC. */
+  /** Defaults to UTC. */
   readonly timeZone?: string | undefined;
 }
 
@@ -20,7 +21,10 @@ const dayMs = 86_400_000;
 /** 29 February falls on a given day of the week once in 40 years at worst. */
 const daysMax = 41 * 366;
 
-/** The first time after `afterMs`. Undefined where there is no schedule, or this release cannot read it or its zone. */
+/**
+ * Returns the first due time after `afterMs`. Undefined if there is no schedule, or this release cannot parse
+ * it or its zone.
+ */
 export function nextDue(timetable: Timetable, afterMs: number): number | undefined {
   for (const times of daysFrom(timetable, afterMs, 1)) {
     const time = times.find((one) => one > afterMs);
@@ -29,7 +33,10 @@ export function nextDue(timetable: Timetable, afterMs: number): number | undefin
   return undefined;
 }
 
-/** The newest time that is not after `untilMs`; it costs the same however many times lie before it. */
+/**
+ * Returns the latest due time at or before `untilMs`. The cost does not depend on the number of earlier due
+ * times.
+ */
 export function lastDue(timetable: Timetable, untilMs: number): number | undefined {
   for (const times of daysFrom(timetable, untilMs, -1)) {
     const time = times.findLast((one) => one <= untilMs);
@@ -42,12 +49,14 @@ export function isTimeZone(name: string): boolean {
   return clockOf(name) !== undefined;
 }
 
-/** The times of each day that has any. A day is named by its midnight, read as if the zone were UTC. */
+/**
+ * Yields the due times of each matching day. A day is identified by its local midnight, interpreted as UTC.
+ */
 function* daysFrom(timetable: Timetable, fromMs: number, step: 1 | -1): Generator<readonly number[]> {
   const schedule = parseSchedule(timetable.schedule ?? "");
   const clock = clockOf(timetable.timeZone ?? "UTC");
   if (!schedule.ok || clock === undefined) return;
-  // From the day before: a gap that ends at midnight hands its times to the next day.
+  // Start one day early, because a gap that ends at midnight shifts its times to the next day.
   const first = Math.floor((fromMs + offsetAt(clock, fromMs)) / dayMs) - step;
   for (let count = 0; count < daysMax; count += 1) {
     const midnight = (first + count * step) * dayMs;
@@ -83,7 +92,7 @@ function timesOf(schedule: Schedule, clock: Intl.DateTimeFormat, midnight: numbe
   return times.toSorted((a, b) => a - b);
 }
 
-/** The first minute that has the offset of `to`. */
+/** Returns the first minute that has the UTC offset of `to`. */
 function changeBetween(clock: Intl.DateTimeFormat, from: number, to: number): number {
   const before = offsetAt(clock, from);
   let [low, high] = [from / minuteMs, to / minuteMs];
@@ -95,13 +104,16 @@ function changeBetween(clock: Intl.DateTimeFormat, from: number, to: number): nu
   return high * minuteMs;
 }
 
-/** How far the zone's clocks are ahead of UTC. */
+/** Returns the zone's offset from UTC. */
 function offsetAt(clock: Intl.DateTimeFormat, atMs: number): number {
   const [, sign, hours = 0, minutes = 0] = /GMT([+-])(\d\d):(\d\d)/.exec(clock.format(atMs)) ?? [];
   return (sign === "-" ? -1 : 1) * (Number(hours) * 60 + Number(minutes)) * minuteMs;
 }
 
-/** Making one takes far longer than asking it. A name counts in any case, so there are as many as zones at most. */
+/**
+ * Cache of formatters, which are expensive to create. Keys are lower-cased, so the number of zones bounds its
+ * size.
+ */
 const clocks = new Map<string, Intl.DateTimeFormat>();
 
 function clockOf(timeZone: string): Intl.DateTimeFormat | undefined {

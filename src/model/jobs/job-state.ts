@@ -1,27 +1,30 @@
-/** What a cohort keeps of its job. Plain data: snapshots, charters and the meeting of lineages carry it as it is. */
+/**
+ * The state that a cohort keeps for its job. It is plain data, which snapshots, directory records and lineage
+ * merges carry unchanged.
+ */
 import type { PromiseId } from "../ids.ts";
 import type { JobSpec, Run } from "./job.ts";
 
 export interface KeptRun extends Run {
-  /** The end of its output, sealed as secret files are. */
+  /** The tail of the run's output, sealed like a secret file. */
   readonly sealedOutput?: string;
 }
 
-/** One completion that has yet to end well. */
+/** One completion that has not succeeded yet. */
 export interface Task {
   readonly slot: number;
   readonly completion: number;
-  /** Tries that are used up. */
+  /** The number of failed tries. */
   readonly failed: number;
-  /** The try that is under way. */
+  /** The promise of the current try. */
   readonly promise?: PromiseId;
-  /** That try is counted in its run. */
+  /** Whether the current try is already counted in its run. */
   readonly isBegun?: true;
-  /** Before the next try. */
+  /** The delay before the next try. */
   readonly pauseMs?: number;
 }
 
-/** The run at work. It keeps the settings and the template that it began with. */
+/** The active run. It keeps the settings and the template with which it started. */
 export interface Work {
   readonly number: number;
   readonly settings: JobSpec;
@@ -31,27 +34,30 @@ export interface Work {
 }
 
 export interface JobState {
-  /** Counts the changes that the guardians are told of. */
+  /** Incremented for each change that is sent to the directory nodes. */
   readonly revision: number;
   readonly nextNumber: number;
   /** Oldest first. */
   readonly runs: readonly KeptRun[];
   readonly work?: Work;
-  /** The template that needs no run for being declared. */
+  /** The hash of the template whose declaration needs no further run. */
   readonly servedHash?: string;
-  /** Absent until a steward has asked the calendar about this schedule; without `nextMs` it is never due. */
+  /** Absent until a leader has evaluated this schedule. Without `nextMs`, the schedule is never due. */
   readonly plan?: { readonly schedule: string; readonly nextMs?: number };
-  /** The newest due time that has a run or a line. */
+  /** The latest due time that has a run, or a record that it had none. */
   readonly lastDueMs?: number;
-  /** A cohort before this one may have begun what is due by now. The first `due` ends the doubt: it has the voters' time (J3). */
+  /**
+   * An earlier cohort may already have started the run that is due. The first `due` entry clears this flag,
+   * because it has the voters' time (J3).
+   */
   readonly isInDoubt?: true;
-  /** Of a cohort that was founded anew: runs with lower numbers are also those of the cohort before. */
+  /** For a recovered cohort: runs with lower numbers are shared with the previous cohort. */
   readonly sharedBelow?: number;
 }
 
 export const noRuns: JobState = { revision: 0, nextNumber: 1, runs: [] };
 
-/** For those who are no members of the cohort. */
+/** Returns the state without run output, for nodes outside the cohort. */
 export function withoutOutput(job: JobState): JobState {
   return { ...job, runs: job.runs.map(({ sealedOutput: _output, ...run }) => run) };
 }

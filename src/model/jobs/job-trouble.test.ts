@@ -4,7 +4,7 @@ import { unmetRun } from "./job-trouble.ts";
 
 type Given = Pick<Run, "result"> & Partial<Run>;
 
-/** Run N is due at N * 100 unless it says otherwise. */
+/** Run N is due at N * 100 by default. */
 function runsOf(given: readonly Given[]): readonly Run[] {
   const plain = { cause: "schedule", tries: 0, completed: 0, completions: 1, nodes: [] };
   return given.map((run, at) => ({ ...plain, number: at + 1, dueMs: (at + 1) * 100, ...run }));

@@ -10,7 +10,7 @@ export type RunSymptom =
   /** A due time was missed, or its run was ended early. */
   | (Pick<Run, "number" | "result" | "reason" | "dueMs"> & { readonly kind: "run-missed" })
   | { readonly kind: "try-failed"; readonly number: number; readonly reason: string }
-  /** `nowMs` is when that was so. */
+  /** `nowMs` is the time of the observation. */
   | (RunAtWork & { readonly kind: "run-overdue"; readonly nowMs: number });
 
 export function hasFailed({ result }: Pick<Run, "result">): boolean {
@@ -18,8 +18,9 @@ export function hasFailed({ result }: Pick<Run, "result">): boolean {
 }
 
 /**
- * Returns the newest run or due time that did not succeed, unless a run has succeeded since. A skipped time never counts: the run
- * that was at work decides. Nor does a run that a person began or declared and then ended.
+ * Returns the newest run or due time that did not succeed, unless a run has succeeded since. A skipped time
+ * never counts, because the run that was active decides. Neither does a run that a user started or declared
+ * and then stopped.
  */
 export function unmetRun<R extends Run>(runs: readonly R[]): R | undefined {
   const isCut = ({ cause, result }: Run): boolean =>
@@ -33,14 +34,16 @@ export function unmetRun<R extends Run>(runs: readonly R[]): R | undefined {
   );
 }
 
-/** Numbers order the runs of one side of a partition, and only times order those of two sides. */
+/**
+ * Runs on one side of a partition are ordered by number. Runs on different sides can only be ordered by time.
+ */
 function makesUpFor({ number, dueMs, endedMs = dueMs, isOfOtherSide }: Run, run: Run): boolean {
   const atMs = run.untilMs ?? run.dueMs;
   if (isOfOtherSide === true) return endedMs >= atMs;
   return number > run.number || (dueMs <= atMs && atMs <= endedMs);
 }
 
-/** Whether the run at work has outlasted a due time. */
+/** Returns whether the active run has outlasted a due time. */
 export function isOverdue({ working, waiting }: JobView): boolean {
   return working !== undefined && (working.skipped !== undefined || waiting?.cause === "schedule");
 }
@@ -65,7 +68,8 @@ export function troublesOfRuns(deployment: DeploymentName, job: JobView, nowMs: 
     const { number, reason } = working;
     found.push({ kind: "try-failed", number, reason, needs: "attention", helps: [logs] });
   }
-  // A schedule's next run says nothing yet; without a schedule the run at work is somebody's answer to the failure.
+  // A scheduled run that is still active does not clear a failure. Without a schedule, the active run is a
+  // user's retry.
   if (isStopped === true || (working !== undefined && nextDueMs === undefined)) return found;
   const failed = [last, unmet].find((run) => run !== undefined && hasFailed(run));
   if (failed !== undefined) {

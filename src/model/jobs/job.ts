@@ -1,30 +1,39 @@
-/** A job: a deployment whose replicas do a piece of work and end, once or on a schedule. docs/internals/protocols/jobs.md has the rules. */
+/**
+ * A job: a deployment whose replicas run to completion, once or on a schedule.
+ * docs/internals/protocols/jobs.md has the rules.
+ */
 import type { NodeId } from "../ids.ts";
 import type { Told } from "../told.ts";
 
-/** When a run is due while another is at work: the new one is skipped, waits (one at most), or replaces the old one. */
+/**
+ * What happens to a run that is due while another is active: it is skipped, waits (one at most), or replaces
+ * the active run.
+ */
 export const overlaps = ["skip", "wait", "replace"] as const;
 export type Overlap = (typeof overlaps)[number];
 
 /**
- * The field `job` of a deployment, defaults resolved. The `replicas` beside it say only whether the job is on (1) or stopped (0),
- * and the template's `restart` is `restartOfJob`.
+ * A deployment's `job` field with defaults resolved. The spec's `replicas` only says whether the job is
+ * enabled (1) or stopped (0), and the template's `restart` is `restartOfJob`.
  */
 export interface JobSpec {
-  /** Five fields of cron, or `@daily` and the like. Undefined: it runs once when declared, and again when its template changes. */
+  /**
+   * Five cron fields, or a shorthand such as `@daily`. If undefined, the job runs once when it is created,
+   * and again when its template changes.
+   */
   readonly schedule?: string;
-  /** Of the schedule, by its IANA name. */
+  /** The IANA name of the schedule's time zone. */
   readonly timeZone: string;
-  /** For each completion; a lost machine counts as one. */
+  /** Maximum tries per completion. A lost node uses up one try. */
   readonly tries: number;
-  /** Of each try. Undefined: none. */
+  /** Time limit per try. Unlimited if undefined. */
   readonly timeLimitMs?: number;
   readonly overlap: Overlap;
-  /** How late a due time may still get its run. Undefined: until the next one. */
+  /** How late a run may start after its due time. Defaults to the time until the next due time. */
   readonly startWithinMs?: number;
-  /** So many have to end well in one run. */
+  /** The number of completions that must succeed in one run. */
   readonly completions: number;
-  /** So many of them at a time. */
+  /** The number of completions that run at the same time. */
   readonly parallel: number;
 }
 
@@ -39,16 +48,16 @@ export const jobDefaults: JobSpec = {
 export const triesMax = 100;
 export const completionsMax = 10_000;
 export const parallelMax = 100;
-/** Characters of a schedule, and of a time zone's name. */
+/** Maximum length of a schedule, and of a time zone's name. */
 export const scheduleLengthMax = 256;
-/** Runs that a job keeps, beside the last good and the last failed one. */
+/** The number of runs that a job retains, in addition to the last successful and the last failed one. */
 export const runsKept = 10;
-/** Of a run's output in the cohort's state. */
+/** How much of a run's output the cohort's state retains. */
 export const outputBytesKept = 4 * 1024;
 
 const tryPausesMs = [10_000, 60_000, 300_000] as const;
 
-/** After so many tries have failed. */
+/** Returns the backoff delay after `failed` failed tries. */
 export function pauseAfterMs(failed: number): number {
   return tryPausesMs[failed - 1] ?? tryPausesMs[2];
 }
@@ -57,7 +66,7 @@ export function restartOfJob({ tries }: Pick<JobSpec, "tries">): "never" | "on-f
   return tries === 1 ? "never" : "on-failure";
 }
 
-/** The most replicas that a deployment has at a time when it is declared so. */
+/** Returns the maximum number of simultaneous replicas for this spec. */
 export function replicasAtOnce({
   replicas,
   job,
@@ -68,7 +77,10 @@ export function replicasAtOnce({
   return job === undefined || replicas === 0 ? replicas : Math.min(job.parallel, job.completions);
 }
 
-/** For people. Equal words mean equal settings. */
+/**
+ * Formats a job's settings. Equal text implies equal settings. The text is stored in histories, so it must
+ * not change.
+ */
 export function jobWords(job: JobSpec | undefined): string {
   if (job === undefined) return "no job";
   const { schedule, timeZone, tries, timeLimitMs, overlap, startWithinMs, completions, parallel } = job;
@@ -90,31 +102,33 @@ export interface Schedule {
   readonly timeZone: string;
 }
 
-/** The times of a schedule around a moment; all are wall clock, milliseconds since 1970. */
+/** The due times around a given moment, as wall-clock milliseconds since the Unix epoch. */
 export interface DueTimes {
-  /** The newest that is not after the moment; undefined: there is none. */
+  /** The latest due time at or before the moment, if any. */
   readonly lastMs: number | undefined;
-  /** The first after the moment; undefined: there is none, or the schedule cannot be read. */
+  /** The first due time after the moment. Undefined if there is none, or the schedule cannot be parsed. */
   readonly nextMs: number | undefined;
 }
 
-/** Never throws. Only a steward asks it: releases may know other rules of time zones. */
+/** Never throws. Only the leader calls it, because releases may have different time zone rules. */
 export type Calendar = (schedule: Schedule, atMs: number) => DueTimes;
 
 export const noCalendar: Calendar = () => ({ lastMs: undefined, nextMs: undefined });
 
-/** What an award says of the run that it is for. One promise is one try of one completion. */
+/** The part of an award that identifies its run. One promise is one try of one completion. */
 export interface RunTerms {
   readonly number: number;
   readonly dueMs: number;
-  /** From 0. */
+  /** Counted from 0. */
   readonly completion: number;
-  /** From 1. */
+  /** Counted from 1. */
   readonly try: number;
   readonly timeLimitMs?: number;
 }
 
-/** The variables by which a try's containers learn what they are. `MUSTER_DUE` is in seconds since 1970. */
+/**
+ * Returns the environment variables that identify a try to its containers. `MUSTER_DUE` is in Unix seconds.
+ */
 export function runVariables(run: RunTerms): Readonly<Record<string, string>> {
   return {
     MUSTER_RUN: String(run.number),
@@ -124,14 +138,18 @@ export function runVariables(run: RunTerms): Readonly<Record<string, string>> {
   };
 }
 
-/** Why there is a run: its time had come, the job was declared, or a person began it. */
+/** What triggered a run: the schedule, the job's declaration, or a user's request. */
 export const runCauses = ["schedule", "declared", "asked"] as const;
 export type RunCause = (typeof runCauses)[number];
 
 /**
- * Not over: `waiting` behind another run; `working`, also while it looks for a place or pauses between tries.
- * Over: `ok`; `failed`; `lost` with its machine, and may have run halfway; `ended` by a person, a stop or a newer run.
- * Due times without a run: `skipped` for another run or a stop; `missed` because nobody could begin it in time.
+ * The results of a run.
+ * - Unfinished: `waiting` behind another run; `working`, also while it is being scheduled or in backoff
+ *   between tries.
+ * - Finished: `ok`; `failed`; `lost` with its node, possibly halfway through; `ended` by a user, a stop or a
+ *   newer run.
+ * - Due times without a run: `skipped` because of another run or a stop; `missed` because it could not start
+ *   in time.
  */
 export const runResults = [
   "waiting",
@@ -145,49 +163,60 @@ export const runResults = [
 ] as const;
 export type RunResult = (typeof runResults)[number];
 
-/** A run, or a line for due times that had none. Times are wall clock, milliseconds since 1970. */
+/**
+ * A run, or a record of due times that had no run. Times are wall-clock milliseconds since the Unix epoch.
+ */
 export interface Run {
-  /** From 1. */
+  /** Counted from 1. */
   readonly number: number;
   readonly cause: Told<RunCause>;
-  /** The person who began it, where that was not root. */
+  /** The user who started the run, unless that was root. */
   readonly by?: string;
-  /** Of a run that no schedule brought: when it was asked for. */
+  /** The due time or, for an unscheduled run, the time of the request. */
   readonly dueMs: number;
-  /** Of a line for several due times: none of those from `dueMs` up to this moment had a run. */
+  /** For a record of several due times: none from `dueMs` up to this time had a run. */
   readonly untilMs?: number;
-  /** When its first try began. */
+  /** When the first try started. */
   readonly begunMs?: number;
   readonly endedMs?: number;
   readonly result: Told<RunResult>;
-  /** In words for people, without the result: `exited with 7`, `run 38 was at work`. Of one at work: why its last try failed. */
+  /**
+   * The human-readable reason, without the result: `exited with 7`, `run 38 was at work`. For an active run:
+   * why its last try failed.
+   */
   readonly reason?: string;
-  /** Of the try that ended last. */
+  /** The exit code of the last finished try. */
   readonly exitCode?: number;
-  /** Begun so far, of all completions together. */
+  /** The number of tries started so far, across all completions. */
   readonly tries: number;
-  /** So many of `completions` have ended well. */
+  /** How many of `completions` have succeeded. */
   readonly completed: number;
   readonly completions: number;
-  /** Where its tries were, the newest last. */
+  /** The nodes of the run's tries, newest last. */
   readonly nodes: readonly NodeId[];
-  /** Absent where nothing was to run. */
+  /** Absent for due times without a run. */
   readonly templateHash?: string;
-  /** Due times that were skipped while it was at work; absent: none. */
+  /** The number of due times skipped while this run was active. Absent if none. */
   readonly skipped?: number;
-  /** It ran on the other side of a cut, which counted for itself: another run may have its number. */
+  /**
+   * The run happened on the other side of a network partition, which numbered its runs independently. Another
+   * run may have the same number.
+   */
   readonly isOfOtherSide?: true;
 }
 
-/** As the API shows it. */
+/** A run as the API returns it. */
 export interface RunView extends Run {
-  /** Of `nodes`, in their order. */
+  /** The names of `nodes`, in the same order. */
   readonly nodeNames: readonly string[];
-  /** The end of what the try wrote that ended last, both streams as one text. Only in a list of runs, and absent where there is none. */
+  /**
+   * The tail of the last finished try's output, with stdout and stderr merged. Present only in a list of
+   * runs, and only if there is output.
+   */
   readonly output?: string;
 }
 
-/** What a deployment's view says of its job. */
+/** The job status in a deployment's view. */
 export interface JobView {
   /** These two are absent without a schedule, and from a leader of 0.2.0. */
   readonly schedule?: string;
@@ -195,22 +224,25 @@ export interface JobView {
   /** Absent without a schedule, and while the job is stopped. */
   readonly nextDueMs?: number;
   readonly working?: RunView;
-  /** Its `replicas` are 0. */
+  /** Set if the spec's `replicas` is 0. */
   readonly isStopped?: true;
   readonly waiting?: RunView;
-  /** The newest run that is over; no line of due times without a run. */
+  /** The newest finished run, ignoring due times without a run. */
   readonly last?: RunView;
   /** The newest run or due time that did not succeed, unless a run has succeeded since. */
   readonly unmet?: RunView;
-  /** The newest runs and lines that are over, the newest first. */
+  /** The most recent finished runs and due times without a run, newest first. */
   readonly recent?: readonly RunView[];
 }
 
 export interface RunsView {
   readonly nextDueMs?: number;
-  /** The newest first. */
+  /** Sorted newest first. */
   readonly runs: readonly RunView[];
 }
 
-/** `begin-run`: one beside the schedule, refused while another is at work. `end-run`: the one at work, or that with this number. */
+/**
+ * `begin-run` starts an unscheduled run, and is refused while another is active. `end-run` stops the active
+ * run, or the run with the given number.
+ */
 export type RunChange = { readonly kind: "begin-run" } | { readonly kind: "end-run"; readonly run?: number };

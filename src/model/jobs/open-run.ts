@@ -1,18 +1,24 @@
-/** The status of a try in which one container has ended and others still run. A helper that never ends keeps such a run open for ever. */
+/**
+ * The status of a try in which one container has exited and others still run. A helper container that never
+ * exits keeps such a run open forever.
+ */
 import type { ReplicaView } from "../views.ts";
 
 export interface OpenRun {
   readonly kind: "run-open";
   readonly replica: number;
   readonly nodeName: string;
-  /** The container that has ended; a failed one comes first. */
+  /** The container that has exited. A failed one takes precedence. */
   readonly container: string;
   readonly exitCode?: number;
   /** The names of the containers that still run. */
   readonly running: readonly string[];
 }
 
-/** Returns the symptom of a job's replica, or undefined. The node is about to end a try whose sidecars are stopping. */
+/**
+ * Returns the symptom of a job's replica, or undefined. A try whose sidecars are stopping is about to finish,
+ * and has none.
+ */
 export function openRunOf({ replica, nodeName, phase, containers }: ReplicaView): OpenRun | undefined {
   const own = containers.filter(({ isInit }) => !isInit);
   if (phase !== "running" || own.some((one) => one.phase === "stopping")) return undefined;

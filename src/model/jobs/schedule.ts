@@ -1,4 +1,7 @@
-/** A schedule as a crontab has it: five fields, or a word such as `@daily`. Its times in a zone are in src/model/jobs/calendar.ts. */
+/**
+ * Parses a crontab schedule: five fields, or a shorthand such as `@daily`. src/model/jobs/calendar.ts
+ * computes its due times.
+ */
 import { scheduleLengthMax } from "./job.ts";
 import { ok, refused, type Outcome } from "../outcome.ts";
 
@@ -6,15 +9,20 @@ export interface Schedule {
   /** Each list is in ascending order. */
   readonly minutes: readonly number[];
   readonly hours: readonly number[];
-  /** Of the month; `lastDay` stands for its last one. */
+  /** Days of the month. `lastDay` stands for the last one. */
   readonly days: readonly number[];
   /** January is 1. */
   readonly months: readonly number[];
   /** Sunday is 0. */
   readonly weekdays: readonly number[];
-  /** Neither `days` nor `weekdays` begins with a star: cron then takes a day that one of them has. */
+  /**
+   * True if neither `days` nor `weekdays` starts with `*`. Cron then matches a day that is in either list.
+   */
   readonly isEitherDay: boolean;
-  /** Neither `minutes` nor `hours` begins with a star: a change of the clocks neither drops nor doubles such a time. */
+  /**
+   * True if neither `minutes` nor `hours` starts with `*`. A DST change neither drops nor repeats such a
+   * time.
+   */
   readonly isFixedTime: boolean;
 }
 
@@ -24,7 +32,7 @@ interface Column {
   readonly name: string;
   readonly min: number;
   readonly max: number;
-  /** Of `min` and the numbers after it. */
+  /** The names of the values, starting at `min`. */
   readonly words?: readonly string[];
 }
 
@@ -81,7 +89,7 @@ export function parseSchedule(text: string): Outcome<Schedule, string> {
   return ok({ minutes, hours, days, months, weekdays, isEitherDay, isFixedTime });
 }
 
-/** What people bring along from crontabs and from other schedulers. */
+/** Returns a specific error for syntax that users bring from crontabs and other schedulers. */
 function shapeFault(given: readonly string[], fields: readonly string[]): string | undefined {
   const [first = ""] = fields;
   const zone = /^(?:CRON_)?TZ=(.*)/i.exec(given[0] ?? "")?.[1];

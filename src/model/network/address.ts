@@ -1,10 +1,11 @@
 /**
- * Addresses are computed, never allocated: a fleet has a /32 inside fd00::/8, a deployment the /96 made of that prefix and
- * the first 64 bits of its id, a replica the address with its slot number. So an address is known before the replica runs
- * and stays the same wherever it runs.
+ * IPv6 addresses, which are computed and never allocated. A fleet has a /32 inside fd00::/8. A deployment has
+ * the /96 formed by that prefix and the first 64 bits of its id, and a replica's address ends in its slot
+ * number. An address is therefore known before the replica runs, and is the same on every node.
  *
- * A deployment's highest address is its service address: it leads to any of its replicas. Nodes have addresses too, where no
- * deployment's id begins with the same sixteen bits but by an odd chance, and then differs later.
+ * A deployment's highest address is its service address, which routes to any of its replicas. Node addresses
+ * start with 16 fixed bits. A deployment id rarely starts with the same bits, and then still differs in later
+ * bits.
  */
 import { assert } from "../assert.ts";
 import { idPattern, type DeploymentId, type NodeId } from "../ids.ts";
@@ -32,12 +33,12 @@ export function replicaAddress(prefix: string, deployment: DeploymentId, replica
   return grouped(prefix + deployment.slice(0, 16) + (replica + 1).toString(16).padStart(8, "0"));
 }
 
-/** The IPv6 address that leads to any replica of a deployment. */
+/** Returns the IPv6 address that routes to any replica of a deployment. */
 export function serviceAddress(prefix: string, deployment: DeploymentId): string {
   return grouped(`${prefix}${deployment.slice(0, 16)}ffffffff`);
 }
 
-/** What of a node an address is: of its fabric, of the machine as its replicas see it, of the tunnel that encrypts. */
+/** A node's three addresses: its fabric, the host as its replicas see it, and the encrypted tunnel. */
 const nodeParts = { fabric: "0000", machine: "0001", tunnel: "0002" } as const;
 
 /** The address of a node inside its fleet's /32. */

@@ -1,4 +1,4 @@
-/** Where a deployment's replicas take connections, as its cohort tells those who follow it. */
+/** The endpoints of a deployment's replicas, as its cohort sends them to subscribers. */
 import type { Programs } from "../programs.ts";
 import type { DeploymentId, GroupId, NodeId } from "../ids.ts";
 import type { Progress } from "../order.ts";
@@ -9,11 +9,11 @@ import type { ListedVersion } from "../version-order.ts";
 export const addressFamilies = ["ipv4", "ipv6"] as const;
 export type AddressFamily = (typeof addressFamilies)[number];
 
-/** What a node says of the network of one of its replicas. */
+/** The network details that a node reports for one of its replicas. */
 export interface ReplicaNetwork {
-  /** One that other machines reach: of its node's block. */
+  /** An address from the node's block, reachable from other nodes. */
   readonly ipv4: string;
-  /** Those that its programs listen on; undefined while nobody has looked. */
+  /** The address families on which the replica listens. Undefined until they have been checked. */
   readonly families?: readonly AddressFamily[];
 }
 
@@ -21,32 +21,35 @@ export interface ReplicaNetwork {
 export interface ReplicaEndpoint {
   readonly replica: number;
   readonly node: NodeId;
-  /** Undefined when its node has no part in the fleet's network: it is reached there only. */
+  /** Undefined if the node is not in the overlay network. The replica is then reachable only on that node. */
   readonly network?: ReplicaNetwork;
-  /** Of its promise; only where the deployment has `programs`. */
+  /** Identifies the replica's promise. Present only if the deployment has `programs`. */
   readonly instance?: string;
 }
 
-/** Beside its replicas stands how it is reached, as its spec has it. */
+/** A deployment's endpoints, together with the aliases and access rules from its spec. */
 export interface DeploymentEndpoints extends Reach {
   readonly deployment: DeploymentId;
   readonly namespace: string;
   readonly name: string;
   readonly group: GroupId;
   readonly epoch: number;
-  /** Of the log, when it was so; greater is newer within a group. */
+  /** The log index that this list reflects. Within a group, a higher index is newer. */
   readonly index: number;
-  /** When it was first declared, wall clock. */
+  /** Wall-clock time at which the deployment was created. */
   readonly declaredMs: number;
-  /** Of all containers of the wanted template. */
+  /** The ports of all containers in the desired template. */
   readonly ports: readonly PortSpec[];
-  /** Since when it has published each of `ports`: the older of two claims has a port. Absent: all since `declaredMs`. */
+  /**
+   * When each of `ports` was first published. The older of two claims gets the port. Defaults to `declaredMs`
+   * for all.
+   */
   readonly portsClaimedMs?: readonly number[];
-  /** How far it is while no replica is listed; absent where nothing was started. */
+  /** The deployment's progress while no replica is listed. Absent if nothing was started. */
   readonly progress?: Progress;
-  /** For those that wait for one of its versions; absent where a steward of an earlier release tells. */
+  /** Version status for deployments that wait for this one. Absent if the leader runs an earlier release. */
   readonly version?: ListedVersion;
-  /** `allow` has their names, too. */
+  /** The names of these programs also appear in `allow`. */
   readonly programs?: Programs;
   /** Only with `programs`: the template has the field `api`. */
   readonly hasApi?: true;

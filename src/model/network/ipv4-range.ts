@@ -1,4 +1,4 @@
-/** IPv4 addresses in a row, as networks and the blocks of nodes have them. */
+/** A contiguous range of IPv4 addresses, such as a network or a node's block. */
 
 export interface Ipv4Range {
   /** First address of the range as a number. */
@@ -6,7 +6,9 @@ export interface Ipv4Range {
   readonly size: number;
 }
 
-/** Such as `10.210.0.0/16`; undefined when it is not a range of at least two addresses, or larger than a /8. */
+/**
+ * Parses CIDR notation such as `10.210.0.0/16`. Returns undefined unless the prefix length is from 8 to 31.
+ */
 export function parseIpv4Range(text: string): Ipv4Range | undefined {
   const [address = "", bits = ""] = text.split("/");
   const value = parseIpv4(address);

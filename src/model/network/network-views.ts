@@ -1,4 +1,4 @@
-/** What the API answers of the network between machines, and of names. */
+/** API response types for the overlay network and DNS names. */
 import { helpsField, type Advice, type Advised } from "../advice.ts";
 import type { DeploymentId, GroupId, NodeId } from "../ids.ts";
 import type { Caller } from "./reach.ts";
@@ -6,101 +6,109 @@ import type { Protocol } from "../spec.ts";
 import type { Told } from "../told.ts";
 import type { NamespaceUse, Quota } from "../quota/quota.ts";
 
-/** A published port that does not lead to its deployment on a node. */
+/** A published port that is not routed to its deployment on a node. */
 export interface HeldPortView {
   readonly port: number;
   readonly protocol: Told<Protocol>;
-  /** Absent: on every address. */
+  /** Absent if the port is published on every address. */
   readonly address?: string;
   readonly namespace: string;
   readonly name: string;
-  /** Who has it there, in words for people. */
+  /** A human-readable description of what occupies the port. */
   readonly holder: string;
 }
 
-/** A machine from which nothing comes back. */
+/** A peer that does not respond through the tunnel. */
 export interface SilentPeerView {
   readonly node: NodeId;
   readonly nodeName: string;
   readonly address: string;
-  /** UDP port of that machine that packets go to. */
+  /** The peer's UDP port to which packets are sent. */
   readonly port: number;
-  /** Its own packets arrive: the way there is closed, and not the way back. */
+  /** Whether the peer's own packets arrive, in which case only the outbound direction is blocked. */
   readonly isHeard: boolean;
 }
 
-/** A chain of a machine's firewall that drops or rejects what the machine forwards for replicas. */
+/** A host firewall chain that drops or rejects traffic that is forwarded for replicas. */
 export interface StoppingChain {
   /** Family, table and chain, such as `ip filter FORWARD`. */
   readonly chain: string;
-  /** What others send to published ports. */
+  /** Whether it blocks inbound traffic to published ports. */
   readonly stopsIn: boolean;
-  /** What replicas send out of the fleet, or the answers. */
+  /** Whether it blocks outbound traffic from replicas, or the replies. */
   readonly stopsOut: boolean;
 }
 
 export interface NodeNetworkView {
   readonly node: NodeId;
   readonly nodeName: string;
-  /** Where its machine takes the packets of others; absent for the only one. */
+  /** The address at which the node receives tunnel packets. Absent in a single-node fleet. */
   readonly address?: string;
-  /** The IPv4 addresses of its replicas, such as `10.208.4.0/23`; absent while it has no part in the network. */
+  /**
+   * The IPv4 block of the node's replicas, such as `10.208.4.0/23`. Absent while the node is not in the
+   * overlay network.
+   */
   readonly block?: string;
-  /** Whether what is sent to the others is encrypted; `partly`: to some of them. */
+  /** Whether traffic to peers is encrypted. `partly` means to some of them. */
   readonly encryption: Told<"none" | "partly" | "wireguard">;
-  /** To whom it is not, and why; without a peer, it is why nothing is. */
+  /** The peers with unencrypted traffic, and why. An entry without `peer` applies to all of them. */
   readonly plain?: readonly { readonly peer?: string; readonly reason: string }[];
-  /** Largest packet that a replica sends to one on another machine. */
+  /** The largest packet that a replica can send to a replica on another node. */
   readonly mtuBytes: number;
-  /** From the node that answers to it and back, through the tunnel; absent where nothing comes back, and for the first one. */
+  /**
+   * Round-trip time through the tunnel from the responding node. Absent if there is no reply, and for the
+   * responding node itself.
+   */
   readonly roundTripMs?: number;
-  /** Machines that do not answer it through the tunnel. */
+  /** Peers that do not respond to this node through the tunnel. */
   readonly silent?: readonly SilentPeerView[];
-  /** In words for people: why it has no part, which machines it does not reach, and why. */
+  /** Human-readable problems: why the node is not in the network, or which peers it cannot reach and why. */
   readonly problems: readonly string[];
   /** The commands that `problems` name, as data. */
   readonly helps?: readonly Advice[];
-  /** What somebody else had removed or changed, and is back; the newest last. */
+  /** Network settings that other software removed or changed and Muster restored, newest last. */
   readonly repairs: readonly { readonly atMs: number; readonly what: string }[];
   readonly heldPorts: readonly HeldPortView[];
-  /** Absent where none is seen. */
+  /** Absent if no blocking chain was found. */
   readonly firewall?: readonly StoppingChain[];
-  /** All that its machine has for itself, by which others may reach it; absent where it does not say. */
+  /** All host addresses at which the node may be reached. Absent if the node does not report them. */
   readonly addresses?: readonly string[];
 }
 
 /** A namespace of the fleet. */
 export interface NamespaceView {
   readonly name: string;
-  /** Its replicas and those of all other open ones reach each other. */
+  /** Whether its replicas and those of all other open namespaces can reach each other. */
   readonly isOpen: boolean;
   readonly deployments: number;
-  /** Both are absent where it has no quota. */
+  /** `quota` and `use` are absent if the namespace has no quota. */
   readonly quota?: Quota;
   readonly use?: NamespaceUse;
 }
 
-/** The answer to who opens or closes one, or sets its quota. */
+/** The response to opening or closing a namespace, or setting its quota. */
 export interface NamespaceChange extends Pick<NamespaceView, "quota" | "use"> {
   readonly name: string;
   readonly isOpen: boolean;
-  /** False when it was so already. */
+  /** False if the request changed nothing. */
   readonly changed: boolean;
-  /** Namespaces that come in all the same: their packets cannot be told from its own. */
+  /**
+   * Namespaces that still have access, because their packets cannot be distinguished from this namespace's.
+   */
   readonly alike?: readonly string[];
-  /** Of a quota: machines that have not confirmed it. All others go by it already. */
+  /** For a quota: the nodes that have not confirmed it. All others already enforce it. */
   readonly unreachable?: readonly string[];
-  /** Milliseconds after which every machine that is reached goes by it. */
+  /** The time within which every reachable node applies the change. */
   readonly withinMs: number;
 }
 
 export interface NetworkView {
-  /** Namespaces whose replicas reach each other, as the answering node knows them; absent while it knows none. */
+  /** The open namespaces that the responding node knows. Absent if it knows none. */
   readonly openNamespaces?: readonly string[];
   readonly nodes: readonly NodeNetworkView[];
-  /** Names of nodes that did not answer. */
+  /** Names of the nodes that did not respond. */
   readonly unreachable: readonly string[];
-  /** Published on an address that no node which answers has. */
+  /** Ports that are published on an address that no responding node has. */
   readonly absentPorts?: readonly AbsentPortView[];
 }
 
@@ -112,37 +120,40 @@ export interface AbsentPortView {
   readonly name: string;
 }
 
-/** What a replica hears that asks for a name. */
+/** The result of resolving a DNS name as a replica would. */
 export interface NameView {
   readonly query: string;
-  /** Of the replica that asks. */
+  /** The namespace of the querying replica. */
   readonly from: string;
   readonly records: readonly { readonly type: string; readonly value: string }[];
-  /** Whose addresses these are. */
+  /** The deployment that the addresses belong to. */
   readonly namespace: string;
   readonly name: string;
   readonly deployment: DeploymentId;
-  /** Which more have the name in common with it, such as `shop/db`; absent: none. */
+  /** Other deployments that share the name, such as `shop/db`. Absent if there are none. */
   readonly others?: readonly string[];
-  /** Who of the asking namespace is let in; absent: everybody. */
+  /** The callers in the querying namespace that may connect. Absent if all may. */
   readonly callers?: readonly Caller[];
-  /** Those that take connections, as the answering node knows them. */
+  /** The replicas that accept connections, as the responding node knows them. */
   readonly replicas: readonly {
     readonly replica: number;
     readonly nodeName: string;
     readonly ipv4: string;
     readonly ipv6: string;
   }[];
-  /** The cohort that says so, and the index of its log as of which it does. */
+  /** The cohort that provided this data, and the log index that it reflects. */
   readonly group: GroupId;
   readonly index: number;
-  /** Its steward would tell the answering node what changes. If not, this is the last that was heard. */
+  /**
+   * Whether the responding node receives updates from the deployment's leader. If not, this is the last known
+   * state.
+   */
   readonly isFresh: boolean;
 }
 
 /**
- * Where a packet is looked at. `way`: all of it, by a real one that was sent from one end to the other; `rules`: that one was kept out
- * because of its namespace.
+ * The checkpoints of a packet trace. `way` is an end-to-end test with a real packet. `rules` means that
+ * namespace isolation blocked that packet.
  */
 export const packetPlaces = [
   "interface",
@@ -156,25 +167,25 @@ export const packetPlaces = [
 ] as const;
 export type PacketPlace = (typeof packetPlaces)[number];
 
-/** One step of a packet's way, as the machine that it is on tells it. */
+/** One step of a packet's path, as reported by the node that it is on. */
 export interface TraceStepView {
   readonly nodeName: string;
-  /** `agent`: it does not say. */
+  /** `agent` means that the node gave no report. */
   readonly at: Told<PacketPlace | "agent">;
   readonly passes: boolean;
   readonly detail: string;
-  /** What to do where it does not pass. */
+  /** The suggested fix if the packet does not pass. */
   readonly advice?: string;
   /** The commands that `advice` names, as data. */
   readonly helps?: readonly Advice[];
 }
 
-/** In a step the sentence is called `advice`. */
+/** Converts a hint to a step's fields, where the text is called `advice`. */
 export function stepAdvice({ next, helps }: Advised): Pick<TraceStepView, "advice" | "helps"> {
   return { advice: next, ...helpsField(helps) };
 }
 
-/** How far a packet gets on its way to each of these replicas. */
+/** The result of tracing a packet to each of the target's replicas. */
 export interface TraceView {
   /** Such as `shop/web/1`, or a node's name. */
   readonly from: string;
@@ -183,10 +194,10 @@ export interface TraceView {
     readonly to: string;
     readonly nodeName: string;
     readonly passes: boolean;
-    /** Up to the first that does not let it pass. */
+    /** The steps up to the first that blocks the packet. */
     readonly steps: readonly TraceStepView[];
   }[];
-  /** Further replicas that were not looked at. */
+  /** The number of further replicas that were not traced. */
   readonly others: number;
 }
 

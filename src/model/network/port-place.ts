@@ -1,12 +1,12 @@
-/** Where a published port is on a machine. */
+/** The host address and port of a published port. */
 import type { PortSpec, Protocol } from "../spec.ts";
 
 export interface PortPlace {
   readonly port: number;
   readonly protocol: Protocol;
-  /** Undefined: every address of the machine. */
+  /** If undefined, the port is on every host address. */
   readonly address?: string;
-  /** For programs of the machine itself. */
+  /** The port is reachable only from the host itself. */
   readonly local?: true;
 }
 
@@ -19,7 +19,7 @@ export function placeOf({ published = 0, protocol, address, local }: PortSpec): 
   };
 }
 
-/** Whether no machine can have both. */
+/** Returns whether the two conflict, so that no node can publish both. */
 export function areOne(a: PortPlace, b: PortPlace): boolean {
   if (a.port !== b.port || a.protocol !== b.protocol) return false;
   if ((a.local === true && b.address !== undefined) || (b.local === true && a.address !== undefined))
@@ -27,7 +27,10 @@ export function areOne(a: PortPlace, b: PortPlace): boolean {
   return a.address === undefined || b.address === undefined || a.address === b.address;
 }
 
-/** Those on an address that none of these machines has. One whose agent does not tell its addresses may have any. */
+/**
+ * Returns the ports whose address none of these nodes has. A node that does not report its addresses may have
+ * any.
+ */
 export function absentPlaces<Place extends PortPlace>(
   places: readonly Place[],
   machines: readonly { readonly addresses?: readonly string[] }[],
@@ -40,7 +43,7 @@ export function absentPlaces<Place extends PortPlace>(
   });
 }
 
-/** Such as `5432/tcp`, and `192.0.2.7:5432/tcp` where it is not on every address. */
+/** Formats a port as `5432/tcp`, or as `192.0.2.7:5432/tcp` if it has a specific address. */
 export function placeWords({
   port,
   protocol,
@@ -49,7 +52,7 @@ export function placeWords({
   return `${address === undefined ? "" : `${hostWords(address)}:`}${port}/${protocol}`;
 }
 
-/** An IPv6 address stands in brackets before a port. */
+/** Puts an IPv6 address in brackets, for use before a port. */
 export function hostWords(address: string): string {
   return address.includes(":") ? `[${address}]` : address;
 }

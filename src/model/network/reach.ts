@@ -1,6 +1,6 @@
 /**
- * By which names a deployment is found, and who may open connections to it. It is no part of what runs, so that a change of it replaces
- * no replica.
+ * A deployment's DNS aliases and network access rules. They are not part of the template, so changing them
+ * replaces no replica.
  */
 import type { DeploymentName } from "../ids.ts";
 
@@ -8,22 +8,25 @@ import type { DeploymentName } from "../ids.ts";
 export type Caller = string;
 
 export interface Reach {
-  /** Who else reaches its replicas than the deployments of its own namespace, in order. Undefined: nobody. */
+  /**
+   * Sorted list of additional callers that may connect, besides the deployment's own namespace. Defaults to
+   * none.
+   */
   readonly allow?: readonly Caller[];
-  /** Of its own namespace, too, only those reach it whom `allow` names. Undefined: all of them do. */
+  /** If set, even callers in the same namespace must be listed in `allow`. */
   readonly private?: true;
   /**
-   * Host names, in lower case and in order, by which its own namespace finds it beside its name. Several deployments may have one in common: then
-   * it stands for all of them. Undefined: none.
+   * Sorted, lower-case additional host names within the namespace. An alias that several deployments share
+   * resolves to all of them.
    */
   readonly aliases?: readonly string[];
 }
 
-/** Most of them in one spec. */
+/** Limits per spec. */
 export const callersMax = 64;
 export const aliasesMax = 64;
 
-/** Alone, out of what has more. */
+/** Returns only the Reach fields of a larger object. */
 export function reachOf({ allow, private: isPrivate, aliases }: Reach): Reach {
   return {
     ...(allow === undefined ? {} : { allow }),
@@ -32,7 +35,10 @@ export function reachOf({ allow, private: isPrivate, aliases }: Reach): Reach {
   };
 }
 
-/** What is said otherwise, for people: `allow shop/web`. Empty when they are the same. */
+/**
+ * Describes the differences, such as `allow shop/web`, or returns an empty list. The text is stored in
+ * histories, so it must not change.
+ */
 export function reachChanges(before: Reach, after: Reach): readonly string[] {
   const lists = (["allow", "aliases"] as const).flatMap((field) => {
     const [old = [], recent = []] = [before[field], after[field]];

@@ -1,6 +1,6 @@
 /**
- * What a namespace may declare, and what its deployments count towards that.
- * Limits count, and not reservations: a container may use all of its limit, however little it reserves.
+ * Namespace quotas, and how deployments count towards them. Quotas count limits rather than reservations,
+ * because a container may use its whole limit however little it reserves.
  */
 import { replicasAtOnce } from "../jobs/job.ts";
 import type { Place } from "../place.ts";
@@ -8,14 +8,14 @@ import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate, Resources } fr
 import { reservationOf } from "../template.ts";
 import { followsLoad } from "../scale.ts";
 
-/** What a container can have a limit of. */
+/** The resources on which a container can have a limit. */
 export const limitedResources = ["cpuMillis", "memoryBytes"] as const;
 export type LimitedResource = (typeof limitedResources)[number];
 
 export const quotaResources = [...limitedResources, "replicas"] as const;
 export type QuotaResource = (typeof quotaResources)[number];
 
-/** What is absent is not bounded; 0 allows none. */
+/** An absent resource is unlimited. 0 allows none of it. */
 export type Quota = { readonly [Resource in QuotaResource]?: number } & {
   /** The wildcard hosts, such as `*.shop.example.org`, that editors may add to deployments. Absent: none. */
   readonly wildcards?: readonly string[];
@@ -24,20 +24,23 @@ export type Quota = { readonly [Resource in QuotaResource]?: number } & {
 export const quotaWildcardsMax = 16;
 
 export interface NamedQuota {
-  /** Of the namespace. */
+  /** The namespace's name. */
   readonly name: string;
   readonly quota: Quota;
 }
 
 export type Amounts = Readonly<Record<QuotaResource, number>>;
 
-/** What one replica counts. */
+/** The resources that one replica counts towards a quota. */
 export interface ReplicaLimits extends Resources {
-  /** Of these a container has no limit, and counts what it reserves. Absent: all have both. */
+  /**
+   * Resources for which some container has no limit, and counts its reservation instead. Absent if all have
+   * both limits.
+   */
   readonly unlimited?: readonly LimitedResource[];
 }
 
-/** All that a quota has to know of a deployment. */
+/** The facts about a deployment that a quota check needs. */
 export interface Demand {
   readonly name: string;
   readonly replicas: number;
@@ -46,27 +49,30 @@ export interface Demand {
   readonly place?: Place;
 }
 
-/** What all replicas of a deployment count. */
+/** The resources that all replicas of a deployment count towards a quota. */
 export interface DeploymentUse extends Amounts, ReplicaLimits {
   readonly name: string;
 }
 
 export interface NamespaceUse extends Amounts {
-  /** Those with replicas, by name. */
+  /** The deployments that have replicas, sorted by name. */
   readonly deployments: readonly DeploymentUse[];
-  /** Machines that know of more and do not answer: the sum may be too small. Absent: it is whole. */
+  /**
+   * Unresponsive nodes that know of further deployments, so the sum may be too low. Absent if the sum is
+   * complete.
+   */
   readonly unreachable?: readonly string[];
 }
 
-/** What an apply has in mind for one namespace. */
+/** The changes that an apply plans for one namespace. */
 export interface Intent {
-  /** In the order in which they would be declared. */
+  /** The deployments to apply, in order. */
   readonly declared: readonly Demand[];
-  /** Names. */
+  /** The names of the deployments to delete. */
   readonly deleted: readonly string[];
 }
 
-/** A namespace stays in the record when its quota is taken away. */
+/** Limit on the namespaces in the quota record. A namespace stays in the record when its quota is removed. */
 export const quotaNamesMax = 4_000;
 
 export function isBounding(quota: Quota): boolean {
@@ -83,7 +89,9 @@ export function isSameQuota(a: Quota, b: Quota): boolean {
   return isSameList && quotaResources.every((resource) => a[resource] === b[resource]);
 }
 
-/** All containers together, or the greatest of those that run before them. */
+/**
+ * Returns a replica's limits: the sum over its containers, or the largest init container if that is greater.
+ */
 export function limitsOf({ containers, initContainers }: ReplicaTemplate): ReplicaLimits {
   const amountOf = (resource: LimitedResource): number => {
     const of = ({ resources }: ContainerTemplate): number =>
@@ -100,7 +108,10 @@ export function limitsOf({ containers, initContainers }: ReplicaTemplate): Repli
   };
 }
 
-/** A deployment that follows its load counts its `max`: the steward asks nobody before a step. A job counts what it may take at once. */
+/**
+ * An autoscaled deployment counts its `max`, because its leader scales without a quota check. A job counts
+ * its maximum parallelism.
+ */
 export function demandOf(spec: DeploymentSpec): Demand {
   const { name, template, place } = spec;
   const replicas = followsLoad(spec) ? spec.scale.max : replicasAtOnce(spec);
@@ -126,7 +137,7 @@ function total(amounts: readonly number[]): number {
   return bounded(amounts.reduce((sum, amount) => sum + amount, 0));
 }
 
-/** A limit may be any whole number, and answers hold no greater ones. */
+/** Clamps a sum, because a limit may be any safe integer and responses cannot contain larger numbers. */
 function bounded(amount: number): number {
   return Math.min(amount, Number.MAX_SAFE_INTEGER);
 }

@@ -21,7 +21,7 @@ const unlimited = (replicas: number): DeploymentUse => ({
   unlimited: ["cpuMillis"],
 });
 
-test("a replica counts its containers' limits together, or its greatest init container", () => {
+test("a replica counts the sum of its containers' limits, or its largest init container", () => {
   const containers = [
     container({ cpuMillis: 500, reservedCpuMillis: 0, memoryBytes: 10 }),
     container({ cpuMillis: 250, memoryBytes: 20 }),
@@ -65,7 +65,7 @@ test("a quota can be used up exactly, and above it only growth is refused", () =
   expect(passes({ cpuMillis: 1 }, use("new", 0))).toBe(true);
 });
 
-test("replicas without a limit may stay, and get no more", () => {
+test("existing replicas without a limit are allowed, but additional ones are not", () => {
   const kinds = (quota: Quota, wanted: DeploymentUse) =>
     breachesOf(quota, [unlimited(2)], [wanted]).map(({ kind }) => kind);
   expect(kinds({ cpuMillis: 4_000 }, unlimited(2))).toEqual([]);
@@ -74,7 +74,7 @@ test("replicas without a limit may stay, and get no more", () => {
   expect(kinds({ memoryBytes: 9, replicas: 9 }, unlimited(3))).toEqual([]);
 });
 
-test("the refusal names each limit, what is asked, and the largest users", () => {
+test("the refusal names each limit, the requested amount, and the largest consumers", () => {
   const held = [use("a", 1, 250), use("db", 2), use("b", 1, 250), use("api", 1, 500), use("web", 1)];
   const breaches = breachesOf({ cpuMillis: 4_000, replicas: 7 }, held, [use("web", 3)]);
   expect(overQuotaProblem("shop", breaches)).toMatchObject({
@@ -101,7 +101,7 @@ test("the refusal names each limit, what is asked, and the largest users", () =>
   ]);
 });
 
-test("what makes room goes first, and what needs the room of a deletion last", () => {
+test("shrinking deployments come first, and those that need a deletion's capacity come last", () => {
   const held = [use("a", 1), use("b", 3), use("old", 2)];
   const wanted = [use("a", 3), use("new", 2), use("b", 1)];
   expect(orderOf({ replicas: 6 }, held, { wanted, deleted: ["old"] })).toEqual({
@@ -113,7 +113,7 @@ test("what makes room goes first, and what needs the room of a deletion last", (
   });
 });
 
-test("in the order that is given no step is refused, and nothing grows beyond the quota", () => {
+test("no step of the returned order is refused or grows beyond the quota", () => {
   const small = fc.integer({ min: 0, max: 3 });
   const uses = fc.uniqueArray(
     fc.tuple(fc.constantFrom("a", "b", "c", "d"), small, small, small).map((facts) => use(...facts)),
@@ -145,7 +145,7 @@ test("in the order that is given no step is refused, and nothing grows beyond th
   );
 });
 
-test("the longest list that a viewer can send does not hold the agent up", () => {
+test("the longest list that a viewer can send does not block the agent", () => {
   const wanted = Array.from({ length: 7_000 }, (_, at) => use(`new-${at}`, 1));
   const before = threadCpuMs();
   const order = orderOf({ replicas: 7_000 }, [use("old", 3_500)], { wanted, deleted: ["old"] });

@@ -1,4 +1,7 @@
-/** Whether a quota allows a change. A change is judged only by what it adds, so one that lowers or keeps the use always passes. */
+/**
+ * Checks whether a quota allows a change. Only growth is checked, so a change that lowers or keeps the usage
+ * always passes.
+ */
 import {
   limitedResources,
   quotaResources,
@@ -11,32 +14,32 @@ import {
 } from "./quota.ts";
 
 export type Breach =
-  /** The change adds replicas that have no limit of something that the quota bounds. */
+  /** The change adds replicas without a limit on a resource that the quota bounds. */
   | { readonly kind: "unlimited"; readonly resource: LimitedResource; readonly names: readonly string[] }
   | {
       readonly kind: "exceeded";
       readonly resource: QuotaResource;
       readonly limit: number;
       readonly more: number;
-      /** Those of the change that grow. */
+      /** The changed deployments that grow. */
       readonly names: readonly string[];
-      /** The namespace before the change. */
+      /** The namespace's usage before the change. */
       readonly held: readonly DeploymentUse[];
     };
 
-/** The deployments of a namespace after a change; one that goes is wanted with nothing. */
+/** Returns a namespace's deployments after a change. A deletion appears in `wanted` with zero usage. */
 function changed(held: readonly DeploymentUse[], wanted: readonly DeploymentUse[]): readonly DeploymentUse[] {
   const names = new Set(wanted.map(({ name }) => name));
   return [...held.filter(({ name }) => !names.has(name)), ...wanted];
 }
 
-/** By how much one deployment grows in each thing that the quota bounds. */
+/** Returns one deployment's growth in each resource that the quota bounds. */
 function growthOf(quota: Quota, before: DeploymentUse | undefined, after: DeploymentUse): readonly number[] {
   const bounded = quotaResources.filter((resource) => quota[resource] !== undefined);
   return bounded.map((resource) => after[resource] - (before?.[resource] ?? 0));
 }
 
-/** False: the change passes, whatever the rest of the namespace uses. */
+/** If this returns false, the change passes regardless of the namespace's other usage. */
 export function grows(quota: Quota, before: DeploymentUse | undefined, after: DeploymentUse): boolean {
   return growthOf(quota, before, after).some((more) => more > 0);
 }
@@ -45,7 +48,10 @@ function unlimitedReplicas(use: DeploymentUse | undefined, resource: LimitedReso
   return use?.unlimited?.includes(resource) === true ? use.replicas : 0;
 }
 
-/** Empty when the quota allows `wanted` in place of those of `held` that have the same names. */
+/**
+ * Returns the violations if `wanted` replaced the entries of `held` with the same names. Empty if the quota
+ * allows it.
+ */
 export function breachesOf(
   quota: Quota,
   held: readonly DeploymentUse[],
@@ -69,17 +75,23 @@ export function breachesOf(
   return [...unlimited, ...exceeded];
 }
 
-/** In which order several declarations pass, each judged by itself. Those that are not named keep their order, between the two lists. */
+/**
+ * An order in which several changes pass when each is checked alone. Unlisted deployments keep their order,
+ * between the two lists.
+ */
 export interface QuotaOrder {
-  /** They make room for the others. */
+  /** Deployments that free capacity for the others. */
   readonly first: readonly string[];
-  /** They need the room of what is deleted. */
+  /** Deployments that need the capacity that the deletions free. */
   readonly afterDeletions: readonly string[];
 }
 
 export const anyOrder: QuotaOrder = { first: [], afterDeletions: [] };
 
-/** The order in which `wanted` can be declared, with `deleted` going after it as far as may be; or why there is none. */
+/**
+ * Returns an order in which `wanted` can be applied, with `deleted` as late as possible, or the violations if
+ * there is none.
+ */
 export function orderOf(
   quota: Quota,
   held: readonly DeploymentUse[],
@@ -110,7 +122,10 @@ export function orderOf(
   };
 }
 
-/** A namespace as its deployments change one by one. It keeps the sum: a request may name thousands of them. */
+/**
+ * Tracks a namespace's usage as deployments change one by one. It keeps a running sum, because a request may
+ * name thousands.
+ */
 class Tally {
   readonly #byName: Map<string, DeploymentUse>;
   #sum: Amounts;

@@ -1,58 +1,61 @@
-/** What people with an account on the machines may do, and the holders of tokens. */
+/** Access grants for local user accounts and for API tokens. */
 import { hasRole, hasRoleIn, type Caller } from "./caller.ts";
 import type { KeptToken } from "./token.ts";
 
-/** The right of the account `name`, on every machine that has such an account. */
+/** The permissions of the account `name`, on every node that has such an account. */
 export interface Grant extends Omit<Caller, "program" | "through"> {
-  /** Wall clock of the node at which it was given. */
+  /** Wall-clock time on the node that created the grant. */
   readonly sinceMs: number;
-  /** The caller who gave it. */
+  /** The caller who granted it. */
   readonly by: string;
-  /** With it the right is that of the token's holder, and of no account. */
+  /** If set, the grant belongs to the token's holder instead of an account. */
   readonly token?: KeptToken;
 }
 
-/** What an operator asks for. */
+/** An operator's request for a grant. */
 export interface WantedGrant extends Pick<Grant, "name" | "role" | "namespaces"> {
-  /** Makes a new token, in place of the former one. Without it a name that has a token keeps that. */
+  /** Creates a new token that replaces any previous one. If unset, an existing token is kept. */
   readonly token?: boolean;
-  /** The token expires after so long. */
+  /** The token's lifetime. */
   readonly ttlMs?: number;
 }
 
-/** All that a fleet knows of access; a backup has the same. */
+/** The fleet's complete access data, as also stored in a backup. */
 export interface AccessView {
   readonly access: readonly Grant[];
-  /** Names that have no access any more. */
+  /** Names whose access has been revoked. */
   readonly takenBack: readonly string[];
 }
 
-/** What holds after a change. */
+/** The result of changing a grant. */
 export interface AccessChange {
   readonly name: string;
-  /** Absent: the person has no access. */
+  /** Absent if the user has no access. */
   readonly grant?: Grant;
-  /** Absent: the person had none. */
+  /** Absent if the user had no access before. */
   readonly before?: Grant;
   readonly changed: boolean;
-  /** The token that was made. Nothing else ever tells it. */
+  /** The new token. This is the only time that it is revealed. */
   readonly token?: string;
-  /** Names of the machines that have not confirmed it; all others go by it already. */
+  /** Names of the nodes that have not confirmed the change. All others already enforce it. */
   readonly unreachable: readonly string[];
-  /** Those go by it this long after they can be reached again. */
+  /** Those nodes enforce it within this time after they become reachable again. */
   readonly withinMs: number;
 }
 
-/** Each has a socket on every machine. */
+/** The number is limited because each user has a socket on every node. */
 export const peopleMax = 500;
-/** A name stays in the record when its access is taken back. */
+/** Limit on the names in the access record. A name stays in the record when its access is revoked. */
 export const accessNamesMax = 4_000;
 export const grantNamespacesMax = 32;
 
-/** Accounts as useradd and directories name them. No such name is a path, an option or a number. */
+/**
+ * Account names as useradd and directory services allow them. No such name can be mistaken for a path, an
+ * option or a number.
+ */
 export const accountPattern = /^[A-Za-z_][A-Za-z0-9_.@-]{0,31}$/;
 
-/** Why nobody of this name can be given access; undefined for a good name. */
+/** Returns why this name cannot be granted access, or undefined if it is valid. */
 export function accountFault(name: string): string | undefined {
   if (name === "root") return "root may always do everything";
   return accountPattern.test(name)
@@ -60,12 +63,12 @@ export function accountFault(name: string): string | undefined {
     : "the name of an account has 1 to 32 letters, digits and _ . @ -, and begins with a letter or _";
 }
 
-/** Whether both allow the same. Namespaces are in order. */
+/** Returns whether both have the same permissions. Namespaces must be sorted. */
 export function isSameRight(a: Caller, b: Caller): boolean {
   return a.role === b.role && a.namespaces?.join() === b.namespaces?.join();
 }
 
-/** Whether `now` may do all that `before` may. */
+/** Returns whether `now` has all permissions of `before`. */
 export function covers(now: Caller, before: Caller): boolean {
   const hasAll =
     before.namespaces?.every((one) => hasRoleIn(now, before.role, one)) ?? now.namespaces === undefined;

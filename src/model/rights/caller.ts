@@ -1,27 +1,30 @@
-/** Who asks at the API. The node that is asked decides what a caller may do; other nodes trust that node. */
+/**
+ * API callers and their roles. The node that receives a request authorizes it, and other nodes trust that
+ * node.
+ */
 import type { ProgramReplica } from "./program.ts";
 
-/** From the least to the most: each role may do all that the one before it may. */
+/** Sorted by privilege. Each role includes the permissions of the previous one. */
 export const roles = ["viewer", "editor", "operator"] as const;
 export type Role = (typeof roles)[number];
 
 export interface Caller {
   readonly name: string;
   readonly role: Role;
-  /** Absent: all of them. An operator has all. */
+  /** Absent if the role applies to all namespaces, as it always does for an operator. */
   readonly namespaces?: readonly string[];
-  /** Absent: a person. */
+  /** Absent if the caller is a user. */
   readonly program?: ProgramReplica;
-  /** The name of the program that asks for this person. */
+  /** The name of the program that sends the request on this user's behalf. */
   readonly through?: string;
 }
 
-/** Whoever opens the agent's own socket, or shows its token. */
+/** The caller who opens the agent's own socket, or presents the agent's token. */
 export const rootCaller: Caller = { name: "root", role: "operator" };
 
 /**
- * What a request does. `look`: reads. `change`: writes what belongs to a namespace. `enter`: reaches into a container.
- * `reveal`: reads the content of a value. `operate`: concerns machines, or the fleet as a whole.
+ * The permission that a request needs. `look`: read. `change`: write within a namespace. `enter`: access a
+ * container. `reveal`: read a value's content. `operate`: manage nodes or the whole fleet.
  */
 export const needs = ["look", "change", "enter", "reveal", "operate"] as const;
 export type Need = (typeof needs)[number];
@@ -42,7 +45,10 @@ export function hasNamespace({ namespaces }: Caller, namespace: string): boolean
   return namespaces === undefined || namespaces.includes(namespace);
 }
 
-/** The namespace of the fleet's add-ons. They trust their neighbours, so "all namespaces" only reads it. */
+/**
+ * The namespace of the fleet's add-ons. They trust everything in their namespace, so a grant for all
+ * namespaces can only read it.
+ */
 export const systemNamespace = "muster";
 
 /** Returns whether the caller has this role in the namespace; without a namespace, whether it has the role at all. */
@@ -57,13 +63,13 @@ export function isAllowed(caller: Caller, need: Need, namespace: string | undefi
   return hasRoleIn(caller, leastRole[need], namespace);
 }
 
-/** The caller, as the API tells it to that caller. */
+/** The API's description of the caller. */
 export interface SelfView extends Partial<ProgramReplica> {
   /** The caller's name. */
   readonly caller: string;
   readonly role: Role;
-  /** Absent: all. */
+  /** Absent if the role applies to all namespaces. */
   readonly namespaces?: readonly string[];
-  /** The name of the node that answers. */
+  /** The name of the responding node. */
   readonly node: string;
 }

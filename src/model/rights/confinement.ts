@@ -1,8 +1,9 @@
 /**
- * Nobody gives what they do not have: the limits of a request that is no operator's.
+ * Restrictions on callers who are not operators, which prevent privilege escalation.
  *
- * A deployment that reaches the machine is the operators' as a whole, because its image, its command and a shell in it all have
- * that reach. A privilege costs others something and leads nowhere: an editor keeps those that a deployment has, and adds none.
+ * A deployment with host access is reserved to operators entirely, because its image, its command and a shell
+ * in it all have that access. Other privileges affect other users but allow no escalation: an editor may keep
+ * those that a deployment has, but not add any.
  */
 import type { DeploymentName } from "../ids.ts";
 import { machineAccesses, machineAccessOf, type MachineAccess } from "./machine-access.ts";
@@ -16,17 +17,23 @@ import type { Told } from "../told.ts";
 import type { DeploymentView } from "../views.ts";
 
 export interface Confinement {
-  /** The caller is no operator. */
+  /** Set if the caller is not an operator. */
   readonly isConfined?: true;
 }
 
-/** Below it a port is root's on every Unix, and clients trust it for that. The two of the web are what deployments are for. */
+/**
+ * On Unix, only root can bind lower ports, and clients rely on that. Ports 80 and 443 are exempt, because
+ * deployments commonly need them.
+ */
 const freePortMin = 1_024;
 const webPorts = [80, 443];
-/** With these a process goes before all others of its machine, the agent included. */
+/** These ulimits let a process preempt all others on its node, including the agent. */
 const schedulingLimits = ["rtprio", "nice"];
 
-/** `subject` is a deployment, or a version or replica of it. Undefined when it does not reach the machine. */
+/**
+ * Returns the refusal if `subject` has host access, or else undefined. `subject` is a deployment, or a
+ * version or replica of it.
+ */
 export function machineProblem(
   subject: string,
   accesses: readonly Told<MachineAccess>[],
@@ -45,7 +52,10 @@ export function specProblem(spec: DeploymentSpec): Problem | undefined {
   return machineProblem(deploymentName(spec), machineAccessOf(spec.template));
 }
 
-/** Returns why a deployment is the operators'. A held update that reaches the machine will get the volumes of what runs now. */
+/**
+ * Returns why a deployment is reserved to operators. A held update with host access counts, because it will
+ * get the current volumes.
+ */
 export function viewProblem({
   spec,
   heldUpdate,
@@ -56,7 +66,7 @@ export function viewProblem({
   );
 }
 
-/** `held` is what is declared now; undefined for a new deployment. */
+/** `held` is the current spec, or undefined for a new deployment. */
 export function declarationProblem(
   { isConfined }: Confinement,
   spec: DeploymentSpec,
@@ -66,7 +76,7 @@ export function declarationProblem(
   return specProblem(spec) ?? (held && specProblem(held)) ?? privilegeProblem(spec, held);
 }
 
-/** For a deployment or replica whose template nobody tells. */
+/** Returns the refusal for a deployment or replica whose template is unavailable. */
 export function unknownReachProblem(subject: DeploymentName): Problem {
   return {
     code: "forbidden",
@@ -74,7 +84,7 @@ export function unknownReachProblem(subject: DeploymentName): Problem {
   };
 }
 
-/** `before` is what is declared now; undefined for a new deployment. */
+/** `before` is the current spec, or undefined for a new deployment. */
 export function privilegeProblem(spec: DeploymentSpec, before?: DeploymentSpec): Problem | undefined {
   const had = before === undefined ? [] : privilegesOf(before);
   const added = privilegesOf(spec).findLast((privilege) => !had.includes(privilege));
@@ -89,7 +99,10 @@ export function isPrivilegedPort({ port }: PortPlace): boolean {
   return port !== anyPort && port < freePortMin && !webPorts.includes(port);
 }
 
-/** In words for people. A priority includes the lesser ones, so that it can be lowered. */
+/**
+ * Returns the privileges as human-readable text. A priority includes the lower ones, so that an editor can
+ * lower it.
+ */
 function privilegesOf({ place, template }: DeploymentSpec): readonly string[] {
   const ranks = priorities.slice(rankOf(undefined) + 1, rankOf(place) + 1);
   const ports = portsOf(template).filter((port) => isPrivilegedPort(placeOf(port)));

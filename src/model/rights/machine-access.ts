@@ -1,4 +1,4 @@
-/** What a replica asks for that reaches out of its containers, to the machine or its agent. */
+/** The ways in which a replica can request access beyond its containers, to the host or the agent. */
 import { defaultCapabilities } from "../container/capability.ts";
 import { ofMachine, type ReplicaTemplate } from "../spec.ts";
 
@@ -17,9 +17,9 @@ export const machineAccesses = [
 ] as const;
 export type MachineAccess = (typeof machineAccesses)[number];
 
-/** Runs programs of the machine itself; every other runtime runs images. */
+/** The runtime that runs host executables. Every other runtime runs images. */
 export const processRuntime = "process";
-/** Any other name is a program of the machine that the agent runs as root. */
+/** Runtimes that are known to isolate. Any other name is a host executable that the agent runs as root. */
 const confiningRuntimes = ["runc", "crun", "runsc"];
 
 export function machineAccessOf(template: ReplicaTemplate): readonly MachineAccess[] {
@@ -29,7 +29,7 @@ export function machineAccessOf(template: ReplicaTemplate): readonly MachineAcce
     program: runtime === processRuntime,
     runtime: runtime !== undefined && ![processRuntime, ...confiningRuntimes].includes(runtime),
     privileged: all.some(({ privileged }) => privileged === true),
-    // Who drops all and adds some of the usual ones has less than others.
+    // Adding back default capabilities, as after dropping all, grants nothing extra.
     capabilities: all.some(({ capabilities }) =>
       capabilities.add.some((name) => !defaultCapabilities.includes(name)),
     ),

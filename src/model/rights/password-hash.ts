@@ -1,4 +1,4 @@
-/** Password hashes as crypt(3) and htpasswd write them. A hash lets its reader guess the password at leisure. */
+/** Redacts crypt(3) and htpasswd password hashes, which would let a reader crack the password offline. */
 
 const hashes = /\$(?:[1567y]|2[abxy]|gy|apr1)\$[\w$./=+]{8,}|\{SHA\}[\w+/=]{8,}/g;
 

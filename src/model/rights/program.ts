@@ -1,4 +1,4 @@
-/** A replica as a caller of the API: the socket that it opens says who it is. */
+/** Replicas as API callers. A replica is identified by the socket that it connects to. */
 import type { DeploymentName } from "../ids.ts";
 import type { Caller } from "./caller.ts";
 
@@ -15,7 +15,10 @@ export interface ProgramReplica {
   readonly api: ApiScope;
 }
 
-/** Its role holds beyond its own deployment and store. No account has a name with a slash. */
+/**
+ * Returns the caller for a replica. The role applies outside its own deployment and store. The name cannot
+ * collide with an account, because it contains a slash.
+ */
 export function programCaller(program: ProgramReplica): Caller {
   const { deployment, replica, api } = program;
   const known = { name: `${deployment}/${replica}`, program };

@@ -1,29 +1,29 @@
-/** The secret of somebody without an account. The fleet keeps only its digest. */
+/** API tokens, for callers without a local account. The fleet stores only a token's digest. */
 import type { Problem } from "../problem.ts";
 
-/** For people, and for scanners of leaked secrets. */
+/** Makes tokens recognizable to users and to secret scanners. */
 export const tokenPrefix = "muster_";
-/** So much chance needs no slow hash and no salt. */
+/** With this much entropy, the digest needs neither a slow hash nor a salt. */
 export const tokenBytes = 32;
-/** In hex digits, so that a double click takes all of it. */
+/** Tokens use hex digits, so that a double click selects the whole token. */
 export const tokenPattern = /^muster_[0-9a-f]{64}$/;
 
-/** For a text that repeats what somebody typed, maybe a token in the place of a name. */
+/** Redacts tokens in text that echoes user input, where a token may have been typed in place of a name. */
 export function withoutTokens(text: string): string {
   return text.replaceAll(/muster_[0-9a-f]{32,}/gi, `${tokenPrefix}...`);
 }
 
-/** Has the token of somebody for whom a program with `api: fleet` asks. */
+/** The header in which a program with `api: fleet` passes the token of the user it acts for. */
 export const tokenHeader = "Muster-Token";
 
 export const tokenTtlMsMin = 1_000;
 export const tokenTtlMsMax = 3_650 * 86_400_000;
 
-/** What a grant has of its token. */
+/** The token data that a grant stores. */
 export interface KeptToken {
-  /** Of the whole token, in hex digits. */
+  /** The hex digest of the whole token. */
   readonly sha256: string;
-  /** Wall clock. Absent: it holds until it is taken back. */
+  /** Wall-clock expiry. If absent, the token is valid until it is revoked. */
   readonly expiresMs?: number;
 }
 
@@ -31,7 +31,7 @@ export function isExpired(token: KeptToken | undefined, wallMs: number): boolean
   return token?.expiresMs !== undefined && token.expiresMs <= wallMs;
 }
 
-/** The same for every token that does not count, so that it tells nothing of those that there are or were. */
+/** All invalid tokens get the same error, so that it reveals nothing about current or former tokens. */
 export const unknownTokenProblem: Problem = {
   code: "unauthorized",
   message: "the token is not accepted: it is unknown here, has expired, or was replaced or taken back",

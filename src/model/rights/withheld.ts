@@ -1,9 +1,14 @@
-/** What a viewer is not shown: the places of a spec where passwords stand, and the texts that quote them. */
+/**
+ * Redaction for viewers: hides the parts of a spec that may contain passwords, and messages that quote them.
+ */
 import type { Probe, ProbeAction, Probes, StopHook } from "../container/probe.ts";
 import { withoutHashes } from "./password-hash.ts";
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../spec.ts";
 
-/** Stands in place of each such value. No declaration may have it there, so a spec that a viewer has read cannot be applied. */
+/**
+ * The placeholder for a redacted value. Specs must not contain it, so a spec that a viewer has read cannot be
+ * applied.
+ */
 export const withheld = "muster-withheld";
 
 export function withheldSpec(spec: DeploymentSpec): DeploymentSpec {
@@ -15,7 +20,10 @@ export function withheldSpec(spec: DeploymentSpec): DeploymentSpec {
   };
 }
 
-/** Of `programs` and `labels`, where proxies are told their users. All else in them is for everybody. */
+/**
+ * Redacts password hashes in `programs` and `labels`, where proxies' users are configured. Everything else in
+ * them is public.
+ */
 export function withheldHashes<Plain>(value: Plain): Plain {
   const shown: Plain = JSON.parse(withoutHashes(JSON.stringify(value), withheld));
   return shown;
@@ -31,8 +39,8 @@ export function hasWithheld({ template, programs = {} }: DeploymentSpec): boolea
 }
 
 /**
- * A node's messages quote what a check has printed, and the runtime's complaint about a command. Histories keep these as text, so
- * they are cut where the quote begins.
+ * Redacts quoted probe output, and runtime errors that quote a command. Histories store these as plain text,
+ * so the message is truncated where the quote begins.
  */
 export function withheldQuotes(text: string): string {
   return text
@@ -92,7 +100,7 @@ function ofHook(hook: StopHook, change: Change): StopHook {
   return { ...hook, path: `/${change(hook.path.slice(1))}`, headers: ofValues(hook.headers, change) };
 }
 
-/** Equal words become one: a withheld command does not tell its length. */
+/** Equal arguments are merged, so that a redacted command does not reveal its length. */
 function ofWords(words: readonly string[], change: Change): readonly string[] {
   return [...new Set(words.map(change))];
 }

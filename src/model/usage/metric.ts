@@ -1,4 +1,4 @@
-/** What is counted and measured, as Prometheus' text format can say it. Names end in their unit; counters in `_total`. */
+/** Metric types that map to the Prometheus text format. Names end in their unit, and counters in `_total`. */
 
 export type MetricLabels = Readonly<Record<string, string>>;
 
@@ -9,7 +9,9 @@ export interface MetricSample {
 
 export interface HistogramSample {
   readonly labels: MetricLabels;
-  /** How many values were at most `le`, in ascending order of `le`; what is larger is in `count` alone. */
+  /**
+   * Cumulative counts of values up to `le`, in ascending order of `le`. Larger values appear only in `count`.
+   */
   readonly buckets: readonly { readonly le: number; readonly count: number }[];
   readonly count: number;
   readonly sum: number;
@@ -17,7 +19,7 @@ export interface HistogramSample {
 
 export type MetricFamily =
   | {
-      /** A counter only grows while the process lives; a gauge is what it is now. */
+      /** A counter only increases during the life of the process. A gauge is a current value. */
       readonly type: "counter" | "gauge";
       readonly name: string;
       readonly help: string;

@@ -1,22 +1,30 @@
-/** The last hour of CPU and memory, as each machine keeps it in its own memory, and sums of it to draw. */
+/**
+ * CPU and memory history for the last hour, which each node keeps in memory, and its aggregation for charts.
+ */
 import type { NodeId } from "../ids.ts";
 
 export const pastStepMs = 10_000;
-/** An hour. */
+/** The number of steps in one hour. */
 export const pastSteps = 360;
 
-/** A figure for each step, the oldest first. `null` is unknown, or that nothing ran: a gap, never zero. */
+/**
+ * One sample per step, oldest first. `null` means unknown or not running, and is drawn as a gap rather than
+ * zero.
+ */
 export type Figures = readonly (number | null)[];
 
-/** Both lists are equally long, and end at the `untilMs` beside them. Steps before their start are unknown. */
+/** Both lists have the same length, and end at the accompanying `untilMs`. Earlier steps are unknown. */
 export interface PastFigures {
-  /** Thousandths of a core, the mean over the step. */
+  /** Mean millicores over the step. */
   readonly cpuMillis: Figures;
-  /** At the step's end. */
+  /** Memory usage at the end of the step. */
   readonly memoryBytes: Figures;
 }
 
-/** All runs that had this place on one machine. A replica that has moved has one on each machine. */
+/**
+ * The history of one container of a replica on one node, across restarts. A replica that has moved has an
+ * entry on each node.
+ */
 export interface ContainerPast extends PastFigures {
   readonly namespace: string;
   readonly name: string;
@@ -24,60 +32,62 @@ export interface ContainerPast extends PastFigures {
   readonly container: string;
 }
 
-/** What a machine tells of itself. */
+/** A node's report of its own history. */
 export interface OwnPast {
-  /** How long ago its last step ended. An age needs no agreement of clocks. */
+  /** The time since the last step ended. Using an age avoids the need for synchronized clocks. */
   readonly ageMs: number;
   readonly machine: PastFigures;
   readonly containers: readonly ContainerPast[];
-  /** How many more containers match, and had no room in the answer or in the machine's memory. */
+  /** The number of further matching containers that did not fit into the response or the node's memory. */
   readonly omitted: number;
 }
 
 export interface NodePastView extends Omit<OwnPast, "ageMs"> {
   readonly node: NodeId;
   readonly nodeName: string;
-  /** The end of its last step, in milliseconds since 1970 by the clock of the node that answers the request. */
+  /** The end of the node's last step, in milliseconds since the Unix epoch on the responding node's clock. */
   readonly untilMs: number;
   readonly stepMs: number;
 }
 
 export interface PastUsageView {
   readonly nodes: readonly NodePastView[];
-  /** Names of nodes that did not answer. */
+  /** Names of the nodes that did not respond. */
   readonly unreachable: readonly string[];
-  /** Names of nodes whose release keeps no past. */
+  /** Names of the nodes whose release keeps no usage history. */
   readonly lacking: readonly string[];
 }
 
 export interface PastUsageQuery {
-  /** Absent: the fleet. */
+  /** Defaults to `fleet`. */
   readonly scope?: "fleet" | "node";
   readonly namespace?: string;
-  /** Of a deployment in `namespace`, or else in `default`. */
+  /** The name of a deployment in `namespace`, which defaults to `default`. */
   readonly name?: string;
-  /** Only the last so many. */
+  /** Returns only this many of the most recent steps. */
   readonly steps?: number;
-  /** False: only the machines' own figures. */
+  /** If false, returns only the nodes' own usage. */
   readonly containers?: boolean;
 }
 
-/** What one machine is asked. */
+/** The request to one node. */
 export interface PastQuestion {
-  /** Absent: all. */
+  /** Defaults to all namespaces. */
   readonly namespaces?: readonly string[];
   readonly name?: string;
   readonly steps: number;
   readonly containersMax: number;
 }
 
-/** The lists of steps are `pastSteps` long. */
+/** A series for a chart. Each list has `pastSteps` entries. */
 export interface PastSeries extends PastFigures {
   readonly untilMs: number;
   readonly stepMs: number;
-  /** For each step, whether its sum may be too low: a machine has no figures of it, and may have run a replica then. */
+  /**
+   * For each step, whether the sum may be too low, because a node that may have run a replica has no sample.
+   */
   readonly isPartial: readonly boolean[];
-  /** Names of those machines. */
+  /** The names of the nodes with missing samples. */
   readonly without: readonly string[];
 }
 
@@ -85,15 +95,15 @@ export type PastSubject =
   { readonly namespace: string; readonly name: string } | { readonly nodeName: string };
 
 /**
- * One hour of a machine, or of all containers of a deployment together. A step has the sum of the figures that are known,
- * and `null` where none is. Undefined: the answer has nothing of the subject.
+ * Returns one hour of usage for a node, or for all containers of a deployment. Each step is the sum of the
+ * known samples, or `null` if there are none. Returns undefined if the view has no data for the subject.
  */
 export function pastSeries(view: PastUsageView, subject: PastSubject): PastSeries | undefined {
   const parts = view.nodes.flatMap((node) =>
     figuresOf(node, subject).map((figures) => ({ figures, untilMs: node.untilMs })),
   );
   if (parts.length === 0) return undefined;
-  // Machines take their readings at different moments: a later end would lack some of them, and look like a drop.
+  // Nodes sample at different moments. A later end would miss some samples and look like a drop.
   const untilMs = Math.min(...parts.map((part) => part.untilMs));
   const sum = (kind: keyof PastFigures): Figures => {
     const sums = Array.from({ length: pastSteps }, (): number | null => null);
@@ -123,7 +133,10 @@ export function pastSeries(view: PastUsageView, subject: PastSubject): PastSerie
   };
 }
 
-/** Names of the machines that do not tell all that ran on them at this time. A machine's own figures show when it took readings. */
+/**
+ * Returns the names of the nodes whose data is incomplete at this time. A node's own samples show when it was
+ * measuring.
+ */
 function missingAt({ nodes, unreachable, lacking }: PastUsageView, atMs: number): readonly string[] {
   const blind = nodes.filter(({ machine: { cpuMillis }, untilMs, omitted }) => {
     const stepsAgo = Math.max(0, Math.round((untilMs - atMs) / pastStepMs));

@@ -9,10 +9,10 @@ export interface Gauge {
 }
 
 export const gaugePrefix = "muster_program_";
-/** Of gauges and of labels. */
+/** The pattern for gauge and label names. */
 export const gaugeNamePattern = /^[a-z][a-z\d_]{0,63}$/;
 /** The agent sets these. */
 export const reservedGaugeLabels: readonly string[] = ["namespace", "deployment", "replica"];
 export const gaugeLimits = { count: 2_000, labels: 8, labelValue: 256 } as const;
-/** A replica's gauges expire so long after its last report. */
+/** A replica's gauges expire this long after its last report. */
 export const gaugeTtlMs = 60_000;

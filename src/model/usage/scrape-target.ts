@@ -1,9 +1,9 @@
-/** What Prometheus is to scrape, and the label by which a deployment asks for that. */
+/** Prometheus scrape targets, and the label with which a deployment opts in. */
 import type { MetricLabels } from "./metric.ts";
 import { ok, type Outcome } from "../outcome.ts";
 import type { ReplicaTemplate } from "../spec.ts";
 
-/** An entry of the answer to Prometheus' `http_sd_configs`. */
+/** An entry in the response to Prometheus' `http_sd_configs`. */
 export interface TargetGroup {
   /** `host:port`. */
   readonly targets: readonly string[];
@@ -20,7 +20,10 @@ const portMax = 65_535;
 /** Prometheus escapes the path itself, so a query or a `%` would not arrive as it is written. */
 const placePattern = /^([1-9]\d{0,4})(\/[\w.~!$&'()*+,;=:@/-]*)?$/;
 
-/** By the label `metrics`; undefined without it. The error is a sentence for people, without the user's text. */
+/**
+ * Parses the label `metrics`, or returns undefined if it is absent. The error is a sentence that does not
+ * quote the label's value.
+ */
 export function scrapePlaceOf({
   labels,
   networkMode,

@@ -1,4 +1,4 @@
-/** From two readings of counters to what happens a second. Pure. */
+/** Computes usage rates from two readings of the counters. Performs no I/O. */
 import type { ContainerCounters, ContainerUsageView, NodeUsageView, UsageView } from "./usage.ts";
 
 export interface ContainerRate extends Omit<ContainerCounters, "cpuMicros"> {
@@ -58,7 +58,7 @@ function containerRate(
   first: NodeUsageView | undefined,
 ): ContainerRate {
   const { id: _id, cpuMicros, ...rest } = one;
-  // What began in between counts from its start, which was not long ago.
+  // A container that started between the two readings counts from zero.
   const since = known?.cpuMicros ?? (first === undefined ? undefined : 0);
   return { ...rest, node: node.nodeName, cpuMillis: cpuMillis(cpuMicros, since, spanMs(node, first)) };
 }
@@ -67,13 +67,13 @@ function spanMs(node: NodeUsageView, first: NodeUsageView | undefined): number {
   return first === undefined ? 0 : node.atMs - first.atMs;
 }
 
-/** 0 while there is only one reading. */
+/** Returns 0 while there is only one reading. */
 function cpuMillis(after: number, before: number | undefined, ms: number): number {
   if (before === undefined || ms <= 0) return 0;
   return Math.max(0, Math.round((after - before) / ms));
 }
 
-/** A replica's containers together; the busiest comes first. */
+/** Sums each replica's containers, and sorts by CPU usage in descending order. */
 export function byReplica(containers: readonly ContainerRate[]): readonly ContainerRate[] {
   const groups = Map.groupBy(containers, (one) => `${one.namespace}/${one.name}/${one.replica}/${one.node}`);
   const sums = [...groups.values()].flatMap((group) => {
@@ -92,7 +92,7 @@ export function byReplica(containers: readonly ContainerRate[]): readonly Contai
           pids: sum.pids + one.pids,
           readBytes: sum.readBytes + one.readBytes,
           writtenBytes: sum.writtenBytes + one.writtenBytes,
-          // They share one network: each of them counts all of it.
+          // The containers share one network, so each already counts all of its traffic.
           receivedBytes: Math.max(sum.receivedBytes, one.receivedBytes),
           sentBytes: Math.max(sum.sentBytes, one.sentBytes),
         }),

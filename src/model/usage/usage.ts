@@ -1,28 +1,28 @@
-/** What machines and containers use: counters that only grow, and what is so now. Rates are made of two readings. */
+/** Resource usage of nodes and containers, as counters and gauges. Rates are computed from two readings. */
 import type { NodeId } from "../ids.ts";
 
 export interface MachineUsage {
-  /** Processor time of all cores that was not idle, since the machine's start. */
+  /** Non-idle CPU time of all cores since boot. */
   readonly cpuMicros: number;
   readonly cpuCount: number;
-  /** What is not available for new work. */
+  /** Memory that is not available for new workloads. */
   readonly memoryBytes: number;
   readonly memoryTotalBytes: number;
 }
 
-/** What a run of a container has used since its start, and has now. */
+/** A container's usage counters since its last start, and its current gauges. */
 export interface ContainerCounters {
-  /** Processor time. */
+  /** CPU time. */
   readonly cpuMicros: number;
-  /** Without file contents that the kernel would drop at once for want of memory. */
+  /** Excludes page cache that the kernel can reclaim immediately. */
   readonly memoryBytes: number;
-  /** 0 for none. */
+  /** 0 if there is no limit. */
   readonly memoryLimitBytes: number;
   readonly pids: number;
-  /** Disks. */
+  /** Disk I/O. */
   readonly readBytes: number;
   readonly writtenBytes: number;
-  /** Its network but the loopback, since that was made; 0 when the network is the machine's. */
+  /** Network traffic since the network was created, excluding loopback. 0 on the host's network. */
   readonly receivedBytes: number;
   readonly sentBytes: number;
 }
@@ -32,14 +32,14 @@ export interface ContainerUsageView extends ContainerCounters {
   readonly name: string;
   readonly replica: number;
   readonly container: string;
-  /** Of one run: counters of another one begin anew. */
+  /** Identifies one run of the container. The counters restart when it changes. */
   readonly id: string;
 }
 
 export interface NodeUsageView {
   readonly node: NodeId;
   readonly nodeName: string;
-  /** The node's own monotonic clock: only the difference of two readings means something. */
+  /** The node's monotonic clock. Only the difference between two readings is meaningful. */
   readonly atMs: number;
   readonly machine: MachineUsage;
   readonly containers: readonly ContainerUsageView[];
@@ -47,6 +47,6 @@ export interface NodeUsageView {
 
 export interface UsageView {
   readonly nodes: readonly NodeUsageView[];
-  /** Names of nodes that did not answer. */
+  /** Names of the nodes that did not respond. */
   readonly unreachable: readonly string[];
 }
