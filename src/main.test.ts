@@ -15,13 +15,13 @@ async function muster(...args: string[]) {
   return { code: await child.exited, out, errors };
 }
 
-test("the version is one line, whichever way it is asked for", async () => {
+test("--version prints the same single line with and without --json", async () => {
   const { code, out } = await muster("--version");
   expect([code, out.split("\n").length]).toEqual([0, 2]);
   expect((await muster("--version", "--json")).out).toBe(out);
 });
 
-test("the exit code and the failure reach the caller of the process", async () => {
+test("the process exits with the command's exit code and prints its error", async () => {
   const { code, out, errors } = await muster("ps");
   expect([code, out]).toEqual([3, ""]);
   expect(errors).toContain("no agent answers on");

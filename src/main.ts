@@ -1,4 +1,4 @@
-/** The process: hands its command line on, and is the only place that ends it. */
+/** Entry point of the binary. Dispatches the command line, and is the only place that exits the process. */
 import { selfCommand } from "./cli/machine/self-command.ts";
 import { reachSystemPrograms } from "./cli/machine/system-path.ts";
 import { isLockCommand, lockMain } from "./cli/locks/lock-main.ts";

@@ -1,4 +1,4 @@
-/** Everything outside an agent. */
+/** The ports through which an agent reaches everything outside itself. */
 import type { InviteWanted } from "../api/fleet.ts";
 import type { ExecSession } from "../model/container/exec.ts";
 import type { MetricFamily } from "../model/usage/metric.ts";
@@ -29,18 +29,18 @@ export interface AgentPorts {
   readonly guard: Guard;
   readonly images: ImageStore & ImageExchange;
   readonly fabric: Fabric;
-  /** Undefined: this machine has no part in the network between machines. */
+  /** Undefined if this machine is not part of the overlay network. */
   readonly overlay?: Overlay;
-  /** Undefined: replicas ask the machine's resolvers for names. */
+  /** Undefined if replicas use the machine's DNS resolvers directly. */
   readonly nameServer?: NameServer;
   readonly machineNetwork: MachineNetwork;
   readonly volumes: VolumeStore;
   readonly copier: VolumeCopier;
-  /** With the fleet's key. */
+  /** Encrypts secret files with the fleet's key. */
   readonly seal: FileSeal;
   readonly keyring: Keyring;
   readonly prober: Prober;
-  /** A TCP connection to the first of the addresses that takes it. */
+  /** Opens a TCP connection to the first address that accepts it. */
   readonly connect: (addresses: readonly string[], port: number) => Promise<ExecSession>;
   readonly clock: Clock;
   readonly entropy: Entropy;
@@ -49,11 +49,14 @@ export interface AgentPorts {
     create(wanted: InviteWanted): Promise<{ readonly token: string; readonly expiresAtMs: number }>;
     readonly book: Pick<InviteBook, "good" | "takeBack" | "takenBack">;
   };
-  /** The machine at this address has this node's identity and was there first: the next start is to say so. */
+  /**
+   * Records that the machine at `original` had this node's identity first, so that the next start fails with
+   * that reason.
+   */
   readonly disown: (original: Address) => void;
   /** Resident memory of this process, for the status. */
   readonly residentBytes: () => number;
   readonly machineUsage: () => MachineUsage;
-  /** What the system knows of this process. */
+  /** Returns the operating system's metrics for this process. */
   readonly processMetrics: () => readonly MetricFamily[];
 }

@@ -1,6 +1,6 @@
 /**
- * One node's life: how its modules start and end, and how news of one module reaches the others.
- * Everything outside comes in through ports; the simulator runs this very class.
+ * The agent of one node. Starts and stops the modules, and passes events between them.
+ * All I/O goes through ports, so the simulator runs this same class.
  */
 import { renewOwnImages } from "./promises/own-image.ts";
 import type { MembershipEvent } from "../core/membership/protocol.ts";
@@ -21,7 +21,10 @@ import type { AgentOptions } from "./options.ts";
 import type { AgentPorts } from "./agent-ports.ts";
 import { readableRecords } from "./turn/stored-records.ts";
 
-/** Members named to one that joins: enough that some are still there when it asks. */
+/**
+ * Maximum number of seed members sent to a joining node: enough that some are still alive when it contacts
+ * them.
+ */
 const seedsMax = 16;
 const lastWordMs = 100;
 
@@ -80,7 +83,7 @@ export class Agent implements NodeApi {
     this.watch = modules.watching;
   }
 
-  /** Reads what is on disk, takes up what runs, and joins the fleet. */
+  /** Loads the stored state, adopts the running containers, and joins the fleet. */
   async start(): Promise<void> {
     const modules = this.#modules;
     modules.membership.listen((event) => this.#fleetEvent(event));
@@ -116,7 +119,7 @@ export class Agent implements NodeApi {
     this.containers.outputSweep.start();
   }
 
-  /** The agent ends; containers go on. */
+  /** Stops the agent. Containers keep running. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     const modules = this.#modules;
@@ -150,12 +153,12 @@ export class Agent implements NodeApi {
     this.#ended.resolve();
   }
 
-  /** Resolves when the agent has ended, by `close` or `down`. */
+  /** Resolves when the agent has stopped, after `close` or `down`. */
   get closed(): Promise<void> {
     return this.#ended.promise;
   }
 
-  /** Other members that are alive, for those who join. */
+  /** Returns other live members, as seeds for a joining node. */
   livePeers(): readonly PeerAddress[] {
     return this.#modules.membership
       .members()
@@ -169,7 +172,7 @@ export class Agent implements NodeApi {
     return this.#modules.groups.all();
   }
 
-  /** What this node has promised and what it has. */
+  /** Returns this node's capacity and the resources that its promises reserve. */
   bookSummary(): BookSummary {
     return this.#modules.book.summary();
   }
@@ -181,12 +184,15 @@ export class Agent implements NodeApi {
     await this.close();
   }
 
-  /** Says nothing more in the original's name, then stops what it has started as its double. */
+  /**
+   * Shuts down a clone of another machine: stops sending under the shared identity, then stops the duplicate
+   * replicas.
+   */
   async #endAsCopy(original: Address): Promise<void> {
     const { book, groups, membership, network, transport } = this.#modules;
     if (this.#isClosed) return;
     this.#ports.disown(original);
-    // The answer to the one that asked goes first.
+    // Leave time for the response to the other machine's identity check to be sent.
     await pause(this.#ports.clock, lastWordMs);
     membership.close();
     groups.close();

@@ -1,4 +1,4 @@
-/** The one composition root: an agent over the real adapters. */
+/** The composition root: builds an agent from the real adapters. */
 import { availableParallelism, homedir, totalmem } from "node:os";
 import { join } from "node:path";
 import { CniFabric } from "../adapters/fabrics/cni/cni-fabric.ts";
@@ -63,21 +63,25 @@ import { startProblem } from "./start-problem.ts";
 
 export interface RunningNode {
   readonly api: NodeApi;
-  /** The agent's log, for its edges. */
+  /** The agent's logger, for use by its API and metrics servers. */
   readonly logger: Logger;
-  /** Resolves when the agent has ended by itself, as after `down`. */
+  /** Resolves when the agent has stopped on its own, for example after `down`. */
   readonly closed: Promise<void>;
-  /** Ends the agent; containers go on. Harmless when it has ended. */
+  /** Stops the agent. Containers keep running. Idempotent. */
   close(): Promise<void>;
-  /** The same for a start that fails after all. A fleet that it founded has never been: it would keep this machine from joining another. */
+  /**
+   * Like `close`, for a start that fails later. Also deletes a fleet that this start created, because it
+   * would keep the machine from joining another fleet.
+   */
   undo(): Promise<void>;
 }
 
-/** Share of the machine's memory that is offered; the rest is the system's. */
+/** Fraction of the machine's memory that is available to replicas. The rest is reserved for the system. */
 const memoryShare = 0.9;
 
 /**
- * Starts a node: as a member it was, as one that joins, or as the first member of `fleet`, or of a new fleet.
+ * Starts a node as an existing member, as a joining member, or as the first member of `fleet` or of a new
+ * fleet.
  * Rejects with ProblemError.
  */
 export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Promise<RunningNode> {
@@ -93,7 +97,7 @@ export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Pr
     { clock, write: boundedLog(errorLines(Bun.stderr.writer()), options.dataDirectory) },
     { level: options.logLevel, format: options.logFormat, fields: { node: options.name } },
   );
-  // The store's lock comes first: two agents must not both make an identity.
+  // Lock the store first, so that two agents cannot both create an identity.
   const store = openStore(options.dataDirectory);
   try {
     const { isFounder, ...own } = await identityFor({ dial: askToJoin, logger }, options, fleet);
@@ -119,7 +123,8 @@ export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Pr
       throw error;
     }
     if (restored !== undefined) {
-      // What is founded from here on runs, whatever becomes of this start: the next one goes on.
+      // Deployments restored from here on keep running even if this start fails. Keep the identity, so that
+      // the next start resumes the restore.
       isToForget = false;
       const restore = (one: SavedDeployment) => agent.deployments.restore(one);
       const restoring = { clock, logger, restore, lookAt: (at: readonly string[]) => agent.fleet.lookAt(at) };
@@ -148,11 +153,14 @@ export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Pr
   }
 }
 
-/** Removes this machine's keys, and what it knew of its fleet. Throws ProblemError while an agent runs there. */
+/**
+ * Deletes this machine's keys and its stored fleet state. Throws ProblemError if an agent is running on the
+ * directory.
+ */
 export async function forgetMembership(dataDirectory: string): Promise<void> {
   const store = openStore(dataDirectory);
   try {
-    // The keys go last: without them a second try would find nothing to do.
+    // Delete the keys last: without them, a retry would find nothing to delete.
     store.removeFiles();
     forgetIdentity(dataDirectory);
   } finally {
@@ -160,7 +168,7 @@ export async function forgetMembership(dataDirectory: string): Promise<void> {
   }
 }
 
-/** Chains of firewalls that cut replicas off, as `ip filter FORWARD`; for root. */
+/** Returns the firewall chains that block replica traffic, such as `ip filter FORWARD`. Requires root. */
 export function stoppingFirewalls(): readonly string[] {
   const libc = openNetworkCalls();
   const filter = new PacketFilter(libc);
@@ -172,7 +180,7 @@ export function stoppingFirewalls(): readonly string[] {
   }
 }
 
-/** UDP ports that other machines send replicas' packets to, plain and encrypted. */
+/** UDP ports that receive overlay traffic from other machines, unencrypted and encrypted. */
 export const tunnelPorts = { plain: hostOverlayDefaults.port, encrypted: usualWireguardPort } as const;
 
 interface Parts extends Omit<OwnIdentity, "isFounder"> {
@@ -180,7 +188,7 @@ interface Parts extends Omit<OwnIdentity, "isFounder"> {
   readonly logger: Logger;
   readonly store: SqliteStore;
   readonly processMetrics: ProcessMetrics;
-  /** Holds the control groups of the containers. */
+  /** Parent cgroup of all containers. */
   readonly cgroupParent: string;
 }
 
@@ -189,7 +197,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
   const { clock, logger, store, identity, seeds, processMetrics, cgroupParent } = parts;
   const { dataDirectory } = options;
   const entropy = new SystemEntropy();
-  // The transport answers joins before there is an agent to list members.
+  // The transport handles join requests before the agent exists to list members.
   const made: { agent?: Agent } = {};
   const { transport, keyring, invites } = openTransport(options, parts, () => made.agent);
   const names = new HostNameServer(
@@ -295,7 +303,7 @@ function imagesOf(
   });
 }
 
-/** How this node is reached, by members and by those who ask to join. */
+/** Creates the transport that serves fleet members and joining machines. */
 function openTransport(
   options: NodeOptions,
   { clock, logger, store, identity }: Parts,
@@ -326,12 +334,13 @@ function openTransport(
       inwardInterfaces: interfacePrefix,
     },
   );
-  // First of all who listen: they tell others of it.
+  // This listener must be the first, because the other listeners use the transport to announce the key
+  // change.
   keyring.listen((chain) => transport.changeKeys({ chain, proofPem: proof() }));
   return { transport, keyring, invites };
 }
 
-/** What the machine has, unless the node is to offer something else. */
+/** Returns the node's capacity: the configured values, or else the machine's resources. */
 function capacityOf({ cpuMillis, memoryBytes }: NodeOptions): Resources {
   return {
     cpuMillis: cpuMillis ?? availableParallelism() * 1_000,
@@ -365,7 +374,7 @@ function runtimesOf(
   });
 }
 
-/** The network of this machine's replicas, and what joins it to those of other machines. */
+/** Creates the replica network of this machine, and the overlay that connects it to other machines. */
 function networkOf(
   options: NodeOptions,
   {
@@ -396,7 +405,7 @@ function networkOf(
   return { fabric, overlay };
 }
 
-/** What a replica must not reach on its own node. */
+/** Returns the ports of this node that its replicas must not reach. */
 function closedPorts({ listen }: NodeOptions): readonly number[] {
   const port = parseAddress(listen)?.port ?? 0;
   return port === 0 ? [] : [port];
@@ -421,7 +430,7 @@ function openStore(dataDirectory: string): SqliteStore {
   }
 }
 
-/** As image indexes and Go name them. */
+/** Returns the CPU architecture under the name that image indexes and Go use. */
 function architecture(): string {
   return defined(process.arch === "x64" ? "amd64" : process.arch, "an architecture");
 }

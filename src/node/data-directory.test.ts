@@ -7,7 +7,7 @@ import { claimDataDirectory } from "./data-directory.ts";
 const root = mkdtempSync(join(tmpdir(), "muster-data-"));
 afterAll(() => rmSync(root, { recursive: true }));
 
-test("a new one is for its owner only, and is taken again", () => {
+test("a new data directory has mode 0700 and can be claimed again", () => {
   const path = join(root, "a", "b");
   claimDataDirectory(path);
   expect(statSync(path).mode & 0o777).toBe(0o700);
@@ -16,7 +16,7 @@ test("a new one is for its owner only, and is taken again", () => {
   claimDataDirectory(path);
 });
 
-test("what an agent's parts make there is its own, also when the store is gone", () => {
+test("entries that the agent creates are recognized even when the store is missing", () => {
   const text = readFileSync(join(import.meta.dir, "compose.ts"), "utf8");
   const names = [...text.matchAll(/\bdataDirectory, "([\w.-]+)"/g)].map(([, name = ""]) => name);
   expect(names).toContain("volumes");
@@ -26,12 +26,12 @@ test("what an agent's parts make there is its own, also when the store is gone",
   rmSync(path, { recursive: true });
 });
 
-test("one with other files is named, and nothing is written into it", () => {
+test("a directory with unrelated files is rejected and left unchanged", () => {
   writeFileSync(join(root, "precious"), "x");
   expect(() => claimDataDirectory(root)).toThrow(/not Muster's: a, precious/);
   expect(readdirSync(root).sort()).toEqual(["a", "precious"]);
 });
 
-test("a file in its place is a problem and not a stack", () => {
+test("a regular file at the path gives a readable error, not a stack trace", () => {
   expect(() => claimDataDirectory(join(root, "precious"))).toThrow(/cannot be the data directory/);
 });

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { errorMessage } from "../model/error-message.ts";
 import { ProblemError } from "../model/problem.ts";
 
-/** What agents make in their data directory, and what a fresh file system has. */
+/** Entries that an agent creates in its data directory, plus those of a new file system. */
 const own: ReadonlySet<string> = new Set([
   "agent.log",
   "agent.log.1",
@@ -26,9 +26,8 @@ const own: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Makes the directory when it is missing. One that holds other people's files is left alone: it is
- * probably a mistyped path, and an agent takes away what it does not know below its directories.
- * Throws ProblemError.
+ * Creates the data directory if it is missing. Throws ProblemError if it contains unrelated files: the path
+ * is probably a typo, and the agent deletes unknown files in its subdirectories.
  */
 export function claimDataDirectory(path: string): void {
   try {
@@ -55,7 +54,7 @@ export function claimDataDirectory(path: string): void {
   }
 }
 
-/** Whether a node lives here that is of a fleet already. */
+/** Returns whether the data directory belongs to a node that is already in a fleet. */
 export function hasIdentity(path: string): boolean {
   return existsSync(join(path, "identity"));
 }

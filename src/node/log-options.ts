@@ -1,8 +1,8 @@
-/** How much of a cohort's log is kept. */
+/** Retention settings for a cohort's Raft log. */
 export interface LogOptions {
-  /** Applied entries after which a snapshot is taken. */
+  /** Number of applied entries between snapshots. */
   readonly entriesPerSnapshot: number;
-  /** Entries before a snapshot that are kept for members that are a little behind. */
+  /** Number of entries kept before a snapshot, for followers that lag slightly. */
   readonly tailEntries: number;
 }
 

@@ -14,7 +14,7 @@ function openssl(...args: string[]): string {
   return exitCode === 0 ? stdout.toString() : `failed: ${stderr.toString()}${stdout.toString()}`;
 }
 
-test("the runtime reads both and finds that they fit", async () => {
+test("the runtime parses the root and node certificates and verifies the chain", async () => {
   const { rootPem, certificatePem, keyPem } = await createFleet({ name: "f2-staging", nowMs });
   const id = nodeIdOfKey(keyPem);
   const root = new X509Certificate(rootPem);
@@ -29,14 +29,14 @@ test("the runtime reads both and finds that they fit", async () => {
   expect(node.checkIssued(root)).toBe(true);
   expect(node.verify(root.publicKey)).toBe(true);
   expect(Date.parse(node.validFrom)).toBeLessThan(nowMs);
-  // Past 2049 the years take four digits.
+  // X.509 encodes years after 2049 with four digits.
   expect(new Date(root.validTo).getUTCFullYear()).toBe(2056);
 });
 
 const hasOpenssl = Bun.which("openssl") !== null;
 if (!hasOpenssl) console.warn("skipped openssl's view of certificates: it is not installed");
 
-test.skipIf(!hasOpenssl)("openssl verifies them by the strict rules of RFC 5280", async () => {
+test.skipIf(!hasOpenssl)("openssl verifies the certificates under the strict rules of RFC 5280", async () => {
   const directory = mkdtempSync(join(tmpdir(), "muster-certificates-"));
   try {
     const [root, node, stranger] = ["root", "node", "stranger"].map((name) => join(directory, `${name}.pem`));
@@ -62,7 +62,7 @@ test.skipIf(!hasOpenssl)("openssl verifies them by the strict rules of RFC 5280"
   }
 });
 
-test("a fleet is founded once in a directory", async () => {
+test("a second fleet cannot be created in the same directory", async () => {
   const directory = mkdtempSync(join(tmpdir(), "muster-founding-"));
   try {
     const identity = await foundFleet(directory, { name: "muster", nowMs });

@@ -1,24 +1,27 @@
 /**
- * Makes certificates, by a library: they are not what Muster exists for, and a mistake in them is a hole in the fleet's
- * trust. Reading and checking them is left to the runtime.
+ * X.509 certificate generation. Uses a library, because a mistake here would be a security hole and
+ * certificates are not Muster's core subject. The runtime parses and verifies them.
  */
 import type { NodeId } from "../../model/ids.ts";
 
 const yearMs = 365 * 24 * 60 * 60 * 1_000;
 const rootYears = 30;
 const nodeYears = 10;
-/** Clocks of machines that have just been installed are often behind. */
+/** Certificates are backdated, because the clock of a newly installed machine is often behind. */
 const backdateMs = 24 * 60 * 60 * 1_000;
-/** Every node's certificate carries it; connections ask for it by this name, identity is the key. */
+/**
+ * The DNS name in every node certificate, which TLS clients request as the server name. A node is identified
+ * by its key, not by this name.
+ */
 const nodeName = "muster";
 const algorithm = { name: "Ed25519" };
 
 /**
- * Loaded when a certificate is made, which is seldom: any command of a program that runs from its sources, as npm installs it,
- * would begin 0.1 s later.
+ * Loads the X.509 library lazily, because certificates are rarely created. A static import would add 0.1 s to
+ * every command when Muster runs from source, as in the npm package.
  */
 async function loadLibrary() {
-  // The library finds its parts by what this one adds to the language.
+  // The library's dependency injection needs this polyfill.
   await import("reflect-metadata");
   const x509 = await import("@peculiar/x509");
   x509.cryptoProvider.set(crypto);
@@ -41,7 +44,7 @@ function serial(): string {
   return `01${Buffer.from(crypto.getRandomValues(new Uint8Array(15))).toString("hex")}`;
 }
 
-/** A self-signed root named after the fleet, PEM. */
+/** Returns a self-signed root certificate named after the fleet, as PEM. */
 export async function createRootCertificate(options: {
   readonly fleetName: string;
   readonly issuingKeyPem: string;
@@ -68,7 +71,7 @@ export async function createRootCertificate(options: {
   return `${certificate.toString("pem").trim()}\n`;
 }
 
-/** A node's certificate, PEM: good for both ends of a connection, for nothing else. */
+/** Returns a node certificate as PEM. It is valid for TLS client and server authentication only. */
 export async function issueNodeCertificate(options: {
   readonly id: NodeId;
   readonly publicKey: Uint8Array;

@@ -4,7 +4,7 @@ import { FileSeal } from "./file-seal.ts";
 
 const seal = new FileSeal(new Uint8Array(32).fill(7));
 
-test("what is sealed opens to the same, by the same fleet alone", () => {
+test("sealed content decrypts to the original, and only with the same fleet key", () => {
   for (const content of [
     "",
     "hunter2",
@@ -21,7 +21,7 @@ test("what is sealed opens to the same, by the same fleet alone", () => {
   }
 });
 
-test("a place and a content have one sealed text, and short contents one length", () => {
+test("sealing is deterministic per location and content, and short contents have equal length", () => {
   const sealed = seal.seal("hunter2", "shop/db");
   expect(seal.seal("hunter2", "shop/db")).toBe(sealed);
   expect(seal.seal("hunter2", "shop/web")).not.toBe(sealed);
@@ -29,7 +29,7 @@ test("a place and a content have one sealed text, and short contents one length"
   expect(seal.seal("a much longer one than the other", "shop/db")).toHaveLength(sealed.length);
 });
 
-test("what somebody changed or cut short does not open", () => {
+test("modified or truncated ciphertext does not decrypt", () => {
   const sealed = seal.seal("hunter2", "shop/db");
   for (let at = "muster-sealed:".length; at < sealed.length; at += 7) {
     const other = sealed[at] === "A" ? "B" : "A";

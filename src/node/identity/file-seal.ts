@@ -1,10 +1,11 @@
 /**
- * Seals the content of secret files with a key that every node of the fleet has, and nobody else:
- * `salt 16 · AES-256-GCM(length u32 · content · zeros up to a whole number of 64 bytes) · tag 16`, in base64url.
+ * Encryption of secret files, with a key that only the nodes of the fleet have. The format, in base64url:
+ * `salt 16 · AES-256-GCM(length u32 · content · zero padding to a multiple of 64 bytes) · tag 16`
  *
- * The same content at the same place is the same text, so that declaring it again changes nothing. At another place it is another one:
- * nobody sees that two deployments share a password. For both, the salt is a keyed hash of place and content;
- * each salt has a key of its own, and so its one message a nonce of zeros.
+ * The salt is a keyed hash of location and content. The same content at the same location therefore gives the
+ * same ciphertext, so applying it again changes nothing. At another location the ciphertext differs, which
+ * hides that two deployments share a password. Each salt derives its own key, which encrypts a single
+ * message, so a zero nonce is safe.
  */
 import { createCipheriv, createDecipheriv, createHmac, hkdfSync } from "node:crypto";
 import { sealedPrefix } from "../../model/container/secret-file.ts";
@@ -12,7 +13,7 @@ import { sealedPrefix } from "../../model/container/secret-file.ts";
 const saltBytes = 16;
 const tagBytes = 16;
 const lengthBytes = 4;
-/** Short contents are all of one length. */
+/** Padding unit, which hides the length of short contents. */
 const blockBytes = 64;
 const cipher = "aes-256-gcm";
 const nonce = new Uint8Array(12);
@@ -24,12 +25,12 @@ export class FileSeal {
     this.#fleetKey = fleetKey;
   }
 
-  /** `place` says whose file it is, and where. */
+  /** Encrypts `content` and returns it as text. `place` identifies the file's owner and path. */
   seal(content: string | Uint8Array, place: string): string {
     return `${sealedPrefix}${Buffer.from(this.sealBytes(Buffer.from(content), place)).toString("base64url")}`;
   }
 
-  /** Of any bytes, and without the coat of text. */
+  /** Like `seal`, but returns raw bytes without the prefix and base64 encoding. */
   sealBytes(text: Uint8Array, place: string): Uint8Array {
     const padded = Buffer.alloc(Math.ceil((lengthBytes + text.byteLength) / blockBytes) * blockBytes);
     padded.writeUInt32BE(text.byteLength);
@@ -40,13 +41,13 @@ export class FileSeal {
     return Buffer.concat([salt, sealing.update(padded), sealing.final(), sealing.getAuthTag()]);
   }
 
-  /** Undefined for what this fleet has not sealed, or somebody has changed. */
+  /** Decrypts `sealed`. Returns undefined if another fleet sealed it or it was modified. */
   open(sealed: string): string | undefined {
     const opened = this.unseal(sealed);
     return opened === undefined ? undefined : Buffer.from(opened).toString();
   }
 
-  /** Like `open`, for a content that may be binary. */
+  /** Like `open`, but returns bytes, for binary content. */
   unseal(sealed: string): Uint8Array | undefined {
     return this.openBytes(Buffer.from(sealed.slice(sealedPrefix.length), "base64url"));
   }

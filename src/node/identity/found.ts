@@ -1,4 +1,4 @@
-/** Founding a fleet: its keys, its root, and the identity of its first member. */
+/** Fleet bootstrap: creates the fleet's keys, its root certificate and the identity of its first member. */
 import { errorMessage } from "../../model/error-message.ts";
 import { createRootCertificate, issueNodeCertificate } from "./certificates.ts";
 import { IdentityError } from "./identity-error.ts";
@@ -11,7 +11,10 @@ interface FleetOptions {
   readonly nowMs: number;
 }
 
-/** Makes the owner of the data directory the first member of a new fleet. Rejects with IdentityError `failed`. */
+/**
+ * Creates a fleet and saves the identity of its first member in the data directory. Rejects with
+ * IdentityError `failed`.
+ */
 export async function foundFleet(dataDirectory: string, options: FleetOptions): Promise<Identity> {
   try {
     return saveIdentity(dataDirectory, await createFleet(options));
@@ -21,7 +24,7 @@ export async function foundFleet(dataDirectory: string, options: FleetOptions): 
   }
 }
 
-/** Keys and certificates of a fleet and its first member. */
+/** Creates the keys and certificates of a fleet and its first member. */
 export async function createFleet(options: FleetOptions): Promise<IdentityFiles> {
   const { nowMs } = options;
   const { rootPem, issuingKeyPem, datagramKey } = await createAuthority(options);
@@ -42,7 +45,7 @@ export async function createFleet(options: FleetOptions): Promise<IdentityFiles>
   };
 }
 
-/** What lets machines into a fleet. */
+/** Creates a certificate authority and a datagram key, with which machines are admitted to a fleet. */
 export async function createAuthority({ name, nowMs }: FleetOptions): Promise<Authority> {
   const issuingKeyPem = createKeyPem();
   const publicKey = publicKeyOf(issuingKeyPem);

@@ -1,13 +1,14 @@
 /**
- * `exists`: the directory already holds an identity.
- * `corrupt`: a file is missing, unreadable or does not fit the others.
- * `bad-token`: not an invite, or its signature is not the fleet's.
- * `expired`: the invite's time is over.
- * `wrong-fleet`: whoever answered is of another fleet.
- * `unreachable`: no join address answered.
- * `refused`: a member answered and said no.
- * `copied`: the machine is a copy of another one that runs with this identity.
- * `failed`: the child that makes certificates could not do its work.
+ * Reasons why an identity cannot be loaded or obtained.
+ * - `exists`: the directory already holds an identity.
+ * - `corrupt`: a file is missing, unreadable or inconsistent with the others.
+ * - `bad-token`: the token is not an invite, or the fleet did not sign it.
+ * - `expired`: the invite has expired.
+ * - `wrong-fleet`: the responding node belongs to another fleet.
+ * - `unreachable`: no join address responded.
+ * - `refused`: a member rejected the request.
+ * - `copied`: the machine is a clone of another machine that runs with this identity.
+ * - `failed`: the keys or certificates could not be created.
  */
 export type IdentityErrorCode =
   | "exists"
@@ -23,7 +24,10 @@ export type IdentityErrorCode =
 export class IdentityError extends Error {
   override readonly name = "IdentityError";
   readonly code: IdentityErrorCode;
-  /** A refusal that is about the invite or the machine, and holds at every member; any other is about the member that gave it. */
+  /**
+   * True if the refusal concerns the invite or the joining machine, and so applies at every member. Other
+   * refusals apply only at the member that sent them.
+   */
   readonly isObjection: boolean;
   constructor(code: IdentityErrorCode, message: string, options?: { cause?: unknown; isObjection?: true }) {
     super(message, options);

@@ -1,4 +1,4 @@
-/** What a user is told when this node's identity is missing, broken or not to be had. */
+/** Maps identity errors to the problem codes and hints that the user sees. */
 import { advise } from "../../model/advice-words.ts";
 import type { Advised } from "../../model/advice.ts";
 import { ProblemError, type ProblemCode } from "../../model/problem.ts";

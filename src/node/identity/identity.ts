@@ -1,6 +1,6 @@
 /**
- * Who this node is and which fleet it is of, as kept in `identity/` of the data directory: a directory only the
- * owner can enter, written as a whole or not at all.
+ * The node's identity and fleet membership, stored in `identity/` in the data directory. That directory has
+ * mode 0700 and is written atomically.
  */
 import { X509Certificate } from "node:crypto";
 import {
@@ -35,26 +35,29 @@ export interface Identity {
   readonly keyPem: string;
   readonly certificatePem: string;
   readonly rootPem: string;
-  /** The key behind that root: every node can invite and admit (docs/internals/decisions/0011-every-node-holds-the-issuing-key.md). */
+  /**
+   * Private key of the root certificate. Every node has it and can invite and admit machines
+   * (docs/internals/decisions/0011-every-node-holds-the-issuing-key.md).
+   */
   readonly issuingKeyPem: string;
   /** 32 bytes. */
   readonly datagramKey: Uint8Array;
-  /** All keys that the fleet has had. What stands above is from when this node joined. */
+  /** All keys that the fleet has had. The fields above date from when this node joined. */
   readonly chain: KeyChain;
-  /** This node's certificate by the newest root; undefined when the one above is. */
+  /** This node's certificate issued by the newest root. Undefined if that root issued `certificatePem`. */
   readonly proofPem?: string;
 }
 
-/** What makes an identity; the rest follows from it. */
+/** The stored parts of an identity. The other fields are derived from them. */
 export type IdentityFiles = Pick<
   Identity,
   "keyPem" | "certificatePem" | "rootPem" | "issuingKeyPem" | "datagramKey" | "proofPem"
 > & {
-  /** Undefined: the fleet has the keys that it was founded with. */
+  /** Undefined if the fleet's keys have never been rotated. */
   readonly chain?: KeyChain;
 };
 
-/** In the data directory. */
+/** Path relative to the data directory. */
 export const identityDirectory = "identity";
 const fileNames = {
   key: "node-key.pem",
@@ -66,13 +69,16 @@ const fileNames = {
   changes: "fleet-key-changes.json",
 };
 
-/** As if there had never been one. */
+/** Deletes the identity from the data directory, durably. */
 export function forgetIdentity(dataDirectory: string): void {
   rmSync(join(dataDirectory, identityDirectory), { recursive: true, force: true });
   sync(dataDirectory);
 }
 
-/** What a copy of a machine is told, by its agent's log and by the next start. `original` is where the other one answers. */
+/**
+ * Returns the message that a cloned machine logs and reports at its next start. `original` is the address of
+ * the other machine.
+ */
 export function copyMessage(dataDirectory: string, original: string): string {
   const directory = join(dataDirectory, identityDirectory);
   return (
@@ -82,13 +88,16 @@ export function copyMessage(dataDirectory: string, original: string): string {
   );
 }
 
-/** The next start refuses, with `copied`. */
+/** Marks this machine as a clone, so that the next start fails with `copied`. */
 export function disownIdentity(dataDirectory: string, original: string): void {
   const path = join(dataDirectory, identityDirectory, fileNames.copyOf);
   writeFileSync(path, `${original}\n`, { mode: 0o600 });
 }
 
-/** Undefined when the directory holds none. Rejects with IdentityError: `corrupt` naming the file at fault, or `copied`. */
+/**
+ * Returns the stored identity, or undefined if there is none. Rejects with IdentityError `corrupt`, which
+ * names the bad file, or `copied`.
+ */
 export async function loadIdentity(dataDirectory: string): Promise<Identity | undefined> {
   const directory = join(dataDirectory, identityDirectory);
   const found = statSync(directory, { throwIfNoEntry: false });
@@ -125,7 +134,10 @@ const changesSchema = v.object({
   proofPem: v.exactOptional(v.string()),
 });
 
-/** A node that had to join anew has another certificate than it began with, by a later authority. */
+/**
+ * Applies the stored key rotations. A node that had to rejoin has a new certificate, issued by a later
+ * authority.
+ */
 function withChanges(files: IdentityFiles, text: string): IdentityFiles {
   try {
     const { chain, certificatePem, ...proof } = v.parse(changesSchema, JSON.parse(text));
@@ -150,14 +162,14 @@ function authorityFiles({
   return { rootPem, issuingKeyPem, datagramKey: new Uint8Array(Buffer.from(datagramKey, "hex")) };
 }
 
-/** In place of those that were there, or not at all: also when the machine loses power now. */
+/** Replaces the stored key rotations atomically, even across a power loss. */
 export function saveKeyChanges(
   dataDirectory: string,
   changes: Pick<Identity, "chain" | "certificatePem" | "proofPem">,
 ): void {
   const directory = join(dataDirectory, identityDirectory);
   const staged = join(directory, `${fileNames.changes}.part`);
-  // What a killed agent was writing may be there, of whatever length.
+  // A killed agent may have left a partly written file.
   rmSync(staged, { force: true });
   writeFileSync(staged, JSON.stringify(changes), { flag: "wx", mode: 0o600, flush: true });
   renameSync(staged, join(directory, fileNames.changes));
@@ -166,7 +178,10 @@ export function saveKeyChanges(
 
 const stagingName = new RegExp(`^${identityDirectory}\\.[0-9a-f]{12}$`);
 
-/** Checks, then writes all or nothing, `others` by their names included. Throws IdentityError `exists` or `corrupt`. */
+/**
+ * Validates the identity, then writes it atomically together with the extra files in `others`. Throws
+ * IdentityError `exists` or `corrupt`.
+ */
 export function saveIdentity(
   dataDirectory: string,
   files: IdentityFiles,
@@ -176,7 +191,7 @@ export function saveIdentity(
   const directory = join(dataDirectory, identityDirectory);
   mkdirSync(dataDirectory, { recursive: true });
   if (existsSync(directory)) throw new IdentityError("exists", `${directory} already holds an identity`);
-  // Keys that somebody was writing who was killed. One who still writes fails, and has changed nothing.
+  // Delete keys that a killed process left behind. A concurrent writer fails without having changed anything.
   for (const name of readdirSync(dataDirectory).filter((one) => stagingName.test(one)))
     rmSync(join(dataDirectory, name), { recursive: true, force: true });
   const staging = `${directory}.${hexOf(crypto.getRandomValues(new Uint8Array(6)))}`;
@@ -192,10 +207,10 @@ export function saveIdentity(
     const { chain, certificatePem } = identity;
     if (chain.changes.length > 0) write(fileNames.changes, JSON.stringify({ chain, certificatePem }));
     for (const [name, text] of Object.entries(others)) write(name, text);
-    // Written first and synced then, they share the journal's commit.
+    // Syncing after all writes lets the files share one journal commit.
     for (const name of readdirSync(staging)) sync(join(staging, name));
     sync(staging);
-    // Fails if somebody else was quicker: a directory with files in it cannot be replaced.
+    // Fails if another process won the race, because rename cannot replace a non-empty directory.
     renameSync(staging, directory);
   } catch (cause) {
     rmSync(staging, { recursive: true, force: true });
@@ -205,7 +220,7 @@ export function saveIdentity(
   return identity;
 }
 
-/** Of a file, its content is durable then; of a directory, the names in it. */
+/** Calls fsync, which makes a file's content or a directory's entries durable. */
 function sync(path: string): void {
   const descriptor = openSync(path, "r");
   try {
@@ -215,7 +230,9 @@ function sync(path: string): void {
   }
 }
 
-/** Everything must fit together: key to certificate, certificate to root, issuing key to root. */
+/**
+ * Checks that the key matches the certificate, and that the certificate and the issuing key match the root.
+ */
 function checkIdentity(files: IdentityFiles): Identity {
   const fail = (what: string, cause?: unknown): never => {
     throw new IdentityError("corrupt", what, { cause });
@@ -249,14 +266,17 @@ function checkIdentity(files: IdentityFiles): Identity {
   };
 }
 
-/** With the keys that the fleet has now, in place of those from when the node joined: for invites, and those who come by them. */
+/**
+ * Returns the identity with the fleet's current keys instead of those from when the node joined. Used to sign
+ * invites and admit machines.
+ */
 export function issuerOf(identity: Identity, chain: KeyChain): Identity {
   const newest = chain.changes.at(-1);
   if (newest === undefined) return identity;
   return { ...identity, ...authorityFiles(newest), chain, fingerprint: fingerprintOf(newest.rootPem) };
 }
 
-/** SHA-256 over the DER form, 64 hex digits. */
+/** Returns the SHA-256 of the certificate's DER form, as 64 hex digits. */
 export function fingerprintOf(rootPem: string): string {
   return sha256Hex(new X509Certificate(rootPem).raw);
 }

@@ -1,6 +1,6 @@
 /**
- * What a member knows of invites: those that it made, which machines came by one that was for a single machine,
- * and which were taken back, by whomever.
+ * A member's invite records: the invites that it created, the machines that used its single-use invites, and
+ * the invites that any member has revoked.
  */
 import * as v from "valibot";
 import type { MadeInvite } from "../../model/views.ts";
@@ -28,13 +28,13 @@ export class InviteBook {
     this.#takenBack = new NotedList(store, { key: "invites-taken-back", entry: endingInviteSchema });
   }
 
-  /** Of a new invite; returns it without what is for this book alone. */
+  /** Records a new invite, and returns its token and expiry. */
   async note({ token, made }: NewInvite): Promise<{ readonly token: string; readonly expiresAtMs: number }> {
     await this.#made.add(made, made.madeAtMs);
     return { token, expiresAtMs: made.expiresAtMs };
   }
 
-  /** Those that this member made and that still let somebody in. */
+  /** Returns the invites that this member created and that are still valid. */
   async good(nowMs: number): Promise<readonly MadeInvite[]> {
     const over = new Set(
       [...(await this.#spent.all()), ...(await this.#takenBack.all())].map(({ id }) => id),
@@ -43,8 +43,9 @@ export class InviteBook {
   }
 
   /**
-   * For an invite that lets one machine in. False when another machine came by it. The same one may ask again: it does by
-   * each address that it was given, and when an answer was lost. Durable before anybody is admitted by it.
+   * Marks a single-use invite as used, durably, before the machine is admitted. Returns false if another
+   * machine has used it. The same machine may repeat its request: it does so for each join address, and after
+   * a lost response.
    */
   async spend({ id, expiresAtMs }: Invite, publicKey: string, nowMs: number): Promise<boolean> {
     return (await this.#spent.add({ id, expiresAtMs, publicKey }, nowMs)).publicKey === publicKey;

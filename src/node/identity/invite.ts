@@ -1,11 +1,11 @@
 /**
- * Invites: `muster1.<body>.<signature>`, both base64url.
- * The body is JSON: addresses to ask, the fleet's fingerprint, when it ends and a random id;
- * the signature is the fleet's.
- * Whoever holds the token may join until it ends: it is a secret.
+ * Invite tokens: `muster1.<body>.<signature>`, with both parts in base64url. The body is JSON with the join
+ * addresses, the fleet's fingerprint, the expiry and a random id. The fleet's key signs it. A token is a
+ * secret, because anyone who has it can join until it expires.
  *
- * One that is good for a single machine begins with `muster2.` and names the member that made it. That one alone admits by
- * it, so that nobody else has to know whether it was used; members of releases that would let in anybody refuse it.
+ * A single-use token begins with `muster2.` and names the member that created it. Only that member accepts
+ * it, so no other member needs to know whether it was used. Releases without single-use invites reject the
+ * prefix.
  */
 import type { KeyObject } from "node:crypto";
 import * as v from "valibot";
@@ -24,7 +24,10 @@ export interface Invite {
   /** Wall clock, milliseconds since 1970. */
   readonly expiresAtMs: number;
   readonly id: string;
-  /** The member that admits one machine by it; without one every member admits any number. */
+  /**
+   * The only member that accepts this single-use invite. If undefined, every member accepts the invite any
+   * number of times.
+   */
   readonly admitter?: NodeId | undefined;
 }
 
@@ -34,7 +37,7 @@ export interface NewInvite {
   readonly made: MadeInvite;
 }
 
-/** What stands before the first dot, and what the signature is over beside the body. */
+/** Maps each token prefix to the purpose string that is signed together with the body. */
 const purposes: ReadonlyMap<string, string> = new Map([
   ["muster1", "muster invite 1"],
   ["muster2", "muster invite 2"],
@@ -53,14 +56,14 @@ const inviteSchema = v.object({
   admitter: v.optional(v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/))),
 });
 
-/** `ttlMs` is cut to `inviteTtlMsMax`. */
+/** Creates a signed invite. `ttlMs` is capped at `inviteTtlMsMax`. */
 export function createInvite(
   identity: Identity,
   options: {
     readonly ttlMs: number;
     readonly addresses: readonly Address[];
     readonly nowMs: number;
-    /** For one machine. */
+    /** Whether the invite is single-use. */
     readonly isSingle?: boolean;
   },
 ): NewInvite {
@@ -81,7 +84,10 @@ export function createInvite(
   return { token: `${prefix}.${body}.${signature}`, expiresAtMs, made };
 }
 
-/** What the token says, unverified: only a member knows the key. Throws IdentityError `bad-token`. */
+/**
+ * Parses a token without verifying its signature, for which only members have the key. Throws IdentityError
+ * `bad-token`.
+ */
 export function parseInvite(token: string): Invite {
   const [head = "", body, signature, ...rest] = token.trim().split(".");
   if (
@@ -106,8 +112,8 @@ export function parseInvite(token: string): Invite {
 }
 
 /**
- * Throws IdentityError `bad-token`, `wrong-fleet` or `expired` unless the fleet signed the token and its time is not
- * over.
+ * Returns the invite if the fleet signed it and it has not expired. Otherwise throws IdentityError
+ * `bad-token`, `wrong-fleet` or `expired`.
  */
 export function verifyInvite(
   token: string,
@@ -124,7 +130,7 @@ export function verifyInvite(
   return invite;
 }
 
-/** The refusal of an invite that no member is to take. */
+/** Returns the error for an invite that no member may accept. */
 export function voidInvite(code: "expired" | "refused", why: string): IdentityError {
   const message = `${why}; ask for a new one with ${commandName("invite")}`;
   return new IdentityError(code, message, { isObjection: true });

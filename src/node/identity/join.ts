@@ -1,4 +1,6 @@
-/** Joining a fleet, both ends: the machine that asks, and any member, which can admit it. */
+/**
+ * Both sides of the join protocol: the joining machine, and the member that admits it. Any member can do so.
+ */
 import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
 import { errorMessage } from "../../model/error-message.ts";
@@ -25,26 +27,31 @@ import { createKeyPem, isSignedText, parsePublicKey, publicKeyOf, signText } fro
 import type { InviteBook } from "./invite-book.ts";
 
 /**
- * Sends `request` to a member at `address`, after it has proved within `timeoutMs` to be of the fleet with this fingerprint, and
- * resolves with its answer. Rejects with an error whose `code` is `unreachable`, `silent` (no answer in time), `wrong-fleet` or `refused`;
- * a refusal has `isObjection` as the member's IdentityError had it.
+ * Sends `request` to the member at `address` and resolves with its response. The member must first prove,
+ * within `timeoutMs`, that it belongs to the fleet with this fingerprint.
+ *
+ * Rejects with an error whose `code` is `unreachable`, `silent` (timeout), `wrong-fleet` or `refused`. A
+ * refusal carries the `isObjection` flag of the member's IdentityError.
  */
 export type JoinDial = (
   address: Address,
   options: {
     readonly fingerprint: string;
-    /** Of a root that the fleet has to have had, too: of a machine that was its member before. */
+    /**
+     * Fingerprint of an earlier root that must also be in the fleet's key chain. Set when a former member
+     * rejoins.
+     */
     readonly kin?: string;
     readonly request: Uint8Array;
     readonly timeoutMs: number;
   },
 ) => Promise<Uint8Array>;
 
-/** For a member at one address to show that it is there. */
+/** Timeout for the member at one address to respond. */
 const reachMs = 5_000;
-/** Machines that boot together keep each other waiting: who is silent is asked again for so long. */
+/** How long to retry unresponsive members. Machines that boot together keep each other waiting. */
 const silenceMs = 20_000;
-/** After one member has admitted, the others have so long to object. */
+/** How long other members have to object after the first one has admitted the machine. */
 const objectionMs = 1_000;
 const purpose = "muster join 1";
 const silent = "silent";
@@ -53,7 +60,10 @@ const base64url = v.pipe(v.string(), v.regex(/^[A-Za-z0-9_-]{1,128}$/));
 const requestSchema = v.object({
   token: v.string(),
   publicKey: base64url,
-  /** Made with the key that is to be certified: nobody gets a certificate for a key that is not theirs. */
+  /**
+   * Proof of possession: a signature by the key to be certified, so that a machine cannot get a certificate
+   * for another's key.
+   */
   proof: base64url,
   /**
    * Only builds before 0.1.0 omit this field. The requests of 0.1.0 and 0.2.0 are equal, so a machine of 0.1.0 gets a certificate,
@@ -67,7 +77,7 @@ const answerSchema = v.object({
   issuingKeyPem: v.string(),
   datagramKey: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
   chain: v.exactOptional(keyChainSchema),
-  /** Of the member that answers. */
+  /** Name of the responding member. */
   name: v.exactOptional(v.pipe(v.string(), v.maxLength(255))),
   members: v.array(
     v.object({ id: v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/)), addresses: v.array(v.string()) }),
@@ -76,26 +86,35 @@ const answerSchema = v.object({
 
 export interface JoinOptions {
   readonly dataDirectory: string;
-  /** Who is asked. Only without any are the invite's own addresses: the machine that made it may have been shut out since. */
+  /**
+   * Addresses to contact. The invite's own addresses are used only if this is empty, because the machine that
+   * created the invite may have been removed since.
+   */
   readonly addresses: readonly Address[];
   readonly token: string;
-  /** It was a member before the fleet's keys changed: it comes in again as who it was. */
+  /**
+   * The identity of a machine that was a member before a key rotation. The machine rejoins under that
+   * identity.
+   */
   readonly known?: Identity | undefined;
 }
 
 export interface Joined {
   readonly identity: Identity;
-  /** Where members of the fleet can be reached, to begin with. */
+  /** Seed members to contact first. */
   readonly members: readonly PeerAddress[];
   readonly admittedBy: Admitter;
 }
 
-/** The first answer counts, unless a member objects. Changes nothing on disk unless it succeeds. Rejects with IdentityError. */
+/**
+ * Joins a fleet, using the first response unless a member objects. Writes to disk only on success. Rejects
+ * with IdentityError.
+ */
 export async function joinFleet(ports: { readonly dial: JoinDial }, options: JoinOptions): Promise<Joined> {
   const { known } = options;
   if (known === undefined && (await loadIdentity(options.dataDirectory)) !== undefined)
     throw new IdentityError("exists", `${options.dataDirectory} already holds an identity`);
-  // Whether its time is over is for a member to say: the clock of a machine that has just been installed may be off.
+  // Leave the expiry check to the member, because the clock of a newly installed machine may be wrong.
   const invite = parseInvite(options.token);
   const keyPem = known?.keyPem ?? createKeyPem();
   const token = options.token.trim();
@@ -121,7 +140,7 @@ interface Failure {
   readonly text: string;
 }
 
-/** Asks all of them again while one that may be there is silent. Rejects with IdentityError. */
+/** Retries all addresses for up to `silenceMs` while one of them times out. Rejects with IdentityError. */
 async function patientAnswer(
   addresses: readonly Address[],
   ask: (address: Address) => Promise<Uint8Array>,
@@ -138,9 +157,10 @@ async function patientAnswer(
 }
 
 /**
- * Asks all at once, so that their order decides nothing: a machine that was shut out admits by the keys that it has, and only the
- * others know that those are void. Two members may both admit: the key is certified twice, which does no harm.
- * Rejects with IdentityError when one objects, or all have failed.
+ * Contacts all addresses in parallel, so that their order does not matter: a removed machine would still
+ * admit with its old keys, and only the other members know that those are revoked. If two members admit, the
+ * key is certified twice, which is harmless.
+ * Rejects with IdentityError if a member objects or all requests fail.
  */
 async function unopposedAnswer(
   addresses: readonly Address[],
@@ -167,12 +187,12 @@ async function unopposedAnswer(
   return first;
 }
 
-/** Only who has proved to be of the fleet can refuse. */
+/** Returns whether the error is an objection. Only a node that has proved its fleet membership can object. */
 function isObjection(error: unknown): boolean {
   return error instanceof Error && "isObjection" in error && error.isObjection === true;
 }
 
-/** The node stays who it is, with the keys that its fleet has now. */
+/** Rejoins under the existing identity, and stores the fleet's current keys. */
 async function comeBack(
   dataDirectory: string,
   known: Identity,
@@ -214,7 +234,7 @@ async function settle(
           ...(answer.chain === undefined ? {} : { chain: answer.chain }),
         })
       : await comeBack(dataDirectory, joined.known, answer);
-  // The first member is the one that answered: it is certainly there at the address that was dialled.
+  // The first member is the one that responded, so the dialled address is known to reach it.
   const [first, ...others] = answer.members;
   const admittedBy = { address: joined.address, ...(answer.name === undefined ? {} : { name: answer.name }) };
   if (first === undefined) return { identity, members: [], admittedBy };
@@ -226,7 +246,10 @@ function codeOf(error: unknown): string {
   return error instanceof Error && "code" in error ? String(error.code) : "unreachable";
 }
 
-/** A refusal tells most, then a stranger; only if nobody answered at all is it `unreachable`. */
+/**
+ * Returns the most informative error: `refused`, then `wrong-fleet`, and `unreachable` only if no address
+ * responded.
+ */
 function joinFailure(failures: readonly Failure[]): IdentityError {
   if (failures.length === 0)
     return new IdentityError("unreachable", "no address to join at: give one with --join host:port");
@@ -241,16 +264,19 @@ function joinFailure(failures: readonly Failure[]): IdentityError {
 
 export interface JoinServicePorts {
   readonly wallMs: () => number;
-  /** Members to hand to new ones: this node first. */
+  /** Returns the seed members for a new node, starting with this node. */
   readonly members: () => readonly PeerAddress[];
   readonly book: Pick<InviteBook, "spend">;
-  /** As far as this member and some others know. */
+  /** Returns whether this member, or one of the few that it queries, knows the invite as revoked. */
   readonly isTakenBack: (inviteId: string) => Promise<boolean>;
-  /** The fleet's keys as they are now. */
+  /** Returns the fleet's current key chain. */
   readonly chain: () => KeyChain;
 }
 
-/** A member's side: checks the invite, certifies the key, hands over what every node holds. */
+/**
+ * The member's side of a join: verifies the invite, issues a certificate, and returns the fleet's shared
+ * keys.
+ */
 export class JoinService {
   readonly #ports: JoinServicePorts;
   readonly #identity: Identity;
@@ -262,7 +288,7 @@ export class JoinService {
     this.#name = options.name;
   }
 
-  /** Rejects with IdentityError, whose message is meant for whoever asked. */
+  /** Handles a join request. Rejects with IdentityError, whose message is shown on the joining machine. */
   async admit(request: Uint8Array): Promise<Uint8Array> {
     const { token, publicKey, proof, knowsKeyChanges } = parseRequest(request);
     if (knowsKeyChanges !== true) throw new IdentityError("refused", outdatedWords("the machine that asks"));
@@ -303,7 +329,7 @@ export class JoinService {
     return new TextEncoder().encode(JSON.stringify(answer));
   }
 
-  /** Rejects unless the invite is this node's, and this the one machine that comes by it. */
+  /** Uses up a single-use invite. Rejects if another node created it or another machine has used it. */
   async #spend(invite: Invite, publicKey: string, nowMs: number): Promise<void> {
     if (invite.admitter !== this.#identity.id)
       throw new IdentityError("refused", "this invite is good at the machine that made it, and only there");
@@ -312,7 +338,9 @@ export class JoinService {
   }
 }
 
-/** Whoever was forgotten since may have made it. */
+/**
+ * Rejects an invite signed with earlier keys, because a machine that was removed since may have created it.
+ */
 function refuseEarlier(token: string, { founding, changes }: KeyChain): void {
   const { fingerprint } = parseInvite(token);
   const earlier = [founding, ...changes].slice(0, -1);

@@ -1,6 +1,7 @@
 /**
- * The fleet's keys as this node has them now. They change when a machine is forgotten (docs/internals/protocols/trust.md): a longer chain takes the
- * place of this one when it says all that this one says. It is on disk before it is in force.
+ * This node's copy of the fleet's key chain. Keys are rotated when a machine is forgotten
+ * (docs/internals/protocols/trust.md). A new chain replaces the current one only if it extends it, and is
+ * saved to disk before it takes effect.
  */
 import type { NodeId } from "../../model/ids.ts";
 import {
@@ -13,9 +14,9 @@ import {
 import { markOf } from "../../wire/key-chain.ts";
 
 export interface KeyringPorts {
-  /** New keys, which nobody else has. */
+  /** Generates new keys. */
   readonly createAuthority: () => Promise<Authority>;
-  /** Resolves when the next agent of this node would have them. */
+  /** Resolves when the chain is durable. */
   readonly save: (chain: KeyChain) => Promise<void>;
 }
 
@@ -23,7 +24,7 @@ export class Keyring {
   readonly #ports: KeyringPorts;
   readonly #listeners: ((chain: KeyChain) => void)[] = [];
   #chain: KeyChain;
-  /** One after the other. */
+  /** Serializes calls to `adopt`. */
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(ports: KeyringPorts, chain: KeyChain) {
@@ -35,7 +36,7 @@ export class Keyring {
     return this.#chain;
   }
 
-  /** As others are told of it; undefined while the fleet has the keys that it was founded with. */
+  /** The chain's identifier in gossip. Undefined if the keys have never been rotated. */
   get mark(): string | undefined {
     return markOf(this.#chain);
   }
@@ -48,19 +49,22 @@ export class Keyring {
     return forgottenIn(this.#chain, id) !== undefined;
   }
 
-  /** Told after each change, in force or about to be: in the order of listening. */
+  /**
+   * Registers a listener for key changes. Listeners are called in registration order, so the transport has
+   * the new keys before later listeners run.
+   */
   listen(listener: (chain: KeyChain) => void): void {
     this.#listeners.push(listener);
   }
 
-  /** This chain with one machine less. It is in force nowhere yet. */
+  /** Returns the chain extended by a rotation that excludes one machine. Does not adopt it. */
   async without(forgotten: ForgottenNode, members: readonly NodeId[]): Promise<KeyChain> {
     const authority = await this.#ports.createAuthority();
     const { founding, changes } = this.#chain;
     return { founding, changes: [...changes, { ...authority, forgotten, members }] };
   }
 
-  /** False, and nothing changes, unless it goes on from what this node has. */
+  /** Adopts `chain` if it extends the current one. Otherwise returns false and changes nothing. */
   adopt(chain: KeyChain): Promise<boolean> {
     const adopted = this.#last.then(() => this.#adopt(chain));
     this.#last = adopted.catch(() => undefined);

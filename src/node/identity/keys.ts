@@ -1,4 +1,4 @@
-/** Ed25519 keys in the forms they are kept, sent and hashed. */
+/** Ed25519 key generation, encoding and signatures. */
 import {
   createPrivateKey,
   createPublicKey,
@@ -10,13 +10,13 @@ import {
 import type { NodeId } from "../../model/ids.ts";
 import { nodeIdOf } from "../../wire/digest.ts";
 
-/** A fresh private key, PKCS#8 PEM. */
+/** Returns a new private key as PKCS#8 PEM. */
 export function createKeyPem(): string {
   const { privateKey } = generateKeyPairSync("ed25519");
   return privateKey.export({ type: "pkcs8", format: "pem" }).toString();
 }
 
-/** The raw 32 bytes of the public half. */
+/** Returns the 32 raw bytes of the public key. */
 export function publicKeyOf(keyPem: string): Uint8Array {
   return rawOf(createPublicKey(createPrivateKey(keyPem)));
 }
@@ -25,7 +25,7 @@ export function rawOf(publicKey: KeyObject): Uint8Array {
   return new Uint8Array(Buffer.from(publicKey.export({ format: "jwk" }).x ?? "", "base64url"));
 }
 
-/** Undefined when the bytes are no Ed25519 public key. */
+/** Returns undefined if the bytes are not an Ed25519 public key. */
 export function parsePublicKey(raw: Uint8Array): KeyObject | undefined {
   if (raw.byteLength !== 32) return undefined;
   try {

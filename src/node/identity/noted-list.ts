@@ -1,4 +1,7 @@
-/** A list in one record of a node's store, of things that end: each change is durable, and drops what has ended. */
+/**
+ * A list of expiring entries, kept in one record of the node's store. Each write is durable and drops the
+ * expired entries.
+ */
 import * as v from "valibot";
 import type { Store } from "../../ports/store.ts";
 
@@ -11,7 +14,7 @@ export class NotedList<T extends Ending> {
   readonly #store: Pick<Store, "get" | "commit">;
   readonly #key: string;
   readonly #schema: v.GenericSchema<unknown, readonly T[]>;
-  /** One after the other: each writes the whole record. */
+  /** Serializes writes, because each one replaces the entire record. */
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(
@@ -30,7 +33,7 @@ export class NotedList<T extends Ending> {
     return v.parse(this.#schema, parsed);
   }
 
-  /** Adds it unless there is one of this id already, and returns the one that is there then. */
+  /** Adds the entry unless one with its id exists. Returns the stored entry. */
   add(entry: T, nowMs: number): Promise<T> {
     const added = this.#last.then(() => this.#add(entry, nowMs));
     this.#last = added.catch(() => undefined);

@@ -1,4 +1,4 @@
-/** Who a node is when it starts: the member that it was, one that joins, or the first of a fleet. */
+/** Determines a node's identity at startup: it is an existing member, joins a fleet, or creates one. */
 import { advise } from "../../model/advice-words.ts";
 import { defined } from "../../model/assert.ts";
 import { rootsOf } from "../../model/key-chain.ts";
@@ -13,17 +13,17 @@ import { fingerprintOf, loadIdentity, type Identity } from "./identity.ts";
 import { parseInvite } from "./invite.ts";
 import { joinFleet, type JoinDial } from "./join.ts";
 
-/** A fleet whose first member this node becomes; `save` writes that member's identity. */
+/** A fleet that this node is about to create. `save` writes the identity of its first member. */
 export interface FleetInMaking {
   save(dataDirectory: string): Promise<void>;
 }
 
 export interface OwnIdentity {
   readonly identity: Identity;
-  /** Where members of the fleet can be reached, to begin with. */
+  /** Seed members to contact first. */
   readonly seeds: readonly PeerAddress[];
   readonly isFounder: boolean;
-  /** Undefined: it has not joined with this start. */
+  /** Undefined unless the node joined during this start. */
   readonly admittedBy?: Admitter;
 }
 
@@ -32,7 +32,10 @@ export interface OwnIdentityPorts {
   readonly logger: Logger;
 }
 
-/** The node's own, or a fresh one: by joining when it is invited, by founding a fleet when it is not. */
+/**
+ * Returns the stored identity, or else obtains one: by joining if there is an invite, and by creating a fleet
+ * if not.
+ */
 export async function identityFor(
   { dial, logger }: OwnIdentityPorts,
   options: Pick<NodeOptions, "dataDirectory" | "invite" | "join">,
@@ -63,7 +66,7 @@ export async function identityFor(
   } catch (error) {
     if (known === undefined || !(error instanceof IdentityError)) throw error;
     if (error.code === "wrong-fleet") throw otherFleet(dataDirectory, error);
-    // Its fleet may know it still, and be about to start, too.
+    // The machine may still be a member, and the rest of its fleet may be about to start too.
     logger.warn("the invite did not let this machine in; it starts as the member that it was", {
       reason: error.message,
     });
@@ -71,7 +74,10 @@ export async function identityFor(
   }
 }
 
-/** An invite that a member needs no more does no harm. */
+/**
+ * Returns true if the invite is for this node's fleet or cannot be parsed. An existing member ignores such an
+ * invite.
+ */
 function isOf({ chain }: Identity, token: string): boolean {
   try {
     const { fingerprint } = parseInvite(token);
@@ -81,7 +87,10 @@ function isOf({ chain }: Identity, token: string): boolean {
   }
 }
 
-/** A node is of one fleet for as long as its identity lives. It comes in again by an invite where that fleet's keys have changed. */
+/**
+ * Returns the error for an invite to another fleet. An identity belongs to one fleet, and an invite only lets
+ * it rejoin that fleet after a key rotation.
+ */
 function otherFleet(dataDirectory: string, cause: IdentityError): ProblemError {
   const problem = {
     code: "conflict",

@@ -1,4 +1,4 @@
-/** The keyring of a real node: its keys are made here, and kept beside its identity. */
+/** The production keyring, which generates real keys and stores them with the node's identity. */
 import type { KeyChain } from "../../model/key-chain.ts";
 import { issueNodeCertificate } from "./certificates.ts";
 import { createAuthority } from "./found.ts";
@@ -8,7 +8,7 @@ import { publicKeyOf } from "./keys.ts";
 
 export interface OwnKeyring {
   readonly keyring: Keyring;
-  /** As in Identity, by the newest root. */
+  /** Returns this node's certificate issued by the newest root, like `Identity.proofPem`. */
   readonly proof: () => string | undefined;
 }
 
@@ -28,7 +28,10 @@ export function openKeyring(identity: Identity, dataDirectory: string): OwnKeyri
   return { keyring, proof: () => proofPem };
 }
 
-/** With it this node shows guests that it is of the fleet that their invite pins. */
+/**
+ * Issues the certificate with which this node proves to joining machines that it belongs to the fleet that
+ * their invite pins.
+ */
 async function proofOf({ id, keyPem }: Identity, { changes }: KeyChain): Promise<string> {
   const newest = changes.at(-1);
   if (newest === undefined) throw new Error("keys are saved when they have changed");

@@ -10,7 +10,7 @@ import { forgetRestored, readRestored, restoredFiles } from "./restored.ts";
 const data = mkdtempSync(join(tmpdir(), "muster-restored-"));
 afterAll(() => rmSync(data, { recursive: true }));
 
-test("what is to be founded comes with the identity, and nothing stays of a writer that was killed", async () => {
+test("the pending restore is saved with the identity, and a killed writer's files are removed", async () => {
   const half = join(data, "identity.0123456789ab");
   mkdirSync(half);
   writeFileSync(join(half, "fleet-key.pem"), "half of it");
@@ -29,7 +29,7 @@ test("what is to be founded comes with the identity, and nothing stays of a writ
   expect(await loadIdentity(data)).toEqual(saved);
 });
 
-test("the copy of a machine does not start again, and says what to do", async () => {
+test("a cloned machine refuses to start and explains how to fix it", async () => {
   disownIdentity(data, "10.0.0.1:7440");
   const refusal = await loadIdentity(data).catch((error: unknown) => String(error));
   expect(refusal).toContain("a copy of the one at 10.0.0.1:7440");

@@ -1,7 +1,6 @@
 /**
- * What a restored fleet has yet to found.
- * It comes to the disk in one step with the node's identity and goes when all of it exists:
- * an agent that is killed in between goes on where it stopped.
+ * The pending work of a fleet restore. The file is written atomically with the node's identity and deleted
+ * once everything in it has been created, so an agent that is killed in between resumes the restore.
  */
 import type { Run } from "../../model/jobs/job.ts";
 import { readFileSync, rmSync } from "node:fs";
@@ -20,22 +19,22 @@ import { identityDirectory } from "./identity.ts";
 import type { SavedStore } from "../../model/store.ts";
 import { savedStoreSchema } from "./saved-store.ts";
 
-/** A deployment as its steward told it to a backup. */
+/** A deployment as its leader reported it for a backup. */
 export interface SavedDeployment {
   readonly epoch: number;
   readonly spec: DeploymentSpec;
   readonly pins?: readonly Pin[];
-  /** Of a job: its newest run. */
+  /** The latest run, if the deployment is a job. */
   readonly lastRun?: Run;
-  /** Its namespace was closed to others. */
+  /** Set if the deployment's namespace was closed to other namespaces. */
   readonly isClosed?: true;
 }
 
 export interface Restored {
   readonly deployments: readonly SavedDeployment[];
-  /** `NAMESPACE/NAME` of those that the backup knows of and does not hold. */
+  /** `NAMESPACE/NAME` of the deployments that the backup lists but does not contain. */
   readonly missing: readonly string[];
-  /** Where the machines of the backup were. */
+  /** Addresses of the fleet's machines at the time of the backup. */
   readonly addresses: readonly string[];
   readonly people?: AccessView;
   readonly quotas?: readonly NamedQuota[];
@@ -44,7 +43,7 @@ export interface Restored {
 
 const fileName = "restored.json";
 
-/** A field that is not known may narrow a grant, so it is not dropped. */
+/** Unknown fields are rejected instead of dropped, because they might restrict a grant. */
 export const peopleSchema = v.strictObject({
   access: v.array(v.strictObject({ name: accountSchema, ...givenSchema.entries })),
   takenBack: v.array(accountSchema),
@@ -71,12 +70,12 @@ const restoredSchema = v.object({
   stores: v.exactOptional(v.array(savedStoreSchema)),
 });
 
-/** For `saveIdentity`. */
+/** Returns the extra files to pass to `saveIdentity`. */
 export function restoredFiles(restored: Restored): Readonly<Record<string, string>> {
   return { [fileName]: JSON.stringify(restored) };
 }
 
-/** Undefined when this node is not restoring a fleet. */
+/** Returns the pending restore, or undefined if this node is not restoring a fleet. */
 export function readRestored(dataDirectory: string): Restored | undefined {
   let text: string;
   try {

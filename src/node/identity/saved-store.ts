@@ -1,4 +1,4 @@
-/** A store in a backup, and in what a restored fleet has yet to found. */
+/** Schema of a store in a backup or a pending restore. */
 import * as v from "valibot";
 import { valueKeyPattern, type SavedStore } from "../../model/store.ts";
 import { countSchema, nameSchema } from "../../wire/scalars.ts";

@@ -1,4 +1,4 @@
-/** What an agent knows of itself, its fleet and its cohorts, as metrics. */
+/** Metrics about an agent, its fleet and its cohorts. */
 import { freeOf, type BookSummary } from "../../core/placement/book.ts";
 import { single, type MetricFamily, type MetricSample } from "../../model/usage/metric.ts";
 import { instancePhases, type InstancePhase } from "../../model/promise.ts";
@@ -15,7 +15,7 @@ export interface AgentParts {
   readonly groups: { all(): readonly Cohort[] };
 }
 
-/** A cohort as far as its metrics go. */
+/** The parts of a cohort that metrics need. */
 interface Cohort {
   readonly charter: { readonly namespace: string; readonly name: string };
   readonly isSteward: boolean;
@@ -47,7 +47,10 @@ export function agentMetrics({ status, fleet, book, groups }: AgentParts): reado
   ];
 }
 
-/** Only the dead have a sample: one for each member at each node would grow with the square of the fleet. */
+/**
+ * Only dead members get a sample. A sample for every member on every node would grow quadratically with the
+ * fleet.
+ */
 export function deadMembers(nodes: readonly Pick<NodeView, "name" | "status">[]): MetricFamily {
   return {
     type: "gauge",
