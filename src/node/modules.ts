@@ -1,6 +1,6 @@
 /**
- * The modules of one node, and what each of them is given of the others. Nothing here starts anything.
- * Where an earlier module needs a later one, it gets a function that looks when it is called.
+ * Constructs a node's modules and wires them together, without starting them.
+ * A module that depends on one constructed later gets a callback, which looks it up when called.
  */
 import type { FleetApi } from "../api/fleet.ts";
 import { fleetOf, namesBehind } from "../core/cohort/fleet.ts";
@@ -50,18 +50,18 @@ import { ConfigValues } from "./configs/config-values.ts";
 import { Configs } from "./configs/configs.ts";
 import { withFirstCopies } from "./configs/first-copies.ts";
 
-/** What the modules tell the agent, or ask of it. */
+/** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
   readonly conditionChanged: () => void;
   readonly bookChanged: () => void;
   readonly fleetMoved: () => void;
-  /** Another machine has this node's identity, and was there first. */
+  /** Called when another machine has this node's identity and had it first. */
   readonly isCopy: (original: Address) => void;
   readonly down: FleetApi["down"];
 }
 
 export class Modules {
-  /** With meters around them. */
+  /** The ports, wrapped for metrics. */
   readonly ports: AgentPorts;
   readonly condition: OwnCondition;
   readonly turn: Turn;
@@ -79,7 +79,7 @@ export class Modules {
   readonly namespaces: Namespaces;
   readonly access: Access;
   readonly quotas: Quotas;
-  /** Undefined: this machine has no part in the network between machines. */
+  /** Undefined if this machine is not part of the overlay network. */
   readonly network: Network | undefined;
   readonly groups: Groups;
   readonly recovery: Recovery;
@@ -190,7 +190,7 @@ export class Modules {
     peers.handleRaw(pushPullMethod, async (_from, payload) => this.membership.receivePushPull(payload));
   }
 
-  /** The fleet as cohorts are told it. */
+  /** Returns the snapshot of the fleet that is passed to cohorts. */
   fleetSnapshot(): Members {
     const { willed: condition, marks } = this.condition;
     const { forgotten } = this.ports.keyring;
@@ -266,7 +266,8 @@ export class Modules {
         free: () => freeOf(this.book.summary()),
         promises: () => this.book.summary().lines.length,
         marks: () => this.condition.marks.current,
-        // Membership tells nothing of this node itself, and its own cohorts go by what it has to do, too.
+        // Membership emits no event for this node's own changes, but the local cohorts depend on its load
+        // too.
         tell: (meta) => this.membership.updateMeta(meta, this.#agent.fleetMoved),
         membership: this.membership,
       },

@@ -1,7 +1,6 @@
 /**
- * What a running node offers its edges (HTTP API, and through it CLI and everything else). Any node
- * answers any call: what concerns another node or another node's cohort is passed on in here, so
- * edges never route.
+ * The interface that a running node offers to the HTTP API, and through it to the CLI and other clients. Any
+ * node serves any call and forwards it to another node or cohort if needed, so callers never route.
  */
 import type { AccessApi } from "../api/access.ts";
 import type { ConfigsApi } from "../api/configs.ts";
@@ -33,8 +32,8 @@ export interface NodeApi {
   readonly programs: ProgramsApi;
   readonly problems: Pick<ProblemLeases, "report">;
   readonly gauges: Pick<ProgramGauges, "report">;
-  /** Of the node that answers. */
+  /** The images of the local node. */
   readonly images: ImagesApi;
-  /** Of the node that answers. */
+  /** The volumes of the local node. */
   readonly volumes: VolumesApi;
 }

@@ -1,57 +1,69 @@
-/** Settings of a node, resolved once at the edge. */
+/** Node settings, resolved once at startup. */
 import type { Ipv4Range } from "../model/network/ipv4-range.ts";
 import type { NodePolicy } from "../model/node-policy.ts";
 import type { Admitter } from "../model/views.ts";
 import type { LogOptions } from "./log-options.ts";
 import type { Address, PeerAddress } from "../ports/transport.ts";
 
-/** As the user gave them: what `muster up` says. */
+/** The user's settings, as given to `muster up`. */
 export interface NodeOptions extends NodePolicy {
   readonly dataDirectory: string;
   /** `host:port` to bind; `[::]:7440` binds every address of both families. */
   readonly listen: Address;
-  /** What others dial, when it is not what is bound. */
+  /** The address that other nodes dial, if it differs from the bound address. */
   readonly advertise?: Address;
-  /** `host:port` on which the edge serves metrics; the node tells the fleet of it. */
+  /** `host:port` of the metrics server. The node gossips it to the fleet. */
   readonly metricsListen?: Address;
   readonly join: readonly Address[];
   readonly invite?: string;
   readonly name: string;
   readonly zone?: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** What the node offers instead of what the machine has. */
+  /** Overrides the detected capacity of the machine. */
   readonly cpuMillis?: number;
   readonly memoryBytes?: number;
   readonly plainHttpRegistries: readonly string[];
-  /** `host:port` of mirrors by the registry's name in references. */
+  /** `host:port` of mirrors, keyed by the registry name used in image references. */
   readonly registryMirrors: Readonly<Record<string, readonly string[]>>;
-  /** How full images may make the disk, and down to where unused ones make room. */
+  /** Disk usage at which unused images are deleted (high), and at which the deletion stops (low). */
   readonly imageDiskHighPercent: number;
   readonly imageDiskLowPercent: number;
-  /** A file that lists CNI plugins: each replica gets one more interface by them. */
+  /** Path of a CNI configuration list. Its plugins give each replica an additional interface. */
   readonly cniNetwork?: string;
-  /** Whether what replicas send to other machines is encrypted; `on`: by a program where the kernel cannot. */
+  /**
+   * Whether replica traffic between machines is encrypted. `on` falls back to userspace WireGuard if the
+   * kernel has none.
+   */
   readonly encryption: "auto" | "on" | "off";
-  /** Where the node takes the block for its replicas, such as `172.20.0.0/14`; undefined: the usual range. */
+  /**
+   * The range from which the node takes its replica subnet, such as `172.20.0.0/14`. Undefined means the
+   * default range.
+   */
   readonly replicaRange?: string;
-  /** Where services have their IPv4 addresses on this node; undefined: it chooses. */
+  /** The range of service IPv4 addresses on this node. If undefined, the node chooses one. */
   readonly serviceRange?: string;
-  /** So long most voters of a deployment have to be dead until it is founded anew; undefined: for ever. */
+  /**
+   * How long a majority of a deployment's voters must be dead before it is recovered automatically. Undefined
+   * means never.
+   */
   readonly recoverAfterMs?: number;
   /** Multiplies the periods and timeouts of the failure detector. */
   readonly failureTimeoutFactor: number;
-  /** Control group above those of all containers; by default one that systemd gives, or `/muster/` and the start of the node's id. */
+  /**
+   * Parent cgroup of all containers. Defaults to one delegated by systemd, or to `/muster/` plus a prefix of
+   * the node id.
+   */
   readonly cgroupParent?: string;
-  /** The words that run this program again, for its child processes. */
+  /** The command line that runs this binary, for starting child processes. */
   readonly selfCommand: readonly string[];
   readonly version: string;
   readonly commit: string;
-  /** Diagnostics, on standard error. */
+  /** Level of the agent's log, which goes to standard error. */
   readonly logLevel: "error" | "warn" | "info" | "debug";
   readonly logFormat: "json" | "text";
 }
 
-/** What the agent itself needs to know; everything else is in its ports. */
+/** The settings that the agent itself needs. The rest configures its ports. */
 export interface AgentOptions {
   readonly id: string;
   readonly name: string;
@@ -60,29 +72,37 @@ export interface AgentOptions {
   readonly architecture: string;
   readonly zone?: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** Undefined: it takes whatever there is room for. */
+  /** If undefined, the node accepts any replica that fits. */
   readonly policy?: NodePolicy;
   readonly addresses: readonly Address[];
-  /** `host:port` on which the edge serves metrics; the node tells the fleet of it. */
+  /** `host:port` of the metrics server. The node gossips it to the fleet. */
   readonly metricsListen?: Address;
   readonly capacity: { readonly cpuMillis: number; readonly memoryBytes: number };
   /** The fleet's /32, eight hex digits (model/address.ts). */
   readonly fleetPrefix: string;
-  /** Where the node takes the block for its replicas; undefined: the usual range. */
+  /** The range from which the node takes its replica subnet. Undefined means the default range. */
   readonly replicaRange?: Ipv4Range;
   readonly seeds: readonly PeerAddress[];
-  /** Undefined: it has not joined with this start. */
+  /** Undefined unless the node joined during this start. */
   readonly admittedBy?: Admitter | undefined;
-  /** Where members may be, whoever they are. */
+  /** Addresses at which members may be found, without known node ids. */
   readonly joinAt: readonly Address[];
   readonly log: LogOptions;
-  /** So long most voters of a deployment have to be dead until it is founded anew; undefined: for ever. */
+  /**
+   * How long a majority of a deployment's voters must be dead before it is recovered automatically. Undefined
+   * means never.
+   */
   readonly recoverAfterMs?: number;
-  /** Multiplies the periods and timeouts of the failure detector, and lengthens those of calls; undefined: 1. */
+  /**
+   * Multiplies the periods and timeouts of the failure detector, and lengthens RPC timeouts. Defaults to 1.
+   */
   readonly failureTimeoutFactor?: number | undefined;
-  /** An edge follows the start and serves the sockets of programs: replicas with `api` wait for it. */
+  /**
+   * Set if an API server starts after the agent and serves the sockets of programs. Replicas with `api` wait
+   * for it.
+   */
   readonly awaitsEdge?: true;
   readonly pid: number;
-  /** Lowest and highest version of the protocol that the fleet is told it knows (model/protocol.ts). */
+  /** Lowest and highest protocol version that the node advertises (model/protocol.ts). */
   readonly protocolVersions: readonly [min: number, max: number];
 }

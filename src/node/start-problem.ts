@@ -1,4 +1,4 @@
-/** What keeps an agent from its start, with what to do about it. */
+/** Maps agent startup errors to problems with a suggested fix. */
 import { advise } from "../model/advice-words.ts";
 import { ProblemError } from "../model/problem.ts";
 import { RuntimeError } from "../ports/container-runtime.ts";
@@ -8,7 +8,7 @@ import { IdentityError } from "./identity/identity-error.ts";
 import { identityProblem } from "./identity/identity-problem.ts";
 import type { NodeOptions } from "./options.ts";
 
-/** Anything else comes back as it is. */
+/** Returns a ProblemError for a known startup error, and any other error unchanged. */
 export function startProblem(
   error: unknown,
   options: Pick<NodeOptions, "listen" | "dataDirectory">,
@@ -66,7 +66,7 @@ export function startProblem(
   return error;
 }
 
-/** An address of elsewhere, a name that nobody knows, or neither. */
+/** Returns whether listening failed because the address is not local, does not resolve, or is malformed. */
 function isForeignAddress(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   const code = "code" in error ? error.code : undefined;

@@ -1,4 +1,7 @@
-/** How deployments stand, as metrics. Each is told by its steward, and by its members while it has none. */
+/**
+ * Metrics about the state of deployments. A deployment's leader reports them, or every cohort member while
+ * there is no leader.
+ */
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { Charter } from "../../model/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -29,7 +32,7 @@ export function deploymentMetrics(
     const view = withTroubles(deploymentView(state, fleet, steward, freshness), { nowMs });
     return { ...view, runs: state.job?.runs ?? [] };
   });
-  // The list of runs always keeps the last good and the last failed one.
+  // The run history always keeps the last successful and the last failed run.
   const lastEnd = (name: string, help: string, fits: (run: Run) => boolean): MetricFamily => ({
     type: "gauge",
     name,
@@ -103,7 +106,10 @@ export function deploymentMetrics(
   ];
 }
 
-/** Guardians know of a deployment when its cohort is silent, which tells that silence from a deletion. */
+/**
+ * Directory nodes report a deployment even when its cohort is unresponsive, which distinguishes an outage
+ * from a deletion.
+ */
 export function guardedDeployments(charters: readonly Charter[]): MetricFamily {
   return {
     type: "gauge",

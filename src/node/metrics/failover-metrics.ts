@@ -1,4 +1,7 @@
-/** The last failover of each deployment that this node leads, from the episodes that the views tell. */
+/**
+ * Metrics for the last failover of each deployment that this node leads, derived from the incidents in its
+ * history.
+ */
 import type { HistoryEvent } from "../../model/event.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import { episodesOf } from "../../format/story/episodes.ts";
@@ -15,7 +18,7 @@ interface Failover {
 }
 
 export class FailoverMetrics {
-  /** A history that changes is another array, so each is read once. */
+  /** Cache keyed by the history array. A changed history is a new array, so each is scanned once. */
   readonly #last = new WeakMap<readonly HistoryEvent[], Failover | undefined>();
 
   families(cohorts: readonly Cohort[]): readonly MetricFamily[] {

@@ -1,7 +1,7 @@
-/** Values sorted into buckets as they come: constant memory however many there are. */
+/** A histogram with fixed buckets, which uses constant memory. */
 import type { HistogramSample, MetricLabels } from "../../model/usage/metric.ts";
 
-/** Upper bounds in seconds, from a fast sync of a disk to what somebody has noticed. */
+/** Bucket upper bounds in seconds, from a fast fsync to a delay that users notice. */
 export const durationBuckets: readonly number[] = [
   0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10,
 ];
@@ -12,7 +12,7 @@ export class Histogram {
   #count = 0;
   #sum = 0;
 
-  /** `bounds` ascend. */
+  /** `bounds` must be in ascending order. */
   constructor(bounds: readonly number[] = durationBuckets) {
     this.#bounds = bounds;
     this.#counts = bounds.map(() => 0);

@@ -5,7 +5,7 @@ import type { ImageExchange, ImageStore, ImageUse } from "../../ports/image-stor
 
 type Images = ImageStore & ImageExchange;
 
-/** An image store that knows how often it pulled, and how much came. */
+/** An image store wrapper that counts pulls and downloaded bytes. */
 export class MeteredImages implements Images {
   readonly #images: Images;
   #pulled = 0;
@@ -17,7 +17,7 @@ export class MeteredImages implements Images {
   }
 
   async ensure(reference: string, options: Parameters<Images["ensure"]>[1]): Promise<Image> {
-    // The store speaks of progress only when it brings something.
+    // The store reports progress only when it downloads, so this stays undefined for a cached image.
     let bytes: number | undefined;
     const onProgress: typeof options.onProgress = (progress) => {
       this.#bytes += Math.max(0, progress.bytes - (bytes ?? 0));
@@ -29,7 +29,7 @@ export class MeteredImages implements Images {
       if (bytes !== undefined) this.#pulled += 1;
       return image;
     } catch (error) {
-      // Who gives a pull up has seen no failure.
+      // A cancelled pull does not count as a failure.
       if (!options.signal.aborted) this.#failed += 1;
       throw error;
     }

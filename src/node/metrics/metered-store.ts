@@ -4,7 +4,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Store, StoreTable, StoreWrite } from "../../ports/store.ts";
 import { Histogram } from "./histogram.ts";
 
-/** A store that knows how long its commits take. */
+/** A store wrapper that measures commit latency and counts failures. */
 export class MeteredStore implements Store {
   readonly #store: Store;
   readonly #clock: Pick<Clock, "now">;

@@ -1,4 +1,4 @@
-/** The counters that sit between an agent and its ports. */
+/** Instrumented wrappers around an agent's ports, and its other counters. */
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ImageExchange, ImageStore } from "../../ports/image-store.ts";
@@ -15,7 +15,7 @@ export interface MetersPorts {
 }
 
 export class Meters {
-  /** What the agent uses in place of what it was given. */
+  /** The instrumented ports, which the agent uses instead of the originals. */
   readonly ports: { readonly store: MeteredStore; readonly images: MeteredImages };
   readonly restarts = new RestartCount();
   readonly programs: ProgramGauges;

@@ -9,14 +9,14 @@ import { Histogram } from "./histogram.ts";
 import { Meters } from "./meters.ts";
 import { RestartCount } from "./restart-count.ts";
 
-/** The value of the one sample with these labels. */
+/** Returns the value of the sample with these labels. */
 function valueOf(families: readonly MetricFamily[], name: string, labels: Record<string, string> = {}) {
   const family = families.find((one) => one.name === name);
   if (family === undefined || family.type === "histogram") return undefined;
   return family.samples.find((sample) => Bun.deepEquals(sample.labels, labels))?.value;
 }
 
-test("a histogram's buckets hold all that is below them", () => {
+test("histogram buckets are cumulative", () => {
   const histogram = new Histogram([0.1, 1]);
   for (const value of [0.05, 0.1, 0.5, 7]) histogram.observe(value);
   expect(histogram.sample({ a: "b" })).toEqual({
@@ -30,7 +30,7 @@ test("a histogram's buckets hold all that is below them", () => {
   });
 });
 
-test("restarts add up over promises that come and go, and an earlier agent's are not ours", () => {
+test("the restart count sums over all promises and excludes restarts under an earlier agent run", () => {
   const count = new RestartCount();
   const report = (promise: string, phase: InstancePhase, restarts: number): InstanceReport => ({
     promise,
@@ -91,7 +91,7 @@ const store = (commit: Store["commit"]): Store => ({
   close: async () => {},
 });
 
-test("a pull counts when something came, with its bytes; one that was given up is no failure", async () => {
+test("a pull is counted with its bytes only if it downloaded data, and a cancelled pull is not a failure", async () => {
   let next: (options: Parameters<ImageStore["ensure"]>[1]) => Promise<Image> = async () => image;
   const meters = new Meters({
     store: store(async () => {}),
@@ -116,7 +116,7 @@ test("a pull counts when something came, with its bytes; one that was given up i
   expect(valueOf(families, "muster_image_pull_bytes_total")).toBe(10);
 });
 
-test("commits are timed, and counted where they fail", async () => {
+test("commit durations and failures are recorded", async () => {
   let nowMs = 0;
   let fails = false;
   const meters = new Meters({
@@ -140,7 +140,7 @@ test("commits are timed, and counted where they fail", async () => {
   expect(valueOf(families, "muster_store_commit_failures_total")).toBe(1);
 });
 
-test("an agent's members, promises, reservations and cohorts", () => {
+test("agent metrics cover members, promises, reservations and cohorts", () => {
   const group = (name: string, isSteward: boolean) => ({
     charter: { namespace: "shop", name },
     isSteward,

@@ -2,14 +2,17 @@ import type { PromiseId } from "../../model/ids.ts";
 import { single, type MetricFamily } from "../../model/usage/metric.ts";
 import type { InstanceReport } from "../../model/promise.ts";
 
-/** Restarts of instances on this node since the agent started: reports carry those of one promise, and promises go. */
+/**
+ * Counts instance restarts on this node since the agent started. A report has only the count of one promise,
+ * which disappears with the promise.
+ */
 export class RestartCount {
   readonly #known = new Map<PromiseId, number>();
   #total = 0;
 
   /**
-   * Counts a report and hands it on.
-   * The first one of a promise that an earlier agent left behind brings that agent's restarts.
+   * Counts a report and returns it. The first report of a promise from an earlier agent run includes that
+   * run's restarts, which are skipped.
    */
   seen(report: InstanceReport): InstanceReport {
     const { promise, phase, restarts } = report;

@@ -1,6 +1,7 @@
 /**
- * The deployments that ask to be scraped. Finding them asks every steward, and anybody who can connect may ask for targets:
- * so one list serves all for a while, and the last one stands in while stewards are slow.
+ * A cache of the deployments that have the scrape label. Listing them queries every leader, and the targets
+ * endpoint is open to any client that can connect. The list is therefore cached, and served stale while
+ * leaders are slow.
  */
 import { scrapePlaceOf } from "../../model/usage/scrape-target.ts";
 import { deploymentName } from "../../model/spec.ts";
@@ -29,7 +30,7 @@ export class ScrapedDeployments {
     this.#ports = ports;
   }
 
-  /** Those with the label, whatever it says. Never rejects. */
+  /** Returns the deployments that have the scrape label, valid or not. Never rejects. */
   async all(): Promise<readonly DeploymentView[]> {
     const { clock } = this.#ports;
     if (clock.now() < this.#freshUntil) return this.#known;

@@ -11,13 +11,16 @@ interface Cohort {
   readonly steward: NodeId | undefined;
 }
 
-/** A directory node that is no member reports 0, so a store whose members are all dead still has a sample. */
+/**
+ * A directory node that is not a member of the store reports 0, so a store whose members are all dead still
+ * has a sample.
+ */
 export function storeLeaders(
   cohorts: readonly Cohort[],
   guarded: readonly Charter[],
   nodes: readonly NodeView[],
 ): MetricFamily {
-  // A member without a vote holds no election, so it never forgets a dead leader.
+  // A learner never starts an election, so it keeps pointing at a dead leader.
   const up = new Set(
     nodes.filter(({ status }) => status === "alive" || status === "suspect").map(({ id }) => id),
   );

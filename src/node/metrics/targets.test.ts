@@ -26,22 +26,22 @@ test.each([
   ["[::1]:9", []],
   ["localhost:9", []],
   ["[::]:0", []],
-])("another machine that listens on %s is %j", (metricsListen, targets) => {
+])("a peer that listens on %s has the targets %j", (metricsListen, targets) => {
   expect(listed("127.0.0.1:1", member(2, { metricsListen }))).toEqual(["127.0.0.1:1", ...targets]);
 });
 
-test("agents on one machine list each other's loopback", () => {
+test("agents on the same machine list each other's loopback addresses", () => {
   const beside = { ...member(2, { metricsListen: "127.0.0.1:2" }), addresses: ["127.0.0.1:7441"] };
   expect(listed("127.0.0.1:1", beside)).toEqual(["127.0.0.1:1", "127.0.0.1:2"]);
 });
 
-test("the dead are listed, and neither those that left nor those that do not listen", () => {
+test("dead members are listed, but not those that left or have no metrics listener", () => {
   const told = { metricsListen: "0.0.0.0:9" };
   const others = [member(2, told, "dead"), member(3, told, "left"), member(4)];
   expect(listed("0.0.0.0:1", ...others)).toEqual(["10.0.0.1:1", "10.0.0.2:9"]);
 });
 
-test("a machine that cannot have told its port is listed with the port of the answering one", () => {
+test("a machine that has not yet gossiped its port is listed with the responding node's port", () => {
   const starting = { ...member(2), meta: unstarted };
   expect(listed("0.0.0.0:1", starting, member(3))).toEqual(["10.0.0.1:1", "10.0.0.2:1"]);
   expect(listed("127.0.0.1:1", starting)).toEqual(["127.0.0.1:1"]);

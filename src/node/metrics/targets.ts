@@ -1,23 +1,27 @@
-/** The machines and replicas of the fleet, as Prometheus discovers them. Pure. */
+/** Prometheus service discovery targets for the fleet's machines and replicas. Pure. */
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/member.ts";
 import { scrapePlaceOf, type TargetGroup } from "../../model/usage/scrape-target.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { fleetZone } from "../names/readings.ts";
 
-/** The answering node, and where it listens for scrapes. */
+/** The responding node and its metrics address. */
 interface Self {
   readonly id: NodeId;
   readonly metricsListen?: string;
 }
 
-/** The dead ones too: a target that fails is how Prometheus learns of a death. */
+/**
+ * Returns a target for each machine. Dead machines are included, because Prometheus detects an outage by a
+ * failed scrape.
+ */
 export function machineTargets(members: readonly MemberRecord[], self: Self): readonly TargetGroup[] {
   return members.flatMap((member) => {
     if (member.status === "left") return [];
     const { metricsListen, life } = member.meta;
     const isSelf = member.id === self.id;
-    // An agent gossips no address in its first second. Without a guess each start and each upgrade would take targets away.
+    // An agent gossips no metrics address in its first second. Without a guess, every restart and upgrade
+    // would remove targets.
     const isUntold = life === undefined;
     const listen = isSelf ? self.metricsListen : (metricsListen ?? (isUntold ? guess(self) : undefined));
     const target = listen === undefined ? undefined : reachedAt(listen, member, isSelf);
@@ -26,27 +30,33 @@ export function machineTargets(members: readonly MemberRecord[], self: Self): re
   });
 }
 
-/** Machines of a fleet are mostly set up alike. */
+/**
+ * Guesses a peer's metrics address from this node's, because machines of a fleet are usually configured
+ * alike.
+ */
 function guess({ metricsListen }: Self): string | undefined {
   if (metricsListen === undefined) return undefined;
   const { host, port } = split(metricsListen);
   return isLoopback(host) ? undefined : `${host === "0.0.0.0" ? host : "[::]"}:${port}`;
 }
 
-/** Undefined where the scraper cannot get there. */
+/** Returns the address to scrape, or undefined if the scraper cannot reach the listener. */
 function reachedAt(listen: string, member: MemberRecord, isSelf: boolean): string | undefined {
   const { host, port } = split(listen);
-  // The system has chosen the port, and only the listener knows it.
+  // The kernel chose the port, and only the listener knows it.
   if (port === "0") return undefined;
   const hosts = hostsOf(member);
-  // Another machine's loopback would lead the scraper to its own.
+  // Given another machine's loopback address, the scraper would connect to its own machine.
   if (isLoopback(host)) return isSelf || hosts.every(isLoopback) ? listen : undefined;
   if (host !== "[::]" && host !== "0.0.0.0") return listen;
   const found = hosts.find((one) => host === "[::]" || !one.startsWith("["));
   return found === undefined ? undefined : `${found}:${port}`;
 }
 
-/** One that has crashed stays listed, so that its scrapes fail; one that is placed anew or on its way out does not. */
+/**
+ * Returns a target for each replica. A crashed replica stays listed, so that its scrapes fail. A replica that
+ * is starting or stopping is omitted.
+ */
 export function replicaTargets(
   { namespace, name, spec: { template }, replicas }: DeploymentView,
   members: ReadonlyMap<NodeId, MemberRecord>,
@@ -64,7 +74,7 @@ export function replicaTargets(
       __meta_muster_namespace: namespace,
       __meta_muster_deployment: name,
       __meta_muster_replica: `${replica}`,
-      // `allow` lets in only a client that has looked the name up.
+      // With `allow`, a client is admitted only after it has resolved the name.
       __meta_muster_address_by_name: `${replica}.${name}.${namespace}.${fleetZone}:${place.value.port}`,
       ...placeLabels(nodeName, member),
     };

@@ -1,4 +1,7 @@
-/** What this machine and its containers use, and what has happened to the containers, as metrics. */
+/**
+ * Metrics for the resource usage of this machine and its containers, and for container restarts and limit
+ * hits.
+ */
 import { endpointIdOf } from "../../core/keeper/container-ids.ts";
 import type { BookView } from "../../core/keeper/messages.ts";
 import { single, type MetricFamily, type MetricLabels } from "../../model/usage/metric.ts";
@@ -29,9 +32,9 @@ export function machineMetrics(machine: MachineUsage): readonly MetricFamily[] {
 interface Container {
   readonly labels: MetricLabels;
   readonly report: ContainerReport;
-  /** Undefined while it does not run. */
+  /** Undefined while the container is not running. */
   readonly usage: ContainerCounters | undefined;
-  /** The containers of a replica share its network, so only one of them tells of it. */
+  /** The containers of a replica share its network, so only one of them reports network counters. */
   readonly network: ContainerCounters | undefined;
 }
 
@@ -103,7 +106,8 @@ function containersOf(
 ): readonly Container[] {
   const usagesOf = Map.groupBy(usages, slotOf);
   const present = entries.filter(({ report }) => report.containers.length > 0);
-  // In an update a replica and its successor may run side by side, with the same labels: the first in the book is told until it stops.
+  // During an update, a replica and its replacement may run side by side with the same labels. The first one
+  // in the promise table is reported until it stops.
   return [...Map.groupBy(present, ({ terms }) => slotOf(terms))].flatMap(([slot, [entry]]) => {
     if (entry === undefined) return [];
     const { namespace, name, replica, template } = entry.terms;

@@ -1,7 +1,13 @@
-/** One question to every member, for people who want to see the whole fleet: it costs as much as there are machines. */
+/**
+ * Fans a request out to every member, for fleet-wide views that users request. The cost grows with the number
+ * of machines.
+ */
 import type { MemberRecord } from "../../model/member.ts";
 
-/** Who answers no sooner is named instead: whoever asked sees what is missing. */
+/**
+ * A member that does not respond in this time is listed as unreachable, so that the user sees what is
+ * missing.
+ */
 export const askTimeoutMs = 1_000;
 
 export async function askMembers<T>(

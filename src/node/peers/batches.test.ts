@@ -11,7 +11,7 @@ const clock: Clock = {
   },
 };
 
-test("what is there at once comes together, nothing waits for more, and the order stays", async () => {
+test("available items are batched in order, without waiting for more", async () => {
   async function* items(): AsyncGenerator<number> {
     for (const item of [1, 2, 3, 4, 5, 6, 7]) yield item;
     await new Promise<void>((resolve) => clock.at(clock.now() + 20, resolve));
@@ -24,7 +24,7 @@ test("what is there at once comes together, nothing waits for more, and the orde
   expect(batches.at(-1)).toEqual([8]);
 });
 
-test("a failure comes behind what came before it", async () => {
+test("an error is thrown after the items that preceded it", async () => {
   async function* items(): AsyncGenerator<string> {
     yield "a";
     throw new Error("broken");
@@ -38,7 +38,7 @@ test("a failure comes behind what came before it", async () => {
   expect(seen).toEqual([["a"]]);
 });
 
-test("who stops reading stops the source", async () => {
+test("the source is closed when the reader stops", async () => {
   let isStopped = false;
   async function* items(): AsyncGenerator<number> {
     try {

@@ -1,8 +1,11 @@
-/** What comes together goes together: items that are there at once travel as one message. */
+/** Batching of an async stream, so that items available at the same time are sent as one message. */
 import { type Clock, pause } from "../../ports/clock.ts";
 import { Channel } from "./message-stream.ts";
 
-/** Arrays of up to `max` items, in order; `weigh` as for a Channel. None is held back to wait for more. */
+/**
+ * Yields batches of up to `max` items, in order, without delaying a batch to fill it. `weigh` works as in
+ * `Channel`.
+ */
 export async function* inBatches<T>(
   items: AsyncIterable<T>,
   {
@@ -20,7 +23,7 @@ export async function* inBatches<T>(
     (error: unknown) => channel.end(error),
   );
   try {
-    // The writer goes on while this waits for its turn.
+    // Yield to the event loop, so that the writer can add the items that it already has.
     yield* channel.readAll(() => pause(clock, 0));
   } finally {
     channel.end();

@@ -1,9 +1,9 @@
 /**
- * The transport, and a way around links that are cut: what is for a node that only others reach goes through one of them.
+ * A transport that relays around broken links: traffic for a node that only other nodes can reach is sent
+ * through one of them.
  *
- * Membership knows the way, because it probes in the same manner.
- * One node in between is the most there is: who passes something on sends it straight.
- * The receiver takes the word of the node in between for who sent it; members of a fleet trust each other that far.
+ * Membership knows the relay from its indirect probes. There is at most one hop, because a relay always sends
+ * directly. The receiver trusts the relay about who the sender is, since fleet members trust each other.
  */
 import type { NodeId } from "../../model/ids.ts";
 import {
@@ -19,13 +19,13 @@ import { decodeAs, encode } from "../../wire/codec.ts";
 import type { Keyring } from "../identity/keyring.ts";
 import { detourAnswerSchema, detourSchema, passedOnSchema } from "../../wire/detour.ts";
 
-/** Asks to pass on, and what was passed on: as methods and as channels. */
+/** Method and channel names for a request to relay, and for the relayed message. */
 const askName = "detour";
 const passedName = "detour.passed-on";
 
 export interface DetoursPorts {
   readonly transport: Transport;
-  /** The node through which `id` is reached; undefined when it is reached straight. */
+  /** Returns the relay for `id`, or undefined if it is directly reachable. */
   readonly through: (id: NodeId) => PeerAddress | undefined;
   readonly keyring: Pick<Keyring, "isForgotten">;
 }
@@ -121,7 +121,7 @@ export class Detours implements Transport {
     await this.#ports.transport.close();
   }
 
-  /** Who passes something on may not know it yet. */
+  /** The relay may not know yet that the sender was removed from the fleet. */
   #isForgotten(sender: NodeId): boolean {
     return this.#ports.keyring.isForgotten(sender);
   }
@@ -152,7 +152,7 @@ export class Detours implements Transport {
       far = await this.#ports.transport.open(to, passedName, encode({ from, name, payload }), { timeoutMs });
       await Promise.all([pour(near, far), pour(far, near)]);
     } catch {
-      // Both ends see that it broke.
+      // Abort both streams, so that both ends see the failure.
       near.abort();
       far?.abort();
     }

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import type { Duplex } from "../../ports/transport.ts";
 import { Channel, MessageStream } from "./message-stream.ts";
 
-/** What is written comes in again, cut into pieces of `size` bytes. */
+/** A loopback stream that returns the written bytes in chunks of `size`. */
 class Loop implements Duplex {
   readonly #size: number;
   readonly bytes: number[] = [];
@@ -38,20 +38,20 @@ async function all(stream: MessageStream): Promise<unknown[]> {
   return messages;
 }
 
-test.each([1, 3, 7, 1_000])("messages come whole and in order from pieces of %d bytes", async (size) => {
+test.each([1, 3, 7, 1_000])("messages are reassembled in order from chunks of %d bytes", async (size) => {
   const stream = new MessageStream(new Loop(size));
   const sent = [{ a: 1 }, "two", { list: [1, 2, 3] }, ""];
   for (const message of sent) await stream.send(message);
   expect(await all(stream)).toEqual(sent);
 });
 
-test("a length that nobody sends is refused before it is waited for", async () => {
+test("an oversized length is rejected without waiting for the body", async () => {
   const loop = new Loop(64);
   await loop.write(Uint8Array.of(0x7f, 0xff, 0xff, 0xff, 1));
   await expect(all(new MessageStream(loop))).rejects.toThrow("exceeds");
 });
 
-test("a channel holds its writer back until the reader has taken something", async () => {
+test("a full channel blocks the writer until the reader takes an item", async () => {
   const channel = new Channel<number>(2);
   const pushed: number[] = [];
   const writing = (async () => {
@@ -68,7 +68,7 @@ test("a channel holds its writer back until the reader has taken something", asy
   expect(read).toEqual([1, 2, 3, 4]);
 });
 
-test("a heavy item takes the room of several", async () => {
+test("an item counts against the limit by its weight", async () => {
   const channel = new Channel<number>(4, (weight) => weight);
   for (const item of [3, 5]) await channel.push(item);
   let isTaken = false;
@@ -82,7 +82,7 @@ test("a heavy item takes the room of several", async () => {
   expect((await items.next()).value).toBe(1);
 });
 
-test("a channel that ended takes nothing more, and hands on why", async () => {
+test("an ended channel rejects new items and passes its error to the reader", async () => {
   const channel = new Channel<number>(1);
   await channel.push(1);
   const waiting = channel.push(2);

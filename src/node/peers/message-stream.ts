@@ -1,9 +1,9 @@
-/** Whole messages over an open stream of bytes: four bytes of length, then MessagePack. */
+/** Message framing over a byte stream: a four-byte length, then MessagePack. */
 import type { Duplex } from "../../ports/transport.ts";
 import { decode, encode } from "../../wire/codec.ts";
 
 const headerBytes = 4;
-/** Some log lines or a chunk of terminal output are smaller; anything larger is a fault. */
+/** Large enough for a batch of log lines or a chunk of terminal output. A larger message is an error. */
 const messageBytesMax = 4 * 1024 * 1024;
 
 export class MessageStream {
@@ -29,7 +29,7 @@ export class MessageStream {
     this.#stream.abort();
   }
 
-  /** Messages until the other end finishes. Throws when the stream breaks or holds what is no message. */
+  /** Yields messages until the other end finishes. Throws if the stream breaks or contains invalid data. */
   async *messages(): AsyncGenerator<unknown> {
     let pending = new Uint8Array(0);
     for await (const chunk of this.#stream.incoming) {
@@ -47,31 +47,31 @@ export class MessageStream {
         yield decode(bytes.subarray(at + headerBytes, end));
         at = end;
       }
-      // Copied once for each piece that comes, not for each message in it.
+      // Copy the remainder once per chunk, not once per message.
       pending = bytes.slice(at);
     }
   }
 }
 
-/** A bounded queue between one writer that may have to wait and one reader. */
+/** A bounded queue with backpressure, for one writer and one reader. */
 export class Channel<T> {
   readonly #items: T[] = [];
   readonly #limit: number;
   readonly #weigh: (item: T) => number;
-  /** Of all items. */
+  /** Total weight of the queued items. */
   #weight = 0;
   #isEnded = false;
   #failure: unknown;
   #wakeReader: () => void = () => {};
   #wakeWriters: (() => void)[] = [];
 
-  /** `weigh`: what an item takes of the limit; 1 unless told otherwise. */
+  /** `weigh` returns how much an item counts against the limit. The default is 1. */
   constructor(limit: number, weigh: (item: T) => number = () => 1) {
     this.#limit = limit;
     this.#weigh = weigh;
   }
 
-  /** Resolves once there is room; false when the channel has ended. */
+  /** Waits for free capacity and queues the item. Returns false if the channel has ended. */
   async push(item: T): Promise<boolean> {
     while (this.#weight >= this.#limit && !this.#isEnded) {
       await new Promise<void>((resolve) => this.#wakeWriters.push(resolve));
@@ -106,7 +106,9 @@ export class Channel<T> {
     }
   }
 
-  /** Everything that waits, each time something does and `gathered` has resolved. */
+  /**
+   * Yields all queued items as a batch. Awaits `gathered` before each batch, so that more items can arrive.
+   */
   async *readAll(gathered: () => Promise<void>): AsyncGenerator<readonly T[]> {
     for (;;) {
       if (this.#items.length > 0) {

@@ -1,7 +1,7 @@
 /**
- * Calls between nodes with typed bodies. A call to this very node takes the same path without network
- * and bytes, so that nobody has to ask which of the two it is.
- * Callers give timeouts as for a local network: the leeway of a node that is far comes on top.
+ * Typed RPC between nodes. A call to the local node uses the same interface but skips the network and
+ * serialization, so callers need no special case.
+ * Callers pass timeouts for a local network. Extra time for a distant node is added here.
  */
 import type * as v from "valibot";
 import type { NodeId } from "../../model/ids.ts";
@@ -16,16 +16,19 @@ type StreamHandler = (from: NodeId, header: Uint8Array, stream: Duplex) => void;
 export interface PeersPorts {
   readonly transport: Transport;
   readonly clock: Clock;
-  /** As membership knows it. */
+  /** The membership module's view of the fleet. */
   readonly fleet: {
-    /** Where a node is. */
+    /** Returns a node's addresses. */
     peer(id: NodeId): PeerAddress | undefined;
-    /** How much longer than in a local network a node is to be waited for; without one, the farthest. */
+    /**
+     * Returns the extra timeout for a node, compared with a local network. Without `id`, returns that of the
+     * most distant node.
+     */
     leewayMs(id?: NodeId): number;
   };
 }
 
-/** What is sent is only read. */
+/** Deeply readonly, because sending never modifies a value. */
 type Frozen<T> = T extends Uint8Array
   ? Uint8Array
   : T extends readonly (infer Item)[]
@@ -45,7 +48,7 @@ export class Peers {
   readonly #ports: PeersPorts;
   readonly self: NodeId;
   readonly #handlers = new Map<string, Handler>();
-  /** The same for calls of this node. */
+  /** Handlers for calls from the local node, which skip serialization. */
   readonly #ownHandlers = new Map<string, (request: unknown) => Promise<unknown>>();
   readonly #streams = new Map<string, StreamHandler>();
 
@@ -54,7 +57,10 @@ export class Peers {
     this.self = options.self;
   }
 
-  /** For those who wait for several nodes, or for a node that has to ask others. */
+  /**
+   * Extra timeout for the most distant node. Use it when waiting for several nodes, or for a node that calls
+   * others.
+   */
   get leewayMs(): number {
     return this.#ports.fleet.leewayMs();
   }
@@ -82,7 +88,7 @@ export class Peers {
     this.#streams.set(name, handler);
   }
 
-  /** Rejects with TransportError, or WireError when the answer makes no sense. */
+  /** Rejects with TransportError, or with WireError if the response is invalid. */
   async call<Q extends v.GenericSchema, R extends v.GenericSchema>(
     to: NodeId,
     method: Method<Q, R>,
@@ -92,7 +98,7 @@ export class Peers {
     return this.#call(to, method, { body: request, payload: () => encode(request) }, timeoutMs);
   }
 
-  /** The same call to several nodes, written once. One promise for each. */
+  /** Sends the same call to several nodes, encoding it once. Returns one promise per node. */
   callEach<Q extends v.GenericSchema, R extends v.GenericSchema>(
     to: readonly NodeId[],
     method: Method<Q, R>,
@@ -118,7 +124,7 @@ export class Peers {
     return decodeAs(method.response, answer);
   }
 
-  /** A node whose disk stands still must not keep its own caller waiting either. */
+  /** Local calls have a timeout too, so that a stalled disk cannot block the caller forever. */
   async #callSelf(method: string, request: unknown, timeoutMs: number): Promise<unknown> {
     const handler = this.#ownHandlers.get(method);
     if (handler === undefined) throw new Error(`no such method: ${method}`);
@@ -138,7 +144,7 @@ export class Peers {
     this.postEach([to], channel, message);
   }
 
-  /** The same message to several nodes, written once. */
+  /** Sends the same message to several nodes, encoding it once. */
   postEach(to: readonly NodeId[], channel: string, message: unknown): void {
     const payload = encode(message);
     for (const node of to) {

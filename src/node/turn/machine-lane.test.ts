@@ -49,7 +49,7 @@ class FakeClock implements Clock {
   }
 }
 
-/** Repeats its inputs as effects; its deadline is the last number it was fed. */
+/** A state machine that echoes its inputs as effects. Its deadline is the last number that it received. */
 class Echo implements Machine<number | "timeout", string> {
   readonly seen: string[] = [];
   #deadline: Instant | undefined;
@@ -101,7 +101,7 @@ test("the timer follows the machine's deadline, and fires once", async () => {
   expect(echo.seen).toEqual(["100@0", "50@0", "timeout@60"]);
 });
 
-test("feedWith looks at the moment of the step, after everything that was fed before", async () => {
+test("feedWith builds its input at step time, after all earlier inputs", async () => {
   const { turn, echo, lane } = rig();
   lane.feed(1);
   lane.feedWith(() => echo.seen.length);
@@ -110,7 +110,7 @@ test("feedWith looks at the moment of the step, after everything that was fed be
   expect(echo.seen).toEqual(["1@0", "1@0"]);
 });
 
-test("a closed lane steps nothing, not even what was waiting, and has no timer", async () => {
+test("a closed lane drops queued and new inputs and cancels its timer", async () => {
   const { clock, turn, echo, lane } = rig();
   lane.feed(100);
   await turn.idle();
@@ -124,7 +124,7 @@ test("a closed lane steps nothing, not even what was waiting, and has no timer",
   expect(clock.timers.size).toBe(0);
 });
 
-test("a throw inside the machine ends the lane and is told", async () => {
+test("an exception in the machine closes the lane and is reported", async () => {
   const failures: unknown[] = [];
   const { turn, echo, lane } = rig((error) => failures.push(error));
   lane.feed(1);
@@ -135,7 +135,7 @@ test("a throw inside the machine ends the lane and is told", async () => {
   expect(echo.seen).toEqual(["1@0"]);
 });
 
-test("what is seen is told once what it rests on is durable", async () => {
+test("a read of the machine's state resolves only after that state is durable", async () => {
   const disk = Promise.withResolvers<void>();
   const committing = Promise.withResolvers<void>();
   const commit = async (): Promise<void> => {

@@ -1,4 +1,7 @@
-/** Drives one machine: queues its inputs into turns, keeps its timer, and hands its effects on in order. */
+/**
+ * The driver of one state machine: queues its inputs into turns, manages its timer, and executes its effects
+ * in order.
+ */
 import type { Instant, Machine } from "../../core/machine.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Turn, Work } from "./turn.ts";
@@ -10,13 +13,16 @@ export interface LanePorts {
 
 export interface LaneOptions<Input, Effect> {
   readonly machine: Machine<Input, Effect>;
-  /** The input that tells the machine its deadline has come. */
+  /** The input to feed when the machine's deadline is reached. */
   readonly timeout: Input;
-  /** What an effect means outside: a durable write or an action. */
+  /** Translates an effect into a durable write or an action. */
   readonly work: (effect: Effect) => Work;
-  /** After each step, once its effects are on their way. */
+  /** Called after each step, once its effects have been dispatched. */
   readonly stepped?: () => void;
-  /** A throw inside the machine: the lane is dead and this is told why. Without it the throw goes up. */
+  /**
+   * Called when the machine throws, after the lane has closed. Without this callback the exception
+   * propagates.
+   */
   readonly onFailure?: (error: unknown) => void;
 }
 
@@ -38,8 +44,8 @@ export class MachineLane<Input, Effect> {
   }
 
   /**
-   * Makes the input at the moment it is stepped, so that nothing comes between a look and the step;
-   * undefined steps nothing.
+   * Like `feed`, but builds the input right before the step, so that the state cannot change in between. If
+   * `make` returns undefined, the step is skipped.
    */
   feedWith(make: () => Input | undefined): void {
     if (this.#isClosed) return;
@@ -49,7 +55,7 @@ export class MachineLane<Input, Effect> {
     });
   }
 
-  /** Resolves when all that was fed before has been stepped. */
+  /** Resolves when all earlier inputs have been processed. */
   async heard(): Promise<void> {
     await new Promise<void>((resolve) => {
       if (this.#isClosed) resolve();
@@ -57,7 +63,10 @@ export class MachineLane<Input, Effect> {
     });
   }
 
-  /** What is to be seen once all that was fed before has been stepped. It may be told to others: what it rests on is durable by then. */
+  /**
+   * Reads state after all earlier inputs have been processed. Resolves once that state is durable, so the
+   * result is safe to send to other nodes.
+   */
   async seen<T>(look: () => T): Promise<T> {
     return new Promise<T>((resolve) => {
       if (this.#isClosed) return resolve(look());

@@ -1,4 +1,7 @@
-/** A small record that a node keeps on disk for its next agent. A node starts without one that it cannot read. */
+/**
+ * A small record that a node persists across agent restarts. If the record is unreadable, the node starts
+ * without it.
+ */
 import type * as v from "valibot";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -12,12 +15,12 @@ export interface RememberedPorts {
 }
 
 export interface RememberedOptions<T> {
-  /** In the store's table `node`. */
+  /** Key in the store's `node` table. */
   readonly key: string;
   readonly schema: v.GenericSchema<unknown, T>;
-  /** What the record has, in words for the log. */
+  /** Description of the record, for log messages. */
   readonly subject: string;
-  /** How long `note` gathers changes before it writes. Without it each is written at once. */
+  /** Debounce delay of `note`. If undefined, each change is written immediately. */
   readonly pauseMs?: number;
 }
 
@@ -26,7 +29,9 @@ const retryMs = 1_000;
 export class Remembered<T> {
   readonly #ports: RememberedPorts;
   readonly #options: RememberedOptions<T>;
-  /** The bytes that the store has or was given last, in hex; "" for no record, undefined where that is not known. */
+  /**
+   * The bytes last read from or sent to the store, in hex. "" means no record, and undefined means unknown.
+   */
   #written: string | undefined;
   #latest: () => T | undefined = () => undefined;
   #cancel: (() => void) | undefined;
@@ -38,7 +43,7 @@ export class Remembered<T> {
     this.#options = options;
   }
 
-  /** Undefined where there is no record, or where it cannot be read: the log says that. */
+  /** Returns the record, or undefined if it is missing or unreadable. An unreadable record is logged. */
   async read(): Promise<T | undefined> {
     const { key, schema, subject } = this.#options;
     try {
@@ -55,14 +60,18 @@ export class Remembered<T> {
     }
   }
 
-  /** For what a user has asked for: resolves when it is durable. A failure rejects and is not tried again, for the user is refused. */
+  /**
+   * Writes a change that a user requested, and resolves when it is durable. A failure is not retried, because
+   * the user gets the error.
+   */
   async save(value: T | undefined): Promise<void> {
     await this.#commit(bytesOf(value));
   }
 
   /**
-   * For what the node has learned: written in the background where it differs from the disk, and tried again until the store takes it.
-   * `latest` is called for each attempt; undefined deletes the record.
+   * Writes state that the node has learned, in the background and only if it differs from the disk. Retries
+   * until the write succeeds.
+   * `latest` is called for each attempt. If it returns undefined, the record is deleted.
    */
   note(latest: () => T | undefined): void {
     this.#latest = latest;
@@ -72,7 +81,7 @@ export class Remembered<T> {
     else this.#attemptIn(pauseMs);
   }
 
-  /** What was noted and is not written yet is lost, as with the power. */
+  /** Cancels pending writes. Their changes are lost, as in a power failure. */
   close(): void {
     this.#isClosed = true;
     this.#cancel?.();

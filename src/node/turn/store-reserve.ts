@@ -1,6 +1,6 @@
 /**
- * When the store takes its reserve from the disk: soon after a start, but not during it,
- * and again as the database grows into it.
+ * Schedules the reservation of disk space for the store: shortly after startup, so as not to slow it, and
+ * periodically as the database grows into the reserve.
  */
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -11,11 +11,11 @@ const againMs = 60_000;
 export interface ReservePorts {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Throws when the disk has no room for it. */
+  /** `setAside` throws if the disk has too little free space. */
   readonly store: { setAside(): void };
 }
 
-/** The answer gives it up. */
+/** Starts the schedule and returns a function that cancels it. */
 export function setAsideSoon({ clock, logger, store }: ReservePorts): () => void {
   const attempt = (): void => {
     try {

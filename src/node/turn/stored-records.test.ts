@@ -28,7 +28,7 @@ function rig(commit: (writes: readonly StoreWrite[]) => Promise<void>) {
   return { ports: { store, logger }, said };
 }
 
-test("what cannot be read is set aside as it is, and said; the rest is there", async () => {
+test("unreadable records are logged and moved aside unchanged, and the others are returned", async () => {
   const written: StoreWrite[] = [];
   const { ports, said } = rig(async (writes) => void written.push(...writes));
   expect(await readableRecords(ports, "directory", schema)).toEqual(new Map([["charter:1", { name: "a" }]]));
@@ -41,7 +41,7 @@ test("what cannot be read is set aside as it is, and said; the rest is there", a
   expect(said).toMatchObject([{ key: "charter:2" }, { key: "charter:3" }]);
 });
 
-test("a full disk does not keep the node from starting either", async () => {
+test("a full disk does not prevent the node from starting", async () => {
   const { ports, said } = rig(async () => Promise.reject(new Error("full")));
   expect(await readableRecords(ports, "members", schema)).toEqual(new Map([["charter:1", { name: "a" }]]));
   expect(said.at(-1)).toMatchObject({ message: "records could not be set aside", table: "members" });

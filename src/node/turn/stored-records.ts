@@ -1,12 +1,13 @@
-/** Reading tables that the node can do without: copies of what other nodes have, and caches. */
+/** Tolerant reading of non-essential tables: caches and copies of other nodes' data. */
 import type * as v from "valibot";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store, StoreTable, StoreWrite } from "../../ports/store.ts";
 import { decodeAs } from "../../wire/codec.ts";
 
 /**
- * The records of a table that can be read, by their keys. One that cannot (a newer version wrote it, or a disk changed it) must not keep
- * the node from starting: it is moved to the table `set-aside`, where a later version can find it, and that is said.
+ * Returns the readable records of a table by key. An unreadable record, corrupt or written by a newer
+ * version, must not prevent startup. Such a record is logged and moved to the table `set-aside`, where a
+ * later version can find it.
  */
 export async function readableRecords<Schema extends v.GenericSchema>(
   { store, logger }: { readonly store: Store; readonly logger: Logger },
@@ -34,7 +35,7 @@ export async function readableRecords<Schema extends v.GenericSchema>(
   try {
     if (writes.length > 0) await store.commit(writes);
   } catch (error) {
-    // It is tried again by the next start; this one goes on without them.
+    // Continue without these records. The next start retries the move.
     logger.warn("records could not be set aside", { table, error: String(error) });
   }
   return values;

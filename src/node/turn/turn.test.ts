@@ -11,7 +11,7 @@ const logger: Logger = {
   debug: () => {},
   child: () => logger,
 };
-/** Every timer is due at once. */
+/** A clock whose timers fire immediately. */
 const clock: Clock = {
   now: () => 0,
   wallMs: () => 0,
@@ -66,7 +66,7 @@ const write = (key: string): { kind: "write"; writes: StoreWrite[] } => ({
   writes: [{ kind: "delete", table: "members", key }],
 });
 
-test("T1, T2: what stands behind a write waits for the commit, what stands before it or on another lane does not", async () => {
+test("T1, T2: effects after a write wait for the commit, but earlier effects and other lanes do not", async () => {
   const { turn, store, told, tell } = rig();
   const [a, b] = [{}, {}];
   turn.enqueue(() => turn.carryOut(a, [tell("before"), write("x"), tell("behind")]));
@@ -89,7 +89,7 @@ test("all writes of a turn are one commit, in order", async () => {
   ]);
 });
 
-test("an input that comes during a commit is stepped in the next turn", async () => {
+test("an input that arrives during a commit is processed in the next turn", async () => {
   const { turn, store, told, tell } = rig();
   turn.enqueue(() => {
     turn.carryOut({}, [write("x"), tell("first")]);
@@ -100,7 +100,7 @@ test("an input that comes during a commit is stepped in the next turn", async ()
   expect(store.commits.length).toBe(2);
 });
 
-test("T3: a commit that was refused is tried again, and nothing goes out before it succeeds", async () => {
+test("T3: a failed commit is retried, and later effects wait until it succeeds", async () => {
   const { turn, store, told, tell } = rig();
   store.refusals = 3;
   turn.enqueue(() => turn.carryOut({}, [write("x"), tell("behind")]));
@@ -110,7 +110,7 @@ test("T3: a commit that was refused is tried again, and nothing goes out before 
   expect(store.commits.length).toBe(1);
 });
 
-test("T3: closing does not wait for a store that takes nothing, and nothing goes out", async () => {
+test("T3: close does not wait for a failing store, and pending effects are dropped", async () => {
   const { turn, store, told, tell } = rig();
   store.refusals = Infinity;
   turn.enqueue(() => turn.carryOut({}, [write("x"), tell("behind")]));
@@ -120,7 +120,7 @@ test("T3: closing does not wait for a store that takes nothing, and nothing goes
   expect(told).toEqual([]);
 });
 
-test("who waits for work to become durable is told when the store refuses, at once while it does", async () => {
+test("unlessRefused rejects when a commit fails, and immediately while the store is failing", async () => {
   const store = new FakeStore();
   const due: (() => void)[] = [];
   const held: Clock = { ...clock, at: (_when, callback) => (due.push(callback), () => {}) };

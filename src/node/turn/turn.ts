@@ -1,14 +1,14 @@
 /**
- * The one place where machines meet the disk.
+ * Group commit for all state machines of a node. They write to disk only through this class.
  *
- * A turn takes every input that waits, steps the machines, and gathers what must be durable. All of it
- * is one commit of the store, whatever number of groups it came from: one sync for the whole node.
- * Only then do the effects that stand behind a `persist` in their machine's list go out. Inputs that
- * arrive during the commit wait for the next turn.
+ * A turn takes all queued inputs, steps the machines, and collects their writes. The writes of all groups
+ * form one store commit, so the node needs one fsync. Effects that follow a `persist` in their machine's list
+ * run only after that commit. Inputs that arrive during the commit wait for the next turn.
  *
- * T1  Effects of one machine are carried out in the order the machine returned them.
- * T2  No effect behind a persist is carried out before that persist is durable.
- * T3  After a failed commit nothing behind it goes out; it is tried again until it succeeds or the node closes.
+ * - T1: The effects of one machine run in the order in which the machine returned them.
+ * - T2: An effect that follows a persist does not run before that persist is durable.
+ * - T3: No effect that follows a failed commit runs. The commit is retried until it succeeds or the node
+ *   closes.
  */
 import { assert } from "../../model/assert.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -19,11 +19,11 @@ export interface TurnPorts {
   readonly store: Store;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** The store refuses the commit that everything waits for, or takes them again. */
+  /** Called when commits start failing, and when they succeed again. */
   readonly storeChanged?: (isFailing: boolean) => void;
 }
 
-/** What a machine's effect asks of the turn: writes to make durable, or an action to carry out. */
+/** The work that an effect requires: writes to make durable, or an action to run. */
 export type Work =
   | {
       readonly kind: "write";
@@ -32,12 +32,9 @@ export type Work =
     }
   | { readonly kind: "do"; readonly run: () => void };
 
-/** Most inputs one turn steps before it commits; the rest waits for the next. */
+/** Maximum number of inputs that a turn processes before it commits. The rest wait for the next turn. */
 const inputsPerTurnMax = 2_048;
-/**
- * Most inputs that may wait.
- * Past it the oldest kinds of load (peers' messages) are dropped by their drivers, which ask `isFull`.
- */
+/** Queue limit. Above it, drivers that check `isFull` drop messages from peers. */
 const inputsWaitingMax = 65_536;
 const commitRetryMs = 500;
 
@@ -50,7 +47,7 @@ export class Turn {
   #isClosed = false;
   #writes: StoreWrite[] = [];
   #afterCommit: (() => void)[] = [];
-  /** Machines (by lane) that have a write in this turn: what follows waits for the commit. */
+  /** The lanes that have a write in this turn. Their later effects wait for the commit. */
   readonly #blockedLanes = new Set<object>();
   #idleWaiters: (() => void)[] = [];
   #failure: string | undefined;
@@ -60,20 +57,19 @@ export class Turn {
     this.#ports = ports;
   }
 
-  /** True while so much waits that peers' messages should be dropped rather than queued. */
+  /** True while the queue is so long that messages from peers should be dropped. */
   get isFull(): boolean {
     return this.#waiting.length >= inputsWaitingMax;
   }
 
-  /** Why the store refuses the commit that everything waits for; undefined while it takes commits. */
+  /** The error of the failing commit, or undefined while commits succeed. */
   get failure(): string | undefined {
     return this.#failure;
   }
 
   /**
-   * What `work` comes to.
-   * Rejects as soon as the store refuses a commit, because work that has to become durable waits from then on for as
-   * long as the store refuses; what has begun may still be done later.
+   * Returns the result of `work`, but rejects as soon as a commit fails, because durable work would otherwise
+   * block for as long as the store fails. Work that has already started may still complete later.
    */
   async unlessRefused<T>(work: () => Promise<T>): Promise<T> {
     const refused = Promise.withResolvers<never>();
@@ -88,7 +84,7 @@ export class Turn {
     }
   }
 
-  /** Queues an input: `step` runs in a coming turn and calls `carryOut` with what the machine returned. */
+  /** Queues an input. `step` runs in an upcoming turn and passes the machine's effects to `carryOut`. */
   enqueue(step: () => void): void {
     if (this.#isClosed) return;
     this.#waiting.push(step);
@@ -100,7 +96,7 @@ export class Turn {
     });
   }
 
-  /** Carries out one machine's effects in order; `lane` identifies the machine. Only within a turn. */
+  /** Runs one machine's effects in order. `lane` identifies the machine. Must be called within a turn. */
   carryOut(lane: object, work: Iterable<Work>): void {
     assert(this.#isRunning, "effects are carried out within a turn");
     for (const item of work) {
@@ -116,13 +112,13 @@ export class Turn {
     }
   }
 
-  /** Resolves when nothing waits and nothing runs. */
+  /** Resolves when no input is queued and no turn is running. */
   async idle(): Promise<void> {
     if (!this.#isRunning && this.#waiting.length === 0) return;
     await new Promise<void>((resolve) => this.#idleWaiters.push(resolve));
   }
 
-  /** A turn under way ends, and no further input is taken. A store that takes no commits is not waited for. */
+  /** Finishes the current turn and stops accepting inputs. Does not wait for a failing store. */
   async close(): Promise<void> {
     this.#isClosing = true;
     await this.idle();
@@ -162,7 +158,7 @@ export class Turn {
     }
   }
 
-  /** What was not made durable has not happened. */
+  /** Drops all pending inputs and effects, because the state behind them never became durable. */
   #abandon(): void {
     this.#waiting = [];
     this.#afterCommit = [];
@@ -170,7 +166,7 @@ export class Turn {
     this.#isClosed = true;
   }
 
-  /** False when the store refuses and the node is closing. */
+  /** Commits the turn's writes, with retries. Returns false if the commit fails while the node is closing. */
   async #commit(): Promise<boolean> {
     const writes = this.#writes;
     this.#writes = [];

@@ -13,7 +13,7 @@ class HandClock implements Clock {
   }
 }
 
-test("an outcome in time is passed on, and no timer is left", async () => {
+test("a result or error before the timeout is passed on, and the timer is cancelled", async () => {
   const clock = new HandClock();
   const late = () => new Error("late");
   expect(await within(clock, 10, Promise.resolve(7), late)).toBe(7);
@@ -21,7 +21,7 @@ test("an outcome in time is passed on, and no timer is left", async () => {
   expect(clock.waiting.size).toBe(0);
 });
 
-test("what came while the process stood still is in time, though the timer is told first", async () => {
+test("a result that arrived while the process was paused is accepted, although the timer fires first", async () => {
   const clock = new HandClock();
   const { promise, resolve } = Promise.withResolvers<number>();
   const answer = within(clock, 10, promise, () => new Error("late"));
@@ -31,7 +31,7 @@ test("what came while the process stood still is in time, though the timer is to
   expect(await answer).toBe(7);
 });
 
-test("without one the caller hears so when the time is over", async () => {
+test("the call rejects if there is no result before the timeout", async () => {
   const clock = new HandClock();
   const answer = within(clock, 10, new Promise(() => undefined), () => new Error("late"));
   for (const fire of clock.waiting) fire();

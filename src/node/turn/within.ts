@@ -1,9 +1,15 @@
 import type { Clock } from "../../ports/clock.ts";
 
-/** A timer that comes so late says that the process stood still. What came meanwhile is read after it. */
+/**
+ * A timer that fires this late means that the process was paused. Responses that arrived meanwhile are read
+ * only after the timer, so the timeout restarts once.
+ */
 const standstillMs = 100;
 
-/** The promise's outcome, or a rejection with `late()` when it has none in time. What it does goes on all the same. */
+/**
+ * Returns the promise's result, or rejects with `late()` after the timeout. The underlying work is not
+ * cancelled.
+ */
 export async function within<T>(
   clock: Clock,
   timeoutMs: number,
