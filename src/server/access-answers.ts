@@ -1,4 +1,4 @@
-/** What the API answers about access, for its document. */
+/** Response schemas of the access endpoints, for the OpenAPI document. */
 import * as v from "valibot";
 import type { AccessChange, AccessView } from "../model/rights/access.ts";
 import { roles } from "../model/rights/caller.ts";

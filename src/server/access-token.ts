@@ -1,4 +1,7 @@
-/** The secret that a request by TCP carries: such a port has no owner and no mode, as the socket's file has. */
+/**
+ * The bearer token for API requests over TCP. Unlike a Unix socket, a port has no owner or file mode to
+ * restrict access.
+ */
 import { timingSafeEqual } from "node:crypto";
 import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { rootCaller } from "../model/rights/caller.ts";
@@ -7,7 +10,10 @@ import type { WhoCalls } from "./requests.ts";
 
 const tokenPattern = /^[\w-]{43}$/;
 
-/** What the file holds, for its owner alone; made when there is none, or none that is whole. */
+/**
+ * Returns the token in the file at `path`. Creates a new one with mode 0600 if the file is missing or
+ * incomplete.
+ */
 export function accessToken(path: string): string {
   const known = readToken(path);
   if (known !== undefined) return known;
@@ -29,12 +35,15 @@ function readToken(path: string): string | undefined {
   }
 }
 
-/** A request with `Authorization: Bearer TOKEN` is root's, and all others are refused. */
+/**
+ * Returns an authenticator that treats a request with `Authorization: Bearer TOKEN` as root and rejects all
+ * others.
+ */
 export function holderOf(token: string): WhoCalls {
   const digest = (text: string): Buffer => new Bun.CryptoHasher("sha256").update(text).digest();
   const wanted = digest(token);
   return (request) => {
-    // The scheme's name may be written in any case (RFC 9110, section 11.1).
+    // The scheme name is case-insensitive (RFC 9110, section 11.1).
     const shown = /^bearer +(\S+)$/i.exec(request.headers.get("authorization") ?? "")?.[1] ?? "";
     if (timingSafeEqual(digest(shown), wanted)) return rootCaller;
     throw new ProblemError({

@@ -1,4 +1,4 @@
-/** What the API answers, as schemas, for its document; the compiler holds them to the types. */
+/** Response schemas for the OpenAPI document. The compiler checks them against the response types. */
 import {
   array,
   boolean,
@@ -54,7 +54,7 @@ import { volumeAnswersOf } from "./volume-answers.ts";
 import { storeAnswers } from "./store-answers.ts";
 import { watchAnswersOf } from "./watch-answer.ts";
 
-/** A schema whose values are of the type. */
+/** Checks at compile time that the schema produces values of type `T`. */
 function of<T>(schema: Checked<T>): Checked<T> {
   return schema;
 }
@@ -71,7 +71,7 @@ const advice = described(
 );
 const helps = array(advice);
 
-/** This release says no other words than those listed, and has no other fields. */
+/** Strict rules: this release sends only the listed enum values and fields. */
 const rules: ViewRules = {
   object: strictObject,
   word: picklist,
@@ -289,7 +289,7 @@ export const answers = {
     }),
   ),
   write,
-  /** Of all replicas it is a write; of one there is nothing to say. */
+  /** Restarting all replicas is a write to the deployment. Restarting one replica has an empty response. */
   restart: of<WriteAnswer | Readonly<Record<never, never>>>(union([write, empty])),
   spec: specSchema,
   deployment,

@@ -50,7 +50,7 @@ beforeAll(async () => {
 });
 afterAll(async () => {
   endCheck();
-  // Whatever these tests asked for, the answers were as the document says.
+  // Every response in these tests must match the OpenAPI document.
   expect(check.faults).toEqual([]);
   expect(check.seen.size).toBeGreaterThan(10);
   await node.close();
@@ -69,15 +69,15 @@ function raw(path: string, init: RequestInit = {}): Promise<Response> {
 }
 
 describe("the socket", () => {
-  test("only its owner can open it", () => {
+  test("can be opened only by its owner", () => {
     expect(statSync(socketPath).mode & 0o777).toBe(0o600);
   });
 
-  test("a change whose caller has gone when the agent comes to it is not made", async () => {
+  test("drops a write whose client disconnected before the agent handled it", async () => {
     const scale = spyOn(agent.deployments, "scale");
     const body = JSON.stringify({ replicas: 7 });
     const head = `PUT /v1/deployments/default/web/scale HTTP/1.1\r\nHost: muster\r\nContent-Length: ${body.length}`;
-    // The agent is in this process, and stands still until the other one has ended.
+    // The agent runs in this process, so it is blocked until the child process has exited.
     const send = `const socket = require("node:net").connect(process.argv[1]); socket.write(process.argv[2], () => process.exit())`;
     expect(Bun.spawnSync([process.execPath, "-e", send, socketPath, `${head}\r\n\r\n${body}`]).exitCode).toBe(
       0,
@@ -87,12 +87,12 @@ describe("the socket", () => {
     scale.mockRestore();
   });
 
-  test("a second agent on it is refused, and the first goes on", async () => {
+  test("rejects a second agent and keeps serving the first", async () => {
     expect(await problemCode(createApi(agent, { socketPath }))).toBe("conflict");
     expect((await client.status()).name).toBe("n1");
   });
 
-  test("a file left by a killed process is taken over", async () => {
+  test("replaces a stale socket file left by a killed process", async () => {
     const left = join(directory, "left.sock");
     const script = `Bun.serve({ unix: ${JSON.stringify(left)}, fetch: () => new Response() }); console.log("up")`;
     const killed = Bun.spawn([process.execPath, "-e", script], { stdio: ["ignore", "pipe", "inherit"] });
@@ -105,27 +105,27 @@ describe("the socket", () => {
     await second.close(0);
   });
 
-  test("another kind of file in the way is left alone", async () => {
+  test("does not replace a regular file at its path", async () => {
     const file = join(directory, "file");
     writeFileSync(file, "precious");
     expect(await problemCode(createApi(agent, { socketPath: file }))).toBe("conflict");
     expect(await Bun.file(file).text()).toBe("precious");
   });
 
-  test("a path that no socket can have is refused by name", async () => {
+  test("rejects a path that is too long", async () => {
     expect(await problemCode(createApi(agent, { socketPath: join(directory, "x".repeat(120)) }))).toBe(
       "invalid-request",
     );
   });
 
-  test("without an agent the client says which socket it tried", async () => {
+  test("makes the client throw AgentUnreachable if no agent is listening", async () => {
     const call = new MusterClient(join(directory, "none.sock")).status();
     expect(await call.catch((error: unknown) => error)).toBeInstanceOf(AgentUnreachable);
   });
 });
 
 describe("requests", () => {
-  test("reads answer as the node does", async () => {
+  test("reads return the same data as the node", async () => {
     expect(await client.nodes()).toEqual(agent.fleet.nodes());
     expect(await client.inspect(key)).toMatchObject({ running: 2, spec });
     expect((await client.cohort(key)).tolerates).toBe(0);
@@ -139,7 +139,7 @@ describe("requests", () => {
     expect(leftMs > 0 && leftMs <= 60_000).toBe(true);
   });
 
-  test("writes carry a request id, every call its own", async () => {
+  test("each write carries its own request id", async () => {
     const declaring = spyOn(agent.deployments, "declare");
     const scaling = spyOn(agent.deployments, "scale");
     await client.declare(spec, { createOnly: false });
@@ -153,7 +153,7 @@ describe("requests", () => {
     expect(ids.every((id) => id.length >= 1 && id.length <= 64)).toBe(true);
   });
 
-  test("a given Idempotency-Key is used as it is, a bad one refused", async () => {
+  test("a valid Idempotency-Key is used unchanged, and an invalid one is rejected", async () => {
     const scaling = spyOn(agent.deployments, "scale");
     const body = JSON.stringify({ replicas: 2 });
     const path = "/v1/deployments/default/web/scale";
@@ -164,7 +164,7 @@ describe("requests", () => {
     expect(bad.status).toBe(400);
   });
 
-  test("refusals keep their code and have the table's status", async () => {
+  test("errors keep their problem code and get the matching HTTP status", async () => {
     expect(await problemCode(client.declare(spec, { createOnly: true }))).toBe("already-exists");
     expect(await problemCode(client.inspect({ namespace: "default", name: "gone" }))).toBe("not-found");
     expect((await raw("/v1/deployments/default/gone")).status).toBe(404);
@@ -179,7 +179,7 @@ describe("requests", () => {
     ).toBe(409);
   });
 
-  test("a change that builds on what was read is refused once that is another", async () => {
+  test("a conditional write is rejected if the deployment changed since it was read", async () => {
     const basis = await client.inspect(key);
     expect((await client.declare({ ...spec, replicas: 3 }, { createOnly: false, basis })).changed).toBe(true);
     expect(await problemCode(client.declare(spec, { createOnly: false, basis }))).toBe("changed");
@@ -198,7 +198,7 @@ describe("requests", () => {
     await client.declare(closed.spec, { createOnly: false, basis: open });
   });
 
-  test("a body is refused with the path of every fault", async () => {
+  test("an invalid body is rejected with the path of every error", async () => {
     const response = await raw("/v1/deployments/default/web", {
       method: "PUT",
       body: JSON.stringify({
@@ -241,12 +241,12 @@ describe("requests", () => {
     expect(problem.message.length).toBeGreaterThan(0);
   });
 
-  test("who asks by the wrong method is told the right ones", async () => {
+  test("a wrong method gets 405 with the allowed methods", async () => {
     const answer = await raw("/v1/deployments/default/web", { method: "PATCH" });
     expect([answer.status, answer.headers.get("allow")]).toEqual([405, "GET, PUT, DELETE, HEAD"]);
   });
 
-  test("a write builds on one of several versions, or on any", async () => {
+  test("If-Match accepts a list of versions or *", async () => {
     const at = async (name: string, tag: string): Promise<number> => {
       const body = JSON.stringify({ ...spec, name, replicas: 2 });
       const headers = { "if-match": tag };
@@ -259,14 +259,14 @@ describe("requests", () => {
     expect(await at("web", "anything")).toBe(400);
   });
 
-  test("a bug in the node is an internal problem, not a closed connection", async () => {
+  test("an exception in the node becomes an internal problem, not a closed connection", async () => {
     spyOn(agent.fleet, "status").mockImplementationOnce(() => {
       throw new Error("a bug");
     });
     expect(await problemCode(client.status())).toBe("internal");
   });
 
-  test("by TCP only who shows the token is answered, and no web page by either way", async () => {
+  test("TCP requests need the token, and browser requests are rejected on both listeners", async () => {
     expect((await raw("/v1/status", { headers: { origin: "http://evil.example" } })).status).toBe(400);
     const url = `http://127.0.0.1:${api.port}`;
     const authorization = `Bearer ${token}`;
@@ -282,18 +282,18 @@ describe("requests", () => {
       }
   });
 
-  test("the token is made once, for its owner alone", () => {
+  test("the token is created once, with mode 0600", () => {
     const path = join(directory, "api-token");
     const made = accessToken(path);
     expect(made).toMatch(/^[\w-]{43}$/);
     expect(statSync(path).mode & 0o777).toBe(0o600);
     expect(accessToken(path)).toBe(made);
-    // As a power cut may leave it.
+    // A power failure can leave the file empty.
     writeFileSync(path, "");
     expect(accessToken(path)).toMatch(/^[\w-]{43}$/);
   });
 
-  test("down passes on what was asked", async () => {
+  test("down passes its options to the node", async () => {
     const down = spyOn(agent.fleet, "down").mockResolvedValueOnce(undefined);
     await client.down(true);
     expect(down.mock.calls).toEqual([[{ keep: true, force: false }]]);
@@ -301,7 +301,7 @@ describe("requests", () => {
 });
 
 describe("streams", () => {
-  test("logs arrive whole, of all replicas or one", async () => {
+  test("logs are returned completely, for all replicas or one", async () => {
     const all = await Array.fromAsync(
       client.logs(key, { follow: false, signal: new AbortController().signal }),
     );
@@ -312,7 +312,7 @@ describe("streams", () => {
     expect(one).toMatchObject([{ replica: 1, stream: "stderr", text: "oops \u{1f600}" }]);
   });
 
-  test("a problem before a stream begins has its status", async () => {
+  test("an error before the stream starts is returned with its problem code", async () => {
     const lines = client.logs(
       { namespace: "default", name: "gone" },
       { follow: true, signal: new AbortController().signal },
@@ -320,7 +320,7 @@ describe("streams", () => {
     expect(await problemCode(Array.fromAsync(lines))).toBe("not-found");
   });
 
-  test("a reader that goes away ends the node's work for it", async () => {
+  test("a client disconnect cancels the node's work", async () => {
     const telling = spyOn(agent.deployments, "events");
     const abort = new AbortController();
     const seen: number[] = [];
@@ -333,12 +333,12 @@ describe("streams", () => {
     if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve));
   });
 
-  test("events resume at an index, or at the last id a reader saw", async () => {
+  test("events resume from an index or from Last-Event-ID", async () => {
     const since = await Array.fromAsync(
       client.events(key, { follow: false, sinceIndex: 3, signal: new AbortController().signal }),
     );
     expect(since[0]?.index).toBe(3);
-    // A reader that reconnects repeats the address it first asked for.
+    // A reconnecting client repeats its original URL, so the header must take precedence.
     const text = await (
       await raw("/v1/deployments/default/web/events?since=1", { headers: { "last-event-id": "3" } })
     ).text();
@@ -346,7 +346,7 @@ describe("streams", () => {
   });
 });
 
-test("an agent that ends in mid-answer is told as that, by streams and plain answers", async () => {
+test("the client reports an agent that exits mid-response, for streams and plain responses", async () => {
   const unix = join(directory, "dying.sock");
   const dying = Bun.listen({
     unix,
@@ -377,19 +377,19 @@ describe("exec", () => {
     return text;
   }
 
-  test("output, its stream and the exit code come back", async () => {
+  test("returns the output, its stream and the exit code", async () => {
     const session = await client.exec(key, { replica: 0 }, { args: ["ls", "/x"], env: [] });
     expect(await output(session)).toBe("stderr:ls: not found\n");
     expect(await session.exitCode).toBe(127);
   });
 
-  test("a socket may be named from the working directory", async () => {
+  test("works with a relative socket path", async () => {
     const near = new MusterClient(relative(process.cwd(), socketPath));
     const session = await near.exec(key, {}, { args: ["ls", "/x"], env: [] });
     expect(await session.exitCode).toBe(127);
   });
 
-  test("input goes in and its end is seen", async () => {
+  test("forwards input and its EOF", async () => {
     const session = await client.exec(key, {}, { args: ["cat"], env: [] });
     await session.write(Buffer.from("abc"));
     await session.closeInput();
@@ -397,7 +397,7 @@ describe("exec", () => {
     expect(await session.exitCode).toBe(0);
   });
 
-  test("input beyond the window waits for the process and none is lost", async () => {
+  test("applies backpressure to input beyond the window and loses none", async () => {
     const session = await client.exec(key, {}, { args: ["cat"], env: [] });
     const sent = new Uint8Array(3 * 1024 * 1024).map((_, index) => index % 251);
     const writing = session.write(sent).then(() => session.closeInput());
@@ -407,28 +407,28 @@ describe("exec", () => {
     expect(Buffer.concat(parts).equals(Buffer.from(sent))).toBe(true);
   });
 
-  test("a slow reader loses nothing of a flood", async () => {
+  test("loses no output when the reader is slow", async () => {
     const session = await client.exec(key, {}, { args: ["flood", `${40 * 1024 * 1024}`], env: [] });
     let bytes = 0;
     for await (const { data } of session.output) bytes += data.length;
     expect(bytes).toBe(40 * 1024 * 1024);
   });
 
-  test("the terminal's size is passed on", async () => {
+  test("passes on the terminal size", async () => {
     const executing = spyOn(agent.containers, "exec");
     const request = { args: ["exit", "0"], env: [], terminal: { columns: 80, rows: 24 } };
     expect(await (await client.exec(key, {}, request)).exitCode).toBe(0);
     expect(executing).toHaveBeenLastCalledWith(key, {}, request);
   });
 
-  test("what cannot start is refused with its problem", async () => {
+  test("returns a problem if the command cannot start", async () => {
     expect(
       await problemCode(client.exec({ namespace: "default", name: "gone" }, {}, { args: ["x"], env: [] })),
     ).toBe("not-found");
     expect(await problemCode(client.exec(key, {}, { args: [], env: [] }))).toBe("invalid-request");
   });
 
-  test("a caller that goes away kills the command", async () => {
+  test("kills the command when the client disconnects", async () => {
     const exec = agent.containers.exec.bind(agent.containers);
     const exit = Promise.withResolvers<number>();
     spyOn(agent.containers, "exec").mockImplementationOnce(async (...asked) => {

@@ -1,4 +1,4 @@
-/** What requests carry, checked before anything acts on it. */
+/** Schemas for request bodies and query strings, and the validation that runs before any handler. */
 import { programsBody } from "../manifest/schemas/programs-schema.ts";
 import * as v from "valibot";
 import { pastSteps } from "../model/usage/past-usage.ts";
@@ -31,7 +31,7 @@ import { jobFaults, jobSchema } from "./job-body.ts";
 import { parsed, templateSchema } from "./template-body.ts";
 import { cpuPercentMax, scaleConflict } from "../model/scale.ts";
 
-/** Longest body, in bytes. */
+/** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
 
 export const nameSchema = v.pipe(v.string(expected("a name")), v.regex(namePattern, expected("a DNS label")));
@@ -130,7 +130,7 @@ export const specSchema = v.pipe(
 
 export const scaleSchema = closedObject({ replicas: whole(0, replicasMax) });
 export const recoverySchema = closedObject({ mayRunTwice: v.optional(flag, false) });
-/** Taken apart, because only one of them has a version. */
+/** A union, because only `undo` has a version. */
 export const rolloutSchema = v.union(
   [
     closedObject({ kind: v.literal("undo"), to: v.exactOptional(whole(1, Number.MAX_SAFE_INTEGER)) }),
@@ -143,7 +143,7 @@ export const inviteSchema = closedObject({
   ttlMs: whole(inviteTtlMsMin, inviteTtlMsMax),
   once: v.exactOptional(flag),
 });
-/** An id, or the start of one. */
+/** An invite id or a prefix of one. */
 export const inviteQuery = closedObject({
   invite: v.pipe(text, v.regex(/^[0-9a-f]{4,32}$/, expected("4 to 32 hex digits"))),
 });
@@ -156,7 +156,7 @@ export const downSchema = closedObject({
 
 const terminal = v.exactOptional(closedObject({ columns: whole(1, 65_535), rows: whole(1, 65_535) }));
 
-/** The first message of a command's session. */
+/** The first message of an exec session. */
 export const execSchema = closedObject({
   args: v.pipe(texts, v.minLength(1, "expected a command")),
   env: v.optional(texts, []),
@@ -165,10 +165,10 @@ export const execSchema = closedObject({
   workingDirectory: v.exactOptional(text),
 });
 
-/** The first message of a connection to a port. */
+/** The first message of a port-forward session. */
 export const forwardSchema = closedObject({});
 
-/** The first message of an attached session. */
+/** The first message of an attach session. */
 export const attachSchema = closedObject({ terminal });
 
 export const queryCount = v.pipe(
@@ -183,7 +183,7 @@ export const queryFlag = v.pipe(
 
 export const noQuery = closedObject({});
 export const listQuery = closedObject({ namespace: v.exactOptional(nameSchema) });
-/** A name, or the start of an id. */
+/** A node name or a prefix of a node id. */
 export const nodeText = v.pipe(text, v.minLength(1), v.maxLength(253));
 export const nodeQuery = closedObject({ node: nodeText });
 export const forgetQuery = closedObject({ node: nodeText, force: v.optional(queryFlag, "false") });
@@ -202,7 +202,7 @@ export const availabilityBody = closedObject({
   availability: v.picklist(availabilities, expected(availabilities.join(", "))),
 });
 const taintText = v.pipe(v.string(), v.regex(taintPattern, expected("a word such as gpu")));
-/** What is not named stays as it is. */
+/** Labels and taints that the body does not mention are left unchanged. */
 export const marksBody = closedObject({
   node: nodeText,
   labels: v.optional(
@@ -238,7 +238,7 @@ export const intentSchema: Checked<Intent> = closedObject({
   declared: v.array(demandSchema, expected("a list of deployments")),
   deleted: v.optional(v.array(nameSchema, expected("a list of names")), []),
 });
-/** The name as it is asked for, and the namespace of who asks. */
+/** The DNS name to resolve, and the namespace from which it is resolved. */
 export const nameQuery = closedObject({
   name: v.pipe(text, v.minLength(1), v.maxLength(253)),
   namespace: v.optional(nameSchema, "default"),
@@ -253,7 +253,10 @@ const partyText = v.pipe(
   v.minLength(1, expected("a replica, a deployment or a node")),
   v.maxLength(253),
 );
-/** `web/1`, `shop/web/1`, `web`, or the name of a node; the namespace is that of names without one. */
+/**
+ * `from` and `to` are `web/1`, `shop/web/1`, `web` or a node name. `namespace` is the default for names
+ * without one.
+ */
 export const traceQuery = closedObject({
   from: partyText,
   to: partyText,
@@ -273,7 +276,7 @@ export const forwardQuery = closedObject({
   replica: choice.replica,
   port: portNumber,
 });
-/** Without a replica: all of them, one after the other. */
+/** Without `replica`, all replicas are restarted one after another. */
 export const restartQuery = v.pipe(
   choiceQuery,
   v.check(
@@ -320,10 +323,13 @@ export const volumeQuery = closedObject({
   volume: text,
 });
 
-/** Each value may have a dozen faults, and a body full of them would take the agent seconds and gigabytes. */
+/**
+ * Above this many values, validation stops at the first error. Each value can have a dozen errors, and
+ * collecting them all would cost the agent seconds and gigabytes.
+ */
 const valuesToldMax = 1_000;
 
-/** The value checked, or ProblemError `invalid-request` with the path of every fault. */
+/** Returns the validated value, or throws ProblemError `invalid-request` with the path of every error. */
 export function checked<Schema extends v.GenericSchema>(
   schema: Schema,
   value: unknown,
@@ -343,13 +349,16 @@ export function checked<Schema extends v.GenericSchema>(
 
 export interface BodyRules {
   readonly bytesMax?: number;
-  /** For a body that may be large: the time to check it grows with its values, not with its bytes. */
+  /** Limit for bodies that may be large. Validation time grows with the number of values, not of bytes. */
   readonly valuesMax?: number;
-  /** Keys such as `constructor` are left out, where otherwise the body is refused. */
+  /** Drop reserved keys such as `constructor` instead of rejecting the body. */
   readonly dropsReserved?: boolean;
 }
 
-/** Without parsing: each value inside the outermost follows a comma or an opening bracket. An empty list or map counts twice. */
+/**
+ * Counts values without parsing: each nested value follows a comma or an opening bracket. An empty list or
+ * map counts twice.
+ */
 function hasMoreValues(json: string, valuesMax: number): boolean {
   let values = 0;
   let isInText = false;
@@ -362,7 +371,7 @@ function hasMoreValues(json: string, valuesMax: number): boolean {
   return values > valuesMax;
 }
 
-/** Far beyond any request. Parsing with a reviver recurses, and would exhaust the stack. */
+/** Far deeper than any valid request. Parsing with a reviver is recursive and could overflow the stack. */
 const depthMax = 128;
 
 function isTooDeep(json: string): boolean {
@@ -408,7 +417,7 @@ export function checkedJson<Schema extends v.GenericSchema>(
     throw new ProblemError(
       {
         code: "invalid-request",
-        // What stands there may be a password.
+        // Remove quoted input from the message, because it may contain a password.
         message: `the body is not JSON: ${error instanceof Error ? error.message.replaceAll(/"[^]*"/g, "...") : ""}`,
       },
       { cause: error },

@@ -1,4 +1,4 @@
-/** The plain values that bodies are made of. */
+/** Schemas for the primitive values in request bodies. */
 import * as v from "valibot";
 import { listLengthMax } from "../manifest/fields.ts";
 import { expected, textOf } from "../manifest/schemas/text-schemas.ts";

@@ -1,4 +1,4 @@
-/** What the API answers about configs and secrets. */
+/** Response schemas of the config and secret endpoints. */
 import * as v from "valibot";
 import { configEffects, type ConfigAnswer, type ConfigVersion, type ConfigView } from "../model/config.ts";
 import { countSchema as count, millisSchema } from "../wire/scalars.ts";

@@ -1,4 +1,4 @@
-/** Single containers over the API: archives both ways, joined programs, and what all of them use. */
+/** Tests of the container endpoints: copying archives in and out, attach, and resource usage. */
 import { afterAll, beforeAll, expect, spyOn, test } from "bun:test";
 import type { ExecSession } from "../model/container/exec.ts";
 import { createMemoryNode } from "../../test/memory-node.ts";
@@ -38,7 +38,7 @@ async function gather(source: AsyncIterable<Uint8Array>): Promise<Buffer> {
   return Buffer.concat(chunks);
 }
 
-test("an archive goes in and comes out as it was, however long", async () => {
+test("a large archive is copied in and out unchanged", async () => {
   const bytes = Buffer.alloc(3 * 1024 * 1024, "an archive ");
   const archive = new ReadableStream<Uint8Array>({
     start(controller) {
@@ -50,12 +50,12 @@ test("an archive goes in and comes out as it was, however long", async () => {
   await client.copyIn(key, choice, { path: "/srv/with space&more", archive });
   const back = await gather(await client.copyOut(key, choice, "/srv/with space&more"));
   expect(back.equals(bytes)).toBe(true);
-  // The other replica has it not.
+  // The other replica does not have the file.
   expect((await raw(`${files}?path=/srv/with%20space%26more&replica=0`)).status).toBe(400);
 });
 
-test("an answer that breaks off is told from one that is whole", async () => {
-  // Not only once: what breaks off so early may be asked for again.
+test("a truncated response is reported as an error", async () => {
+  // Mock every call, because a request that fails this early may be retried.
   const copying = spyOn(agent.containers, "copyOut").mockImplementation(async () => ok(cut()));
   const failure = await client
     .copyOut(key, {}, "/cut")
@@ -71,7 +71,7 @@ async function* cut(): AsyncGenerator<Uint8Array> {
   throw new Error("the holder went away");
 }
 
-test("what is asked for wrongly is refused before the node hears of it", async () => {
+test("invalid requests are rejected before they reach the node", async () => {
   const asked = (["copyIn", "copyOut", "attach", "usage"] as const).map((name) =>
     spyOn(agent.containers, name),
   );
@@ -94,23 +94,23 @@ test("what is asked for wrongly is refused before the node hears of it", async (
   for (const spy of asked) expect(spy).not.toHaveBeenCalled();
 });
 
-test("what the node refuses is answered as a problem", async () => {
+test("an error from the node is returned as a problem", async () => {
   const [status, code, message] = await problemOf(`${files}?path=/none`);
   expect([status, code]).toEqual([400, "invalid-request"]);
   expect(message).toContain("there is no /none");
 });
 
-test("a JSON body that does not say its length is bounded all the same", async () => {
+test("the size limit also applies to a JSON body without Content-Length", async () => {
   const body = new ReadableStream<Uint8Array>({
     pull: (controller) => controller.enqueue(new Uint8Array(64 * 1024).fill(32)),
   });
   const answer = await problemOf("/v1/invites", { method: "POST", body }).catch(() => undefined);
-  // The server may close before the endless body has an answer; what counts is that it does not go on reading.
+  // The server may close the connection without responding. The test only requires that it stops reading.
   if (answer !== undefined) expect(answer[2]).toContain("larger than");
   expect((await client.status()).name).toBe("n1");
 });
 
-test("a joined session speaks as exec does, sizes included, and is let go of by closing", async () => {
+test("attach uses the exec protocol, including resize, and closing it leaves the container running", async () => {
   const attached = Promise.withResolvers<ExecSession>();
   const attach = agent.containers.attach.bind(agent.containers);
   const attaching = spyOn(agent.containers, "attach").mockImplementationOnce(async (...asked) => {
@@ -132,7 +132,7 @@ test("a joined session speaks as exec does, sizes included, and is let go of by 
   expect(world.running()).toHaveLength(2);
 });
 
-test("usage is the node's, or everybody's with those that did not answer", async () => {
+test("usage covers one node, or the fleet with its unreachable nodes listed", async () => {
   const own = await client.usage("node");
   expect(own).toMatchObject({ nodes: [{ nodeName: "n1" }], unreachable: [] });
   const all = await client.usage("fleet");

@@ -1,4 +1,7 @@
-/** Drives the watch machine from the first reader on this node to the last. Nothing of it is kept for the next one. */
+/**
+ * The driver of the watch state machine. An instance lives from the first reader on this node until the last
+ * one leaves, and keeps no state afterwards.
+ */
 import { WatchMachine } from "../../core/watch/machine.ts";
 import type { Listing, ReaderId, WatchEffect, WatchInput, Wish } from "../../core/watch/protocol.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
@@ -12,7 +15,10 @@ import { Round } from "./round.ts";
 import { Sources, type SourcesPorts } from "./sources.ts";
 
 const usageMs = 2_000;
-/** For what this node is not told of: deployments that no member speaks for, and namespaces. */
+/**
+ * Poll interval for changes that are not pushed to this node: namespaces, and deployments that no member
+ * reports.
+ */
 const lookMs = 10_000;
 
 export type AudiencePorts = InquiriesPorts &
@@ -25,7 +31,7 @@ export type AudiencePorts = InquiriesPorts &
 
 interface Seat {
   readonly kinds: readonly WatchKind[];
-  /** Undefined: no more lines come. */
+  /** Delivers lines to the reader. Undefined ends the stream. */
   tell: (lines: readonly WatchLine[] | undefined) => void;
 }
 
@@ -73,7 +79,7 @@ export class Audience {
     return reader;
   }
 
-  /** Undefined once the reader has left. */
+  /** Resolves with the reader's next lines, or with undefined once the reader has left. */
   async next(reader: ReaderId): Promise<readonly WatchLine[] | undefined> {
     const seat = this.#seats.get(reader);
     if (seat === undefined) return undefined;
@@ -94,7 +100,7 @@ export class Audience {
     for (const reader of this.#seats.keys()) this.leave(reader);
   }
 
-  /** `isOfWork`: only what is free on a machine has changed. */
+  /** `isOfWork` is true if only the free capacity of a machine has changed. */
   fleetChanged(isOfWork: boolean): void {
     this.#rounds.node.soon();
     if (isOfWork) return;
@@ -106,7 +112,7 @@ export class Audience {
     this.#rounds.namespace.soon();
   }
 
-  /** Only what a reader wants is looked at. */
+  /** Starts and stops the pollers, so that only the kinds that some reader wants are polled. */
   #adjust(): void {
     const kinds = new Set([...this.#seats.values()].flatMap((seat) => seat.kinds));
     const wantsDeployments = kinds.has("deployment") || kinds.has("event");
@@ -118,7 +124,8 @@ export class Audience {
 
   #nodes(): Listing<NodeView> {
     const { nodes, peers, membership } = this.#ports;
-    // A machine may have come in the place of a dead one of its name: the last entry of a name stays.
+    // A new machine may reuse the name of a dead one. Sort live nodes last, because the last entry for a name
+    // wins.
     const views = nodes().toSorted((a, b) => Number(a.status === "alive") - Number(b.status === "alive"));
     return listingOf(views, peers.self, membership.isSettled);
   }
@@ -147,7 +154,10 @@ export class Audience {
     for (const effect of effects) this.#carryOut(effect);
   }
 
-  /** Bulkhead: a fault in here ends the readers' streams and nothing else. They resume with a fresh machine. */
+  /**
+   * Bulkhead: an exception here closes the readers' streams and affects nothing else. The readers resume with
+   * a new state machine.
+   */
   #step(input: WatchInput): readonly WatchEffect[] {
     try {
       return this.#machine.step(input, this.#ports.clock.now());
@@ -184,7 +194,7 @@ export class Audience {
   }
 }
 
-/** `viewer`: whose view it is, where nodes see things differently. */
+/** `viewer` is the node whose view this is. It is part of the version where views differ between nodes. */
 function listingOf<View extends { readonly name: string }>(
   views: readonly View[],
   viewer: string,

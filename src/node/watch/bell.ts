@@ -1,9 +1,12 @@
-/** Wakes the one loop that waits for it. A ring while the loop does not wait is lost: the loop looks before it waits. */
+/**
+ * A wake-up signal for a single waiting loop. A signal is lost if the loop is not waiting, so the loop must
+ * check its condition before it waits.
+ */
 export class Bell {
   readonly #signal: AbortSignal;
   #wake = (): void => {};
 
-  /** An abort rings, and ends every later wait at once. */
+  /** Aborting `signal` wakes the loop, and makes later waits return immediately. */
   constructor(signal: AbortSignal) {
     this.#signal = signal;
     signal.addEventListener("abort", () => this.ring(), { once: true });

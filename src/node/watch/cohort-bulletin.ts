@@ -1,4 +1,4 @@
-/** A cohort's state as those who watch are told it. Pure functions. */
+/** Converts a cohort's state into the status updates and history that watchers receive. Pure functions. */
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { KeptHistory } from "../../core/watch/bookmark.ts";
 import { lineageIn, originOf } from "../../core/watch/position.ts";
@@ -10,7 +10,7 @@ import { canonicalJson, sha256Hex } from "../../wire/digest.ts";
 import { withoutRestart } from "../cohorts/restart-label.ts";
 import { deploymentView, type FleetView } from "../cohorts/views.ts";
 
-/** Equal on all nodes for equal values. */
+/** Returns a short hash that is the same on all nodes for equal values. */
 export function digestOf(value: object): string {
   return sha256Hex(canonicalJson(value)).slice(0, 12);
 }

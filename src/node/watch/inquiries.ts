@@ -1,4 +1,4 @@
-/** The queries of the watch machine to the directory and to members. */
+/** The queries that the watch machine sends to the directory and to cohort members. */
 import { originOf } from "../../core/watch/position.ts";
 import { namespaceIn, type Finding, type HistoryRead } from "../../core/watch/protocol.ts";
 import type { DeploymentName } from "../../model/ids.ts";
@@ -18,7 +18,7 @@ export interface InquiriesPorts {
   readonly membership: Pick<Membership, "everybody" | "isSettled">;
 }
 
-/** The deployments that the directory lists. Rejects with ProblemError. */
+/** Returns the names of all deployments in the directory. Rejects with ProblemError. */
 export async function censusOf(directory: Pick<Directory, "get">): Promise<readonly DeploymentName[]> {
   const names = (await directory.get(namespacesRef)).entries.map(async ({ name: namespace }) => {
     const { entries } = await directory.get(indexRefOf(namespace));
@@ -38,7 +38,7 @@ export class Inquiries {
     return censusOf(this.#ports.directory);
   }
 
-  /** Never rejects. */
+  /** Looks a deployment up in the directory. Never rejects. */
   async find(name: DeploymentName): Promise<Finding> {
     const { directory, membership } = this.#ports;
     const namespace = namespaceIn(name);
@@ -49,7 +49,7 @@ export class Inquiries {
     return { charter: origin, isMajority };
   }
 
-  /** Never rejects. */
+  /** Fetches part of a deployment's history, or returns undefined if the call fails. Never rejects. */
   async read({ sighting: { node, bulletin }, bookmark, tail }: HistoryRead): Promise<Excerpt | undefined> {
     const request = { group: bulletin.group, bookmark, ...(tail === undefined ? {} : { tail }) };
     return this.#ports.peers.call(node, methods.excerpt, request, askTimeoutMs).then(

@@ -1,6 +1,6 @@
 /**
- * What this node tells the nodes on which somebody watches: the cohorts that it leads, those that nobody leads, and those
- * that are deleted. While no node listens, nothing here runs.
+ * Publishes status updates to the nodes that have watchers. Covers the cohorts that this node leads, and its
+ * leaderless and deleted cohorts. Does no work while no node is subscribed.
  */
 import { excerptOf } from "../../core/watch/bookmark.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
@@ -19,11 +19,11 @@ import { Bell } from "./bell.ts";
 import { keptHistoryOf, bulletinOf } from "./cohort-bulletin.ts";
 import { isStore } from "../../model/store.ts";
 
-/** Changes of so long go together. */
+/** Debounce delay: changes within this time share a frame. */
 const gatherMs = 50;
-/** A frame at least this often. */
+/** Maximum interval between frames. */
 export const frameMs = 2_000;
-/** A frame has about so many replicas at most, and each bulletin counts as one more. */
+/** Approximate limit on the replicas in a frame. Each status update counts as one more. */
 const frameWeightMax = 200;
 
 export interface OwnBulletinsPorts {
@@ -43,10 +43,10 @@ export interface Frame {
 interface Listener {
   readonly node: NodeId;
   readonly abort: AbortController;
-  /** All that a slow listener costs. */
+  /** Cohorts with unsent changes. A slow subscriber costs no more memory than this set. */
   readonly due: Set<GroupId>;
   readonly told: Map<GroupId, Bulletin>;
-  /** Without a steward at the last look. */
+  /** Cohorts that had no leader at the last check. */
   headless: ReadonlySet<GroupId>;
   readonly bell: Bell;
 }
@@ -54,7 +54,7 @@ interface Listener {
 export class OwnBulletins {
   readonly #ports: OwnBulletinsPorts;
   readonly #listeners = new Set<Listener>();
-  /** Made once for all listeners, of a state and of the fleet as it was. */
+  /** Cache of status updates by cohort state, shared by all subscribers. Cleared when the fleet changes. */
   #made = new WeakMap<object, Bulletin>();
 
   constructor(ports: OwnBulletinsPorts) {
@@ -74,7 +74,10 @@ export class OwnBulletins {
     }
   }
 
-  /** Views name machines, and show the replicas of dead ones as broken. */
+  /**
+   * Recomputes all status updates, because they include machine names and show the replicas of dead machines
+   * as broken.
+   */
   fleetChanged(): void {
     this.#made = new WeakMap();
     for (const { node, abort, due, told, bell } of this.#listeners) {
@@ -89,12 +92,13 @@ export class OwnBulletins {
     for (const { abort } of this.#listeners) abort.abort();
   }
 
-  /** All cohorts once, then their changes, until `abort`. */
+  /** Yields a snapshot of all cohorts and then their changes, until `abort`. */
   async *frames(node: NodeId, abort: AbortController): AsyncGenerator<Frame> {
     const { clock, groups } = this.#ports;
     const { signal } = abort;
     yield { bulletins: [], withdrawn: [], isWhole: false };
-    // A deployment that was acknowledged a moment ago is among the first bulletins.
+    // Wait for cohorts that are being created, so that the snapshot includes a deployment whose creation was
+    // just acknowledged.
     const due = new Set((await groups.allMade()).map(({ id }) => id));
     const bell = new Bell(signal);
     const listener: Listener = { node, abort, due, bell, told: new Map(), headless: this.#headless() };
@@ -116,7 +120,8 @@ export class OwnBulletins {
         const isLook = clock.now() >= lookAt;
         if (isLook) {
           lookAt = clock.now() + frameMs;
-          // A member is not stepped when its steward falls silent. Most elections are over before the next look.
+          // A member gets no input when its leader becomes unresponsive, so poll for that. Most elections
+          // finish before the next poll.
           const [before, now] = [listener.headless, this.#headless()];
           for (const group of before.symmetricDifference(now)) due.add(group);
           listener.headless = now;
@@ -175,7 +180,7 @@ export class OwnBulletins {
     const abort = new AbortController();
     abort.signal.addEventListener("abort", () => duplex.abort(), { once: true });
     const stream = new MessageStream(duplex);
-    // The listener sends nothing: whatever comes is its end.
+    // The subscriber never sends data, so any read result means that the stream has ended.
     const end = (): void => abort.abort();
     stream.messages().next().then(end, end);
     try {
@@ -187,7 +192,10 @@ export class OwnBulletins {
   }
 }
 
-/** A steward that was elected a moment ago does not speak for its cohort yet. */
+/**
+ * Returns whether the cohort has no usable leader. A leader that was just elected cannot report the cohort's
+ * state yet.
+ */
 function isUnled(group: Group): boolean {
   return group.state !== undefined && (group.isSteward ? !group.isCurrentSteward : group.isHeadless);
 }

@@ -1,13 +1,13 @@
-/** Something that is looked at again and again while a reader wants it, and sooner when there is a reason. */
+/** A poller that runs periodically while a reader needs it, and can be triggered early. */
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { Bell } from "./bell.ts";
 
 export interface RoundPlan {
   readonly look: (signal: AbortSignal) => Promise<void> | void;
-  /** From the beginning of one look to that of the next. */
+  /** Interval between the starts of two polls. */
   readonly everyMs: number;
-  /** After a look, however many reasons there are. */
+  /** Minimum pause after a poll, even if another is triggered. */
   readonly restMs: number;
 }
 

@@ -1,4 +1,7 @@
-/** The readers of routes on this node. Following feeds them, and its acknowledgements wait for theirs. */
+/**
+ * Route streams of the programs on this node. Endpoint updates feed the streams, and the node acknowledges an
+ * update only after the programs have acknowledged it.
+ */
 import type { RoutesQuery } from "../../api/watch.ts";
 import { RouteFeed, type VersionedRoute } from "../../core/watch/route-feed.ts";
 import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
@@ -19,11 +22,11 @@ import { digestOf } from "./cohort-bulletin.ts";
 import { isUp } from "./sources.ts";
 import { untoldOf, type StewardlessPorts } from "./stewardless.ts";
 
-/** In this time after its start a node has heard the stewards that live. */
+/** Time after startup within which a node has received updates from all live leaders. */
 const hearingMs = 3_000;
-/** `synced` waits so long for what is known of deployments without a steward. */
+/** How long `synced` waits for the endpoints of leaderless deployments. */
 const surveyMs = 5_000;
-/** Each stream has so many numbers of its own, so a number names its stream. */
+/** Each stream has its own range of this many line numbers, so a line number identifies its stream. */
 const numbersPerStream = 2 ** 32;
 const streamsMax = 2 ** 20;
 
@@ -42,11 +45,14 @@ interface Reader {
   readonly program: DeploymentName;
   readonly feed: RouteFeed;
   readonly bell: Bell;
-  /** Of the routes that it has. */
+  /** Names of the deployments whose routes the reader has. */
   readonly names: Map<DeploymentId, DeploymentName>;
-  /** Those of `have`, and those without a steward: followed until somebody says what they are. */
+  /**
+   * Deployments from `have`, and leaderless deployments. The node subscribes to each until it gets current
+   * endpoints.
+   */
   readonly asked: Set<DeploymentId>;
-  /** Those without a steward, until the reader has their lines. */
+  /** Leaderless deployments whose lines the reader has not yet been given. */
   readonly awaited: Set<DeploymentId>;
   readonly waits: Set<{ readonly n: number; readonly end: () => void }>;
   readonly leave: () => void;
@@ -62,7 +68,8 @@ export class Routes {
   constructor(ports: RoutesPorts) {
     this.#ports = ports;
     this.#heardAt = ports.clock.now() + hearingMs;
-    // An answer to an earlier agent should fit no stream of this one.
+    // Start from the clock, so that an ack meant for an earlier agent run is unlikely to match a stream of
+    // this one.
     this.#lastStream = Math.floor(ports.clock.wallMs()) % streamsMax;
     ports.following.listenLast((followed) => this.#changed(followed));
     ports.following.doubtAbsenceOf((deployment) => this.#isDoubted(deployment));
@@ -100,7 +107,10 @@ export class Routes {
     return this.#lines(reader, left.signal);
   }
 
-  /** False when no open stream of the program has told this number. `program` undefined: of any program. */
+  /**
+   * Acknowledges line `n`. Returns false if no open stream of the program has sent that line. An undefined
+   * `program` matches any program.
+   */
   took(n: number, program: DeploymentName | undefined): boolean {
     const reader = this.#readers.get(Math.floor(n / numbersPerStream));
     if (reader === undefined || (program ?? reader.program) !== reader.program) return false;
@@ -109,7 +119,7 @@ export class Routes {
     return true;
   }
 
-  /** Replicas of a dead node leave the routes before their cohorts say so. */
+  /** Recomputes the routes, so that replicas of a dead node are removed before their cohorts report it. */
   fleetChanged(): void {
     if (this.#readers.size > 0) this.#showAll([...this.#readers.values()]);
   }
@@ -119,7 +129,10 @@ export class Routes {
     for (const { leave } of this.#readers.values()) leave();
   }
 
-  /** A reader has its route, and too many of those that would know the deployment are down. */
+  /**
+   * Returns true if a reader has the deployment's route, and too many of the nodes that would know the
+   * deployment are down to trust its absence.
+   */
   #isDoubted(deployment: DeploymentId): boolean {
     const { membership } = this.#ports;
     if (![...this.#readers.values()].some(({ asked }) => asked.has(deployment))) return false;
@@ -144,11 +157,14 @@ export class Routes {
     return waits.length === 0 ? undefined : Promise.all(waits).then(() => {});
   }
 
-  /** Gives the name of the route, where the deployment concerns the reader. */
+  /**
+   * Updates the reader's route for a deployment. Returns the route's name, or undefined if there is nothing
+   * to update.
+   */
   #show(reader: Reader, followed: Followed, machines: Machines): DeploymentName | undefined {
     const { deployment, endpoints, isFresh } = followed;
     if (isFresh && reader.asked.delete(deployment)) this.#ports.following.unfollow(deployment);
-    // Nobody has said what became of it: the reader keeps what it has.
+    // The deployment's state is unknown, so the reader keeps its current route.
     if (endpoints === undefined && !isFresh) return undefined;
     reader.awaited.delete(deployment);
     const name = endpoints === undefined ? reader.names.get(deployment) : deploymentName(endpoints);
@@ -208,12 +224,15 @@ export class Routes {
     });
   }
 
-  /** Follows what no steward has told. The answer says whether the reader has the lines of all that was found. */
+  /**
+   * Subscribes to the deployments that no leader has announced. Returns a function that is true once the
+   * reader has their lines, or after `surveyMs`.
+   */
   #survey(reader: Reader, left: AbortSignal): () => boolean {
     const { clock, following } = this.#ports;
     const endAt = clock.now() + surveyMs;
     let isOver = false;
-    // The machines that this node remembers, and has not met since its start, count as dead by now.
+    // By now, remembered machines that this node has not reached since it started count as dead.
     this.#showAll([reader]);
     void (async () => {
       for await (const name of untoldOf(this.#ports, reader.program)) {

@@ -1,4 +1,7 @@
-/** One stream of bulletins from each live node, this one too, for as long as somebody here watches deployments. */
+/**
+ * Subscribes to a stream of status updates from every live node, including this one, while a local reader
+ * watches deployments.
+ */
 import * as v from "valibot";
 import type { WatchInput } from "../../core/watch/protocol.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -14,7 +17,7 @@ import { frameMs, type Frame, type OwnBulletins } from "./own-bulletins.ts";
 
 const openTimeoutMs = 1_000;
 const reopenPauseMs = 500;
-/** A stream may die without a word while others still reach its node. */
+/** Idle timeout. A stream can break silently while other nodes still reach its source. */
 const silenceMs = 2.5 * frameMs;
 
 export interface SourcesPorts {
@@ -38,7 +41,7 @@ export class Sources {
     this.#ports = ports;
   }
 
-  /** Opens what is missing, and ends the streams of nodes that are gone. */
+  /** Opens the missing streams, and closes those of nodes that are gone. */
   look(): void {
     const { membership, peers, feed } = this.#ports;
     const others = membership.members().filter((member) => member.id !== peers.self && isUp(member));
@@ -48,7 +51,7 @@ export class Sources {
       if (this.#followed.has(node)) continue;
       const abort = new AbortController();
       this.#followed.set(node, abort);
-      // Nobody waits for the first words of a node that may just have died.
+      // Do not make readers wait for the first frame from a suspect node, which may have just died.
       if (!others.some(({ id, status }) => id === node && status === "suspect"))
         feed({ kind: "source", node, stage: "awaited", bulletins: [], withdrawn: [] });
       void this.#follow(node, abort.signal);

@@ -1,6 +1,7 @@
 /**
- * Stewards tell every node of the deployments that name a program. A deployment without a steward is told by nobody,
- * and its replicas run on: a node that has started since has to look for it.
+ * Discovery of leaderless deployments that name a program. Leaders announce such deployments to every node.
+ * Without a leader there is no announcement, but the replicas keep running, so a node that started later must
+ * search for them.
  */
 import type { DeploymentName } from "../../model/ids.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
@@ -20,7 +21,7 @@ export interface StewardlessPorts {
 
 const lookUpsAtOnce = 32;
 
-/** The deployments that may name the program, and that this node does not follow. Never rejects. */
+/** Yields the deployments that may name the program and that this node does not follow yet. Never rejects. */
 export async function* untoldOf(
   ports: StewardlessPorts,
   program: DeploymentName,
@@ -32,13 +33,13 @@ export async function* untoldOf(
   for (const { state } of groups.all())
     if (state?.status === "active" && isNamed(state.spec) && isUntold(deploymentName(state.spec)))
       yield deploymentName(state.spec);
-  // A look-up for each deployment is dear, and cohorts have stewards while all machines are up.
+  // A lookup per deployment is expensive, and every cohort has a leader while all machines are up.
   if (!membership.everybody().some(({ status }) => status === "dead" || status === "suspect")) return;
   const names = (await censusOf(directory).catch(() => [])).filter(isUntold);
   for (let at = 0; at < names.length; at += lookUpsAtOnce) {
     const found = names.slice(at, at + lookUpsAtOnce).map(async (name) => {
       const { charter } = await directory.lookUp(idOfName(name)).catch(() => ({ charter: undefined }));
-      // A large spec is not in the charter.
+      // The directory record omits a large spec.
       const spec = charter?.declaration?.spec;
       return charter?.deleted === false && (spec === undefined || isNamed(spec)) ? [name] : [];
     });

@@ -1,6 +1,6 @@
 /**
- * The kind `value`: a node asks the stores that its readers see, once a second, and mixes what has changed into their streams.
- * Stores are few and small, so their stewards keep no list of who watches.
+ * The watch kind `value`. The node polls the stores that its readers can see once a second, and merges the
+ * changes into their streams. Stores are few and small, so their leaders do not track watchers.
  */
 import { ValueFeed, type StorePicture } from "../../core/watch/value-feed.ts";
 import type { Charter } from "../../model/charter.ts";
@@ -21,15 +21,17 @@ export interface ValueLinesPorts {
 }
 
 interface Seat {
-  /** Undefined: all. */
+  /** Undefined means all namespaces. */
   readonly namespaces: readonly string[] | undefined;
   readonly feed: ValueFeed;
-  /** The newest look: all that a slow reader costs. Undefined before the first. */
+  /**
+   * Result of the latest poll, or undefined before the first. A slow reader costs no more memory than this.
+   */
   pictures: ReadonlyMap<string, StorePicture> | undefined;
   wake: () => void;
 }
 
-/** `group`: whose steward has confirmed it. */
+/** `group` is the cohort whose leader confirmed this state. */
 type Seen = StorePicture & { readonly group?: GroupId };
 
 const lookMs = 1_000;
@@ -39,7 +41,7 @@ export class ValueLines {
   readonly #ports: ValueLinesPorts;
   readonly #seats = new Set<Seat>();
   readonly #round: Round;
-  /** By the last look: a store at rest costs the same however many keys it has. */
+  /** State from the last poll, so that polling an unchanged store costs the same for any number of keys. */
   #seen: ReadonlyMap<string, Seen> = new Map();
 
   constructor(ports: ValueLinesPorts) {
@@ -47,7 +49,10 @@ export class ValueLines {
     this.#round = new Round(ports, { everyMs: lookMs, restMs, look: async () => this.#look() });
   }
 
-  /** Ends when `others` does. Its `synced` waits until the values have been told once. */
+  /**
+   * Merges value lines into `others`, and ends when `others` does. The `synced` line is delayed until the
+   * initial values have been sent.
+   */
   async *among(
     others: AsyncGenerator<readonly WatchLine[]>,
     {
@@ -71,7 +76,7 @@ export class ValueLines {
     } finally {
       signal.removeEventListener("abort", leave);
       leave();
-      // Not awaited: it waits for the next beat.
+      // Not awaited, because the generator returns only at its next heartbeat.
       void others.return(undefined).catch(() => undefined);
     }
   }
@@ -83,7 +88,8 @@ export class ValueLines {
     );
     const asked = scopes.has(undefined) ? [undefined] : [...scopes];
     const listed = (await Promise.all(asked.map((one) => this.#ports.stores.charters(one)))).flat();
-    // A list may lack a store whose guardians are silent, so each one that a reader has is asked for by its name.
+    // The list may miss a store whose directory nodes are unresponsive, so also query each store that a
+    // reader has by name.
     const charters = new Map(listed.map((one) => [storeName(storeKeyOf(one)), one]));
     const names = new Set([...charters.keys(), ...seats.flatMap(({ feed }) => feed.stores)]);
     const pictures = await Promise.all(
@@ -102,7 +108,7 @@ export class ValueLines {
     const { stores } = this.#ports;
     const [namespace = "", name = ""] = store.split("/");
     const seen = this.#seen.get(store);
-    // Just after a recovery the list may have the cohort before.
+    // Right after a recovery, the list may still name the previous cohort.
     const isSame = listed !== undefined && listed.group === seen?.group;
     const charter = isSame ? ok(listed) : await stores.charterOf({ namespace, name });
     if (!charter.ok) return unread(charter.error);

@@ -1,4 +1,7 @@
-/** The watch of this node: its readers, and its bulletins to the nodes that have readers. */
+/**
+ * The watch module: serves this node's readers, and publishes status updates to other nodes that have
+ * readers.
+ */
 import type { RoutesQuery, WatchApi, WatchQuery } from "../../api/watch.ts";
 import { Routes, type RoutesPorts } from "./routes.ts";
 import type { ReaderId } from "../../core/watch/protocol.ts";
@@ -25,7 +28,7 @@ export class Watching implements WatchApi {
   readonly #own: OwnBulletins;
   readonly #routes: Routes;
   readonly #values: ValueLines;
-  /** Undefined while nobody watches here. */
+  /** Undefined while this node has no readers. */
   #audience: Audience | undefined;
   #isClosed = false;
 
@@ -61,7 +64,7 @@ export class Watching implements WatchApi {
     return ok(this.#values.among(lines, { namespaces, have: have.value ?? {}, signal }));
   }
 
-  /** Counted apart from other readers: dashboards take no seat from an entrance. */
+  /** Route readers have a separate limit, so that dashboards cannot lock out an ingress. */
   routes(query: RoutesQuery): Outcome<AsyncIterable<readonly WatchLine[]>, Problem> {
     if (this.#isClosed) return refused(stopping);
     if (this.#routes.size < readersMax) return ok(this.#routes.open(query));
@@ -76,12 +79,12 @@ export class Watching implements WatchApi {
     return this.#routes.took(n, program);
   }
 
-  /** Its state or its role may have changed. */
+  /** Called when the cohort's state or this node's role in it may have changed. */
   stepped(group: Group): void {
     this.#own.stepped(group);
   }
 
-  /** `isOfWork`: only what is free on a machine has changed. */
+  /** `isOfWork` is true if only the free capacity of a machine has changed. */
   fleetChanged(isOfWork: boolean): void {
     if (!isOfWork) this.#own.fleetChanged();
     if (!isOfWork) this.#routes.fleetChanged();
