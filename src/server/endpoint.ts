@@ -1,6 +1,6 @@
 /**
- * A route of the API in one place: what it is for, what it takes, what it does and what it answers. The server, the API's
- * document and the types of the client are made of it.
+ * The definition of an API endpoint: its summary, request schema, handler and response. The server, the
+ * OpenAPI document and the client's types are all derived from these definitions.
  */
 import type { BunRequest } from "bun";
 import type { GenericSchema, InferOutput } from "valibot";
@@ -32,17 +32,20 @@ import type { Witness } from "./witness.ts";
 
 type Method = "GET" | "POST" | "PUT" | "DELETE";
 
-/** What a request carries besides the path, and how it is read. */
+/** Describes a request's query and body, and how to read them. */
 export interface Taken<Kind extends string, Given> {
   readonly kind: Kind;
   readonly query?: GenericSchema;
-  /** The schema of a JSON body, or the media type of another. */
+  /** The schema of a JSON body, or the media type of a non-JSON body. */
   readonly body?: GenericSchema | string;
-  /** `withdrawn` breaks what is read after the request has begun. */
+  /**
+   * Reads and validates the input. `withdrawn` aborts a body that is still being read after the request has
+   * started.
+   */
   read(request: Request, withdrawn?: AbortSignal): Promise<Given> | Given;
 }
 
-/** Not even a query: one that is there is a mistake. */
+/** A request without input. Any query parameter is rejected. */
 export const nothing: Taken<"nothing", undefined> = {
   kind: "nothing",
   read(request) {
@@ -82,13 +85,16 @@ export function archive<T>(
   };
 }
 
-/** Names of schemas: only the API's document needs them, and loads them when it is asked for. */
+/**
+ * The name of a response schema. Endpoints refer to schemas by name, because only the OpenAPI document needs
+ * the schemas themselves.
+ */
 export type AnswerName = keyof typeof answers;
 type AnswerOf<Name extends AnswerName> = InferOutput<(typeof answers)[Name]>;
 
 export type AnswerDoc =
   | { readonly kind: "json"; readonly status: 200 | 201; readonly schema: AnswerName }
-  /** One value after the other; the schema is that of each. */
+  /** A stream of values. The schema describes one value. */
   | { readonly kind: "lines" | "events"; readonly schema: AnswerName }
   | { readonly kind: "text" | "bytes"; readonly type: string }
   | { readonly kind: "websocket" };
@@ -98,7 +104,7 @@ interface Connection {
   readonly server: ApiServer;
   readonly abort: AbortController;
   readonly witness: Witness;
-  /** Returns a value as the caller may read it. */
+  /** Removes the parts of a value that the caller may not read. */
   readonly redact: <T>(value: T) => T;
 }
 
@@ -153,7 +159,9 @@ function redactedError(error: unknown, redact: Connection["redact"]): unknown {
     : error;
 }
 
-/** `id` is what a reader who comes back shows in Last-Event-ID. */
+/**
+ * A server-sent event stream. `id` returns the event id, which a reconnecting client sends as Last-Event-ID.
+ */
 export function events<Name extends AnswerName>(
   schema: Name,
   id: (event: AnswerOf<Name>) => string,
@@ -186,7 +194,7 @@ export const session: Answer<ExecSocket> = {
   },
 };
 
-/** What all endpoints work with. */
+/** The dependencies shared by all endpoints. */
 export interface ApiParts {
   readonly api: NodeApi;
   readonly meter: RequestMeter;
@@ -197,24 +205,27 @@ interface Call<Given> extends ApiParts {
   readonly caller: Caller;
   readonly given: Given;
   readonly headers: Headers;
-  /** The parts of the path, unchecked. */
+  /** The path parameters, not yet validated. */
   readonly params: Readonly<Record<string, string>>;
   /** The namespace that the path names. */
   readonly namespace: string;
   /** The deployment that the path names. */
   readonly key: DeploymentKey;
-  /** Aborts when the reader of an answer that goes on is gone. */
+  /** Aborts when the client of a streaming response disconnects. */
   readonly signal: AbortSignal;
-  /** For changes that wait for others before they begin. */
+  /** Returns whether the client has abandoned the request. Used by writes that queue behind other writes. */
   readonly isGivenUp: () => Promise<boolean>;
 }
 
 interface Description<M extends Method, Path extends string, Kind extends string, Given, Result> {
   readonly method: M;
   readonly path: Path;
-  /** Callers of a lesser role are refused, and so are those who do not have the namespace that the path names. */
+  /**
+   * The required permission. Callers with a lower role are rejected, as are callers without access to the
+   * namespace in the path.
+   */
   readonly needs: Need;
-  /** One phrase, for the API's document. */
+  /** A one-line summary for the OpenAPI document. */
   readonly summary: string;
   readonly takes: Taken<Kind, Given>;
   readonly headers?: readonly HeaderDoc[];
@@ -261,7 +272,7 @@ export function endpoint<
       const caller = admitted(parts.caller, description, request.params);
       const { withdrawn } = parts.witness;
       const given = await takes.read(request, withdrawn);
-      // A body may take any time to come.
+      // Check again, because access may have been revoked while the body was arriving.
       withdrawn?.throwIfAborted();
       const abort = isLong ? abortWith(request, server) : new AbortController();
       if (goesOn && withdrawn !== undefined) {
@@ -287,7 +298,7 @@ export function endpoint<
         isGivenUp: () => isGivenUp(request),
       };
       const redact = <T>(value: T): T => redacted(caller, value, request.params["namespace"]);
-      // The purpose of such a request is the stored content, byte for byte.
+      // Skip redaction, because such a request asks for the exact stored content.
       const shown = description.needs === "reveal" ? <T>(value: T): T => value : redact;
       try {
         const connection = { request, server, abort, witness: parts.witness, redact: shown };

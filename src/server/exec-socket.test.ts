@@ -4,7 +4,7 @@ import { ok } from "../model/outcome.ts";
 import { encodeFrame } from "../api/exec-frames.ts";
 import { ExecSocket } from "./exec-socket.ts";
 
-test("frames that take nothing of the window are not queued without end", async () => {
+test("empty input frames and repeated EOFs are not queued", async () => {
   const steps: string[] = [];
   const exit = Promise.withResolvers<number>();
   const session: ExecSession = {

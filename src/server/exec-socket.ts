@@ -1,4 +1,6 @@
-/** The server's end of one exec session: frames to a process, and what it says back to frames. */
+/**
+ * The server side of an exec session: forwards WebSocket frames to a process, and its output back as frames.
+ */
 import type { ExecSession } from "../model/container/exec.ts";
 import type { Outcome } from "../model/outcome.ts";
 import { ProblemError, type Problem } from "../model/problem.ts";
@@ -11,14 +13,14 @@ import {
 } from "../api/exec-frames.ts";
 import { problemOf } from "./problem-status.ts";
 
-/** What the session needs of a WebSocket; Bun's ServerWebSocket is one. */
+/** The part of a WebSocket that the session needs. Bun's ServerWebSocket satisfies it. */
 export interface ExecPeer {
-  /** -1 when the bytes wait for a slow reader, 0 when they are lost. */
+  /** Returns -1 if the data was buffered because of backpressure, and 0 if it was dropped. */
   send(data: string | Uint8Array<ArrayBuffer>): number;
   close(code: number, reason: string): void;
 }
 
-/** Begins the session that the first message asks for. */
+/** Starts the session that the first message requests. */
 export type BeginSession = (json: string) => Promise<Outcome<ExecSession, Problem>>;
 
 type Phase =
@@ -42,12 +44,15 @@ export class ExecSocket {
     this.#begin = begin;
   }
 
-  /** Resolves when the session has begun, or with the reason that it has not. Never, when no first message comes. */
+  /**
+   * Resolves when the session has started, or with the problem that prevented it. Never resolves if no first
+   * message arrives.
+   */
   get begun(): Promise<Problem | undefined> {
     return this.#begun.promise;
   }
 
-  /** The session ends when the signal aborts, and the peer is told its reason. */
+  /** Closes the session when the signal aborts, and sends the abort reason to the peer. */
   endWith(withdrawn: AbortSignal): void {
     this.#withdrawn = withdrawn;
   }
@@ -72,7 +77,7 @@ export class ExecSocket {
     );
   }
 
-  /** The peer takes bytes again. */
+  /** Called when the peer can accept more data. */
   drain(): void {
     this.#drained?.();
     this.#drained = undefined;
@@ -94,7 +99,7 @@ export class ExecSocket {
       const started = await this.#begin(json);
       if (!started.ok) throw new ProblemError(started.error);
       this.#begun.resolve(undefined);
-      // The peer may be gone by the time the process has begun.
+      // The peer may have disconnected while the process was starting.
       if (this.#isClosed()) {
         started.value.kill();
         return;
@@ -132,11 +137,11 @@ export class ExecSocket {
     switch (frame.kind) {
       case "stdin": {
         const bytes = frame.data.length;
-        // Only bytes count towards the window, which is what bounds the queue.
+        // Skip empty frames. They would not count against the window, which is the only bound on the queue.
         if (bytes === 0) return true;
         this.#inputBytes += bytes;
         if (this.#inputBytes > inputWindowBytes) return false;
-        // The frame's buffer belongs to the socket once this call returns.
+        // Copy the data, because the socket reuses the frame's buffer after this call returns.
         const data = frame.data.slice();
         this.#queueInput(async () => {
           await session.write(data);
@@ -160,7 +165,10 @@ export class ExecSocket {
     }
   }
 
-  /** Input that a process no longer reads is lost, as it is with a pipe: its exit says the rest. */
+  /**
+   * Write errors are ignored. As with a pipe, input is lost once the process stops reading, and the exit code
+   * reports the outcome.
+   */
   #queueInput(step: () => Promise<void>): void {
     this.#input = this.#input.then(step).catch(() => undefined);
   }

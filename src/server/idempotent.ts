@@ -1,4 +1,4 @@
-/** Writes that may be sent again: whoever got no answer repeats them with the same key. */
+/** Idempotency keys for writes. A client that got no response can safely retry with the same key. */
 import type { WriteOptions } from "../api/writes.ts";
 import { rootCaller, type Caller } from "../model/rights/caller.ts";
 import { ProblemError } from "../model/problem.ts";
@@ -13,7 +13,10 @@ export const idempotent: HeaderDoc = {
     "1 to 64 printable ASCII characters; a request sent again with the same key changes nothing twice.",
 };
 
-/** What every write of a deployment's log carries. Root's have no name, and the history says "user". */
+/**
+ * Returns the options for a write to a deployment's log. Writes by root carry no name, and the history shows
+ * them as "user".
+ */
 export function writeOptions(call: {
   readonly caller: Caller;
   readonly headers: Headers;
@@ -22,7 +25,8 @@ export function writeOptions(call: {
   const { caller, headers, isGivenUp } = call;
   const key = requestIdOf(headers);
   if (caller.name === rootCaller.name) return { requestId: key, isGivenUp };
-  // A cohort answers a known id without a change, so a key of one caller must not be that of another, or one of the agent's own.
+  // A cohort ignores a request id that it has seen before, so scope the key to the caller. It then cannot
+  // collide with another caller's key or one of the agent's own.
   const requestId = sha256Hex(`${caller.name} ${key}`).slice(0, personalIdDigits);
   return { requestId, isGivenUp, by: caller.name };
 }

@@ -1,4 +1,4 @@
-/** The field `job` of a resolved spec, held to the rules of manifests. */
+/** Schema of the `job` field of a resolved spec, with the same rules as in manifests. */
 import * as v from "valibot";
 import {
   completionsMax,

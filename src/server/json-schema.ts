@@ -1,6 +1,7 @@
 /**
- * JSON Schema (2020-12, as OpenAPI 3.1 has it) out of valibot's schemas. The converter is that of valibot's makers:
- * it knows the kinds of schema that a new field may use, and throws at any other, so the tests find it.
+ * Converts valibot schemas to JSON Schema 2020-12, as used by OpenAPI 3.1. Uses valibot's official converter,
+ * which covers the schema types that a new field may use and throws on any other, so tests catch an
+ * unsupported type.
  */
 import { toJsonSchema, type ConversionConfig, type JsonSchema as Keywords } from "@valibot/to-json-schema";
 import * as v from "valibot";
@@ -10,19 +11,19 @@ export type JsonSchema = boolean | Keywords;
 
 const config: ConversionConfig = {
   target: "draft-2020-12",
-  // The last schema of a pipe counts, for a closed object asks first whether it is an object at all.
-  // So a pipe must have no schema behind a transformation: the document would tell that one.
+  // Use the last schema of a pipe, because a closed object first checks that the value is an object at all. A
+  // pipe must therefore have no schema after a transformation, or the document would describe that schema.
   typeMode: "output",
-  // Rules that are functions are left out: the document then accepts more than the API does, never less.
+  // Skip rules that are functions. The document then accepts more than the API does, never less.
   ignoreActions: ["check", "raw_check", "partial_check", "finite", "transform", "raw_transform", "metadata"],
   overrideRef: ({ referenceId }) => `#/components/schemas/${referenceId}`,
-  // Generators of clients know a closed object by `false`; the converter writes `{ not: {} }`.
+  // Client generators recognize a closed object by `false`, but the converter writes `{ not: {} }`.
   overrideSchema: ({ jsonSchema }) => {
     const { additionalProperties: rest } = jsonSchema;
     const isClosed = Bun.deepEquals(rest, { not: {} });
     return isClosed ? { ...jsonSchema, additionalProperties: false } : undefined;
   },
-  // A number in a query is text, whose bounds the converter refuses to tell.
+  // A number in a query is a string, and the converter refuses to emit numeric bounds for strings.
   overrideAction: ({ valibotAction: action, jsonSchema }) => {
     if (jsonSchema.type !== "string" || !("requirement" in action)) return undefined;
     if (action.type === "min_value") return { ...jsonSchema, minimum: Number(action.requirement) };
@@ -31,12 +32,15 @@ const config: ConversionConfig = {
 };
 
 export interface Converted {
-  /** The named schemas, for the place that the references name. */
+  /** The named schemas, for `components.schemas`, where the references point. */
   readonly components: Readonly<Record<string, JsonSchema>>;
   readonly of: (schema: v.GenericSchema) => JsonSchema;
 }
 
-/** All in one go: each call of the converter does the named ones anew, and the agent stands still meanwhile. */
+/**
+ * Converts all schemas in one call, because each call converts the named schemas again and blocks the agent
+ * meanwhile.
+ */
 export function convertAll(
   schemas: readonly v.GenericSchema[],
   named: Readonly<Record<string, v.GenericSchema>>,
@@ -48,7 +52,7 @@ export function convertAll(
   };
 }
 
-/** The fields of a closed object, as parameters of a query have them. */
+/** Returns the fields of a closed object as query parameters. */
 export function fieldsOf(
   object: v.GenericSchema,
 ): readonly { readonly name: string; readonly required: boolean; readonly schema: JsonSchema }[] {

@@ -1,4 +1,4 @@
-/** Prometheus' text format, version 0.0.4. */
+/** The Prometheus text exposition format, version 0.0.4. */
 import type { HistogramSample, MetricFamily, MetricLabels } from "../model/usage/metric.ts";
 
 export const metricsContentType = "text/plain; version=0.0.4; charset=utf-8";

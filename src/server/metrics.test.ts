@@ -10,7 +10,7 @@ beforeAll(async () => {
 });
 afterAll(() => node.close());
 
-test("a family is its help, its type and its samples, with everything escaped", () => {
+test("a metric family is written as help, type and samples, with escaping", () => {
   expect(
     metricsText([
       {
@@ -46,7 +46,7 @@ test("a family is its help, its type and its samples, with everything escaped", 
   );
 });
 
-test("requests are counted by route, never by what was asked for", async () => {
+test("requests are counted by route pattern, not by actual path", async () => {
   const unix = node.socketPath;
   for (const path of [
     "/v1/status",
@@ -69,7 +69,7 @@ test("requests are counted by route, never by what was asked for", async () => {
   );
 });
 
-test("a listener for metrics serves none of the API", async () => {
+test("the metrics listener serves no other API route", async () => {
   const url = `http://127.0.0.1:${node.api.metricsPort}`;
   expect(await (await fetch(`${url}/metrics`)).text()).toContain("muster_build_info{");
   for (const [method, path, status] of [
@@ -80,7 +80,7 @@ test("a listener for metrics serves none of the API", async () => {
     expect([path, (await fetch(`${url}${path}`, { method })).status]).toEqual([path, status]);
 });
 
-test("a replica's series and its target come and go with it", async () => {
+test("a replica's series and scrape target appear and disappear with the replica", async () => {
   const url = `http://127.0.0.1:${node.api.metricsPort}`;
   const scrape = async (): Promise<string> => (await fetch(`${url}/metrics`)).text();
   const targets = async (): Promise<string> => (await fetch(`${url}/targets`)).text();
@@ -105,7 +105,7 @@ test("a replica's series and its target come and go with it", async () => {
 });
 
 test.each(["true", "0", "65536", "9100?x=1", "9100/a?b", "/metrics"])(
-  "the label metrics=%s is declared, with a note",
+  "apply accepts the invalid label metrics=%s and prints a note",
   async (value) => {
     const ran = await node.muster("apply -f -", `{name: odd, image: web, labels: {metrics: "${value}"}}`);
     expect(ran.code).toBe(0);
@@ -113,12 +113,12 @@ test.each(["true", "0", "65536", "9100?x=1", "9100/a?b", "/metrics"])(
   },
 );
 
-test("run has that note too", async () => {
+test("run also prints a note for an invalid metrics label", async () => {
   const ran = await node.muster("run web --name odder -l metrics=yes");
   expect(ran.out + ran.errors).toContain("the label metrics is not a port");
 });
 
-test("a node knows the ports of the others, lists a machine that has died, and tells of the failover", async () => {
+test("a node lists its peers' metrics ports, keeps a dead machine listed, and reports the failover", async () => {
   const fleet = await createMemoryNode({ nodes: 3 });
   try {
     const ports = async (): Promise<string> =>

@@ -27,8 +27,8 @@ beforeAll(async () => {
 });
 afterAll(() => node.close());
 
-describe("the document", () => {
-  test("every endpoint is in it, each path and method once", () => {
+describe("the OpenAPI document", () => {
+  test("lists each endpoint exactly once", () => {
     const told = Object.entries(document.paths).flatMap(([path, methods]) =>
       Object.entries(methods).map(([method, { summary }]) => `${method.toUpperCase()} ${path}: ${summary}`),
     );
@@ -39,7 +39,7 @@ describe("the document", () => {
     );
   });
 
-  test("every route refuses a query parameter that it does not know", async () => {
+  test("covers routes that all reject an unknown query parameter", async () => {
     for (const { method, path } of endpoints) {
       const url = `http://muster${path.replace(":namespace", "default").replace(":name", "web")}?nonsense=1`;
       const answer = await fetch(url, { unix, method, ...(method === "GET" ? {} : { body: "{}" }) });
@@ -51,7 +51,7 @@ describe("the document", () => {
     }
   });
 
-  test("operations have ids of their own, paths declare their parameters, references lead somewhere", () => {
+  test("has unique operation ids, declares path parameters, and has no dangling references", () => {
     expect(document.openapi).toBe("3.1.0");
     const operations = Object.entries(document.paths).flatMap(([path, methods]) =>
       Object.values(methods).map((operation) => ({ path, operation })),
@@ -70,7 +70,7 @@ describe("the document", () => {
     expect(names.has("DeploymentSpec")).toBe(true);
   });
 
-  test("a body's schema takes what the API takes, and refuses what is plainly wrong", () => {
+  test("has body schemas that accept valid bodies and reject clearly invalid ones", () => {
     const operation = operationOf(document, "PUT", "/v1/deployments/a/b");
     const schema = operation?.requestBody?.content["application/json"]?.schema;
     expect(schemaFaults(schema, spec, document)).toEqual([]);
@@ -86,7 +86,7 @@ describe("the document", () => {
     for (const body of wrong) expect(schemaFaults(schema, body, document).length).toBeGreaterThan(0);
   });
 
-  test("a query's parameters are those of its schema", () => {
+  test("lists the query parameters from the endpoint's schema", () => {
     const { parameters = [] } = operationOf(document, "GET", "/v1/deployments/a/b/files") ?? {};
     expect(
       parameters.filter((one) => one.in === "query").map(({ name, required }) => [name, required]),
@@ -97,7 +97,7 @@ describe("the document", () => {
     ]);
   });
 
-  test("a number in a query has its bounds, though it is text", () => {
+  test("gives the bounds of a numeric query parameter, although it is a string", () => {
     const { parameters = [] } = operationOf(document, "GET", "/v1/network/trace") ?? {};
     expect(parameters.find(({ name }) => name === "port")?.schema).toMatchObject({
       minimum: 1,
@@ -105,14 +105,14 @@ describe("the document", () => {
     });
   });
 
-  test("a kind of schema that cannot be told is found out", () => {
+  test("cannot be generated from an unsupported schema type", () => {
     expect(() => convertAll([v.bigint()], {})).toThrow("bigint");
     expect(() => convertAll([v.pipe(v.string(), v.creditCard())], {})).toThrow("credit_card");
   });
 });
 
-describe("answers", () => {
-  test("of streams are as the document says, each value", async () => {
+describe("responses", () => {
+  test("match the document for every value of a stream", async () => {
     const schemaOf = (path: string, type: string) =>
       operationOf(document, "GET", path)?.responses["200"]?.content?.[type]?.schema;
     const logs = await (await fetch("http://muster/v1/deployments/default/web/logs", { unix })).text();
@@ -127,7 +127,7 @@ describe("answers", () => {
     for (const json of data) expect(schemaFaults(eventSchema, JSON.parse(json), document)).toEqual([]);
   });
 
-  test("that are not as the document says are found out", async () => {
+  test("are flagged if they do not match the document", async () => {
     const check = new AnswerCheck(document);
     const lie = Response.json({ ...node.agent.fleet.status(), uptimeMs: "long", secret: 1, name: undefined });
     await check.look("GET", "http://muster/v1/status", lie);
@@ -138,7 +138,7 @@ describe("answers", () => {
     ]);
   });
 
-  test("are as the document says, each of them", async () => {
+  test("match the document for each endpoint called", async () => {
     const check = new AnswerCheck(document);
     const end = check.install();
     try {

@@ -1,4 +1,4 @@
-/** The API's own document, OpenAPI 3.1: made of the table of routes and of the schemas that its routes check with. */
+/** Generates the OpenAPI 3.1 document from the endpoint table and its validation schemas. */
 import type { GenericSchema } from "valibot";
 import { leastRole, type Need } from "../model/rights/caller.ts";
 import { answers } from "./answers.ts";
@@ -7,7 +7,7 @@ import { convertAll, fieldsOf, type Converted, type JsonSchema } from "./json-sc
 import type { AnswerDoc, Endpoint, HeaderDoc } from "./endpoint.ts";
 import { templateSchema } from "./template-body.ts";
 
-/** Written once in the document. */
+/** Schemas that appear once in the document and are referenced elsewhere. */
 const named = {
   DeploymentSpec: specSchema,
   ReplicaTemplate: templateSchema,
@@ -21,7 +21,7 @@ export interface ApiDocument {
   readonly openapi: string;
   readonly info: { readonly title: string; readonly version: string; readonly description: string };
   readonly paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>;
-  /** One of them is enough; the empty one is the socket. */
+  /** Alternative security requirements. The empty one stands for the Unix socket. */
   readonly security: readonly Readonly<Record<string, readonly string[]>>[];
   readonly components: {
     readonly schemas: Readonly<Record<string, JsonSchema>>;

@@ -1,4 +1,4 @@
-/** The header by which a declaration says what its new version waits for. */
+/** The Muster-Order header, which names the versions of other deployments that a new version waits for. */
 import * as v from "valibot";
 import { ProblemError } from "../model/problem.ts";
 import type { DeploymentSpec } from "../model/spec.ts";

@@ -1,4 +1,4 @@
-/** Who may do what. */
+/** Endpoints that list, grant and revoke access. */
 import * as v from "valibot";
 import { roles } from "../../model/rights/caller.ts";
 import { tokenTtlMsMax, tokenTtlMsMin } from "../../model/rights/token.ts";

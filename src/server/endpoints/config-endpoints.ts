@@ -1,4 +1,7 @@
-/** Configs and secrets. Their names are not those of deployments, so they stand in the query or the body. */
+/**
+ * Endpoints for configs and secrets. Their names follow other rules than deployment names, so they are passed
+ * in the query or the body.
+ */
 import * as v from "valibot";
 import type { ConfigKind } from "../../model/config.ts";
 import { configNameSchema } from "../../wire/template.ts";
@@ -13,7 +16,7 @@ const discarding = { discardUnnamed: v.exactOptional(v.boolean("expected true or
 const setBody = closedObject({
   ...named,
   ...discarding,
-  // Its own message: the usual one quotes what it has found.
+  // Use a custom message, because the default one would quote the content.
   content: v.string("expected text"),
   binary: v.exactOptional(
     v.pipe(v.literal(true, "expected true"), v.description("The content is in base64.")),

@@ -1,4 +1,4 @@
-/** Single containers of a deployment: what they say, what runs in them, and copying in and out. */
+/** Endpoints for a deployment's containers: logs, exec, attach, port forwarding and file copies. */
 import {
   attachSchema,
   checkedJson,

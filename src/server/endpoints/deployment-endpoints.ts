@@ -1,4 +1,4 @@
-/** What users declare, and what becomes of it. */
+/** Endpoints that create, change and inspect deployments. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
@@ -230,10 +230,11 @@ export const deploymentEndpoints = [
     summary: "Its history; with follow it goes on",
     takes: query(eventsQuery),
     headers: [resume],
-    // One entry may hold several events: whoever resumes at the id sees the last entry again, whole.
+    // A log entry may hold several events, so a client that resumes at this id gets all events of that entry
+    // again.
     answer: events("event", ({ index }) => `${index}`),
     async handle({ api, key, given: { follow, since, tail }, headers, signal }) {
-      // Whoever reconnects asks for the same address again, and says in the header how far it came.
+      // A reconnecting client repeats its original URL, and sends its position in the header.
       const last = lastEventId(headers);
       const begin = last === undefined ? { sinceIndex: since ?? 0, tail } : { sinceIndex: last };
       return valueOf(await api.deployments.events(key, { follow, ...begin, signal }));
@@ -258,7 +259,7 @@ function refuseWithheld(spec: DeploymentSpec): void {
   });
 }
 
-/** What a write builds on, as far as it says so (RFC 9110, 13.1.1). */
+/** Returns the spec version that the If-Match header requires, if any (RFC 9110, 13.1.1). */
 async function basisOf(
   api: NodeApi,
   key: DeploymentKey,
@@ -269,7 +270,7 @@ async function basisOf(
   const tags = [...given.matchAll(/"[^"]*"/g)].map(([tag]) => tag);
   const [first = ""] = tags;
   let tag = first;
-  // One of several holds, or any: that is what the write builds on then.
+  // For `*` or a list of tags, use the current version as the precondition if it matches.
   if (given === "*" || tags.length > 1) {
     const found = await api.deployments.inspect(key);
     if (!found.ok && given === "*" && found.error.code === "not-found")

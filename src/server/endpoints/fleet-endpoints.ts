@@ -1,4 +1,4 @@
-/** The answering node and its fleet. */
+/** Endpoints for the responding node and its fleet. */
 import { ProblemError } from "../../model/problem.ts";
 import {
   availabilityBody,
@@ -16,7 +16,7 @@ import { valueOf } from "../requests.ts";
 import { openApiDocument } from "../openapi.ts";
 import { metricsContentType, metricsText } from "../metrics-text.ts";
 
-/** The path that Prometheus asks. */
+/** The endpoint that Prometheus scrapes. */
 const metricsEndpoint = endpoint({
   method: "GET",
   path: "/metrics",
@@ -27,7 +27,7 @@ const metricsEndpoint = endpoint({
   handle: async ({ api, meter }) => metricsText([...(await api.fleet.metrics()), ...meter.families()]),
 });
 
-/** All that the listener for metrics serves. */
+/** The only endpoints that the metrics listener serves. */
 export const scrapeEndpoints = [
   metricsEndpoint,
   endpoint({

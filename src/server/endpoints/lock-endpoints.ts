@@ -1,4 +1,4 @@
-/** Locks of a store. */
+/** Endpoints for the locks of a store. */
 import * as v from "valibot";
 import { lockHolderPattern, lockNamePattern, lockNameWords } from "../../model/lock.ts";
 import { ProblemError } from "../../model/problem.ts";

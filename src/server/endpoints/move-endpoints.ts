@@ -1,4 +1,6 @@
-/** Data that moves between machines. A move goes on without its caller, who asks how far it is. */
+/**
+ * Endpoints for volume moves between machines. A move runs asynchronously, and the caller polls its progress.
+ */
 import * as v from "valibot";
 import { byField } from "../../model/event.ts";
 import { rootCaller, type Caller } from "../../model/rights/caller.ts";

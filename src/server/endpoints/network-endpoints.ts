@@ -1,4 +1,4 @@
-/** The network between machines, and names in it. */
+/** Endpoints for the overlay network, namespaces and DNS names. */
 import { intentSchema, nameQuery, namespaceSchema, scopeQuery, traceQuery } from "../bodies.ts";
 import { body, endpoint, json, nothing, query } from "../endpoint.ts";
 import { valueOf } from "../requests.ts";

@@ -52,7 +52,7 @@ test.each([
   ["two problems have the same id", [one, one]],
   ["longer than 500 characters", [{ ...one, message: "x".repeat(501) }]],
   ["not empty", [{ ...one, message: "\u0007" }]],
-])("a list is refused with: %s", async (message, problems) => {
+])("an invalid list is rejected with: %s", async (message, problems) => {
   const refusal = await program.client.reportProblems({ problems }).catch((error: unknown) => error);
   expect(JSON.stringify(refusal)).toContain(message);
 });

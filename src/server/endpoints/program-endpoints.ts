@@ -1,4 +1,4 @@
-/** Requests in which a program speaks about itself. */
+/** Endpoints at which a program reports its own problems and gauges. */
 import * as v from "valibot";
 import { ProblemError } from "../../model/problem.ts";
 import { problemLimits, problemTtlMs } from "../../model/reported-problems.ts";
@@ -24,7 +24,10 @@ function line(lengthMax: number) {
   );
 }
 
-/** Control characters are replaced and not refused: a message often quotes the output of another program. */
+/**
+ * Replaces control characters instead of rejecting them, because a message often quotes another program's
+ * output.
+ */
 function toLine(text: string): string {
   return harmless(text).trim();
 }
@@ -113,7 +116,7 @@ export const programEndpoints = [
         message: toLine(message),
         ...(next === undefined ? {} : { next: toLine(next) }),
       }));
-      // The same problems in another order are no change.
+      // Sort the problems, so that a different order does not count as a change.
       return api.problems.report(program, {
         problems: lines.toSorted((a, b) => (a.id < b.id ? -1 : 1)),
         ttlMs,

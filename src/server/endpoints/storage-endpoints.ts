@@ -1,4 +1,7 @@
-/** Images and volumes of the answering node. References have slashes and colons, so they are in the query or the body. */
+/**
+ * Endpoints for the images and volumes of the responding node. Image references contain slashes and colons,
+ * so they are passed in the query or the body.
+ */
 import {
   loadSchema,
   pruneSchema,
@@ -151,7 +154,8 @@ export const storageEndpoints = [
       return {};
     },
   }),
-  // A path of its own: no agent can take it for the removal of the volume.
+  // A separate path, so that an agent without this feature cannot mistake the request for deleting the
+  // volume.
   endpoint({
     method: "DELETE",
     path: "/v1/volumes/old",

@@ -1,4 +1,4 @@
-/** Stores and their values. */
+/** Endpoints for stores and their values. */
 import { parseHolding } from "../../model/lock.ts";
 import * as v from "valibot";
 import { ProblemError } from "../../model/problem.ts";
@@ -89,7 +89,7 @@ function versionConditionsOf(headers: Headers): ValueConditions {
   if (match !== null && noneMatch !== null) refuse("If-Match and If-None-Match cannot both hold");
   if (noneMatch !== null) return noneMatch === "*" ? { ifAbsent: true } : refuse("If-None-Match must be *");
   if (match === null) return {};
-  // A shell takes the quotes away from who forgets to escape them.
+  // Accept a version without quotes, because a shell strips unescaped ones.
   const version = /^("?)(\d{1,15})\1$/.exec(match)?.[2];
   return version === undefined
     ? refuse('If-Match must be one version, such as "51"')

@@ -1,4 +1,4 @@
-/** One stream of all that changes. */
+/** The watch endpoints, which stream changes to the fleet's state. */
 import { ProblemError } from "../../model/problem.ts";
 import { programName } from "../../model/programs.ts";
 import { hasRole, type Caller } from "../../model/rights/caller.ts";
@@ -14,11 +14,17 @@ import { whole } from "../body-values.ts";
 import { body, endpoint, json, lines, query } from "../endpoint.ts";
 import { valueOf } from "../requests.ts";
 
-/** Of each kind. The node keeps each name, and asks the directory about those that it does not know. */
+/**
+ * Maximum number of names per kind in `have`. The node keeps each name in memory, and queries the directory
+ * for unknown ones.
+ */
 const haveNamesMax = 25_000;
-/** Room for the versions of so many deployments and their histories. */
+/** Body size limit, large enough for the versions of `haveNamesMax` deployments and their histories. */
 const haveBytesMax = 4 * 1024 * 1024;
-/** The same, with machines and namespaces. So many bytes hold two million values, whose check would stall the agent for a second. */
+/**
+ * Value limit for the same body, with room for machines and namespaces. The size limit alone would allow two
+ * million values, and validating them would stall the agent for a second.
+ */
 const haveValuesMax = 60_000;
 
 const allKinds = [...watchKinds, "route"] as const;
@@ -94,7 +100,10 @@ const watchQuery = closedObject({
   tail: v.exactOptional(queryCount),
 });
 
-/** Routes go only to the program that they are for, and a proxy needs their password hashes. */
+/**
+ * Route lines are not redacted: they go only to their own program, and a proxy needs the password hashes in
+ * them.
+ */
 const watchLines = lines("watchLine", { isVerbatim: (line) => "route" in line });
 
 export const watchEndpoints = [
@@ -112,7 +121,8 @@ export const watchEndpoints = [
     path: "/v1/watch",
     needs: "look",
     summary: "The same, without what the reader has already",
-    // A namespace or a machine may be called `constructor`: the reader is then told of it again.
+    // A namespace or a machine may be named `constructor`. That key is dropped, so the client receives the
+    // item again.
     takes: body(watchBody, { bytesMax: haveBytesMax, valuesMax: haveValuesMax, dropsReserved: true }),
     answer: watchLines,
     handle: watch,
@@ -156,7 +166,10 @@ function watch(call: {
   return oneByOne(valueOf(api.watch.routes({ program: programOf(caller, program), have, signal })));
 }
 
-/** A reader of routes holds up stops, so only the program itself and operators may be one. */
+/**
+ * Returns the program whose routes the caller wants. A route reader delays the stop of replicas, so only the
+ * program itself or an operator may be one.
+ */
 function programOf(caller: Caller, named: string | undefined): string {
   const own = caller.program?.deployment;
   const program = named === undefined ? own : programName(named);

@@ -1,15 +1,16 @@
 /**
- * The machine's accounts, as a login would find them: getent(1) asks all that nsswitch.conf names, LDAP too.
- * A child asks, because a directory server may take its time, and the agent has one thread.
+ * Looks up system accounts as a login would: getent(1) queries every source in nsswitch.conf, including LDAP.
+ * The lookup runs in a child process, because a directory server can be slow and the agent is
+ * single-threaded.
  */
 import { runProgram } from "../../linux/run-program.ts";
 
-/** The uid of each name that has an account. Rejects when the machine gives no answer. */
+/** Returns the uid of each name that has an account. Rejects if the lookup fails. */
 export type LookUpAccounts = (names: readonly string[]) => Promise<ReadonlyMap<string, number>>;
 
 const timeoutMs = 10_000;
 const outputBytesMax = 1024 * 1024;
-/** getent(1): one or more of the keys were not found. It prints the others. */
+/** Exit code of getent(1) when some keys were not found. The other keys are still printed. */
 const notFound = 2;
 
 export const lookUpAccounts: LookUpAccounts = async (names) => {
@@ -19,7 +20,10 @@ export const lookUpAccounts: LookUpAccounts = async (names) => {
   return accountsIn(end.stdout, names);
 };
 
-/** Only under the very name that was asked for: getent takes digits for a uid, and some servers ignore the case. */
+/**
+ * Parses passwd lines, keeping only exact name matches: getent treats digits as a uid, and some servers
+ * ignore case.
+ */
 export function accountsIn(passwd: string, names: readonly string[]): ReadonlyMap<string, number> {
   const accounts = new Map<string, number>();
   for (const line of passwd.split("\n")) {
