@@ -1,4 +1,7 @@
-/** What a write says of the tags in its spec. It is no part of the spec: the same file applies to whatever they mean. */
+/**
+ * The Muster-Pins header, which gives the digests for the image tags in a write. Pins are not part of the
+ * spec, so the same manifest works whatever the tags resolve to.
+ */
 import { isTag, pinsField, type Pin } from "../model/images/pin.ts";
 import { ProblemError } from "../model/problem.ts";
 import { parseJson } from "../wire/json.ts";

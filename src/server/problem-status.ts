@@ -1,4 +1,4 @@
-/** Which HTTP status stands for which problem. The code in the body is what programs should look at. */
+/** Maps problem codes to HTTP statuses. Clients should rely on the code in the body. */
 import { errorMessage } from "../model/error-message.ts";
 import { ProblemError, type Problem, type ProblemCode } from "../model/problem.ts";
 
@@ -25,14 +25,14 @@ const statuses: Readonly<Record<ProblemCode, number>> = {
 
 export function problemResponse(problem: Problem): Response {
   const status = statuses[problem.code];
-  // Whoever is refused by 401 is told what to show (RFC 9110, 11.6.1).
+  // A 401 response must name the authentication scheme (RFC 9110, 11.6.1).
   return Response.json(
     { problem },
     { status, headers: status === 401 ? { "www-authenticate": "Bearer" } : {} },
   );
 }
 
-/** What a caller is told of a failure: its problem, or that it is ours. */
+/** Returns the problem to send for an error. Anything other than a ProblemError becomes `internal`. */
 export function problemOf(error: unknown): Problem {
   if (error instanceof ProblemError) return error.problem;
   return {

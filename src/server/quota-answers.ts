@@ -1,4 +1,4 @@
-/** What the API says of quotas. */
+/** Response schemas for quotas. */
 import * as v from "valibot";
 import type { QuotaOrder } from "../model/quota/verdict.ts";
 import { limitFieldsOf, quotaFieldsOf } from "../wire/quota.ts";

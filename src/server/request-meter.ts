@@ -1,4 +1,4 @@
-/** Requests to the API, counted by route and status, and how long each took until its answer began. */
+/** API request metrics: counts by route and status, and the time until the response starts. */
 import type { BunRequest } from "bun";
 import type { MetricFamily } from "../model/usage/metric.ts";
 import { Histogram } from "../node/metrics/histogram.ts";
@@ -6,11 +6,13 @@ import type { ApiServer } from "./requests.ts";
 
 type RouteHandler = (request: BunRequest<string>, server: ApiServer) => Promise<Response | undefined>;
 const methods = ["GET", "POST", "PUT", "DELETE"] as const;
-/** By path, then by method. */
+/** Handlers by path, then by method. */
 export type Routes = Readonly<
   Record<string, { readonly [Method in (typeof methods)[number]]?: RouteHandler }>
 >;
-/** An answer that is none: the connection became a WebSocket. */
+/**
+ * The status recorded when a handler returns no response because it upgraded the connection to a WebSocket.
+ */
 const switchingProtocols = 101;
 
 interface RouteCount {
@@ -21,10 +23,10 @@ interface RouteCount {
 }
 
 export class RequestMeter {
-  /** Bounded by the table of routes: what no route took is one row. */
+  /** Bounded by the route table: all unmatched requests share one row. */
   readonly #rows = new Map<string, RouteCount>();
 
-  /** `route` is the pattern, never the path that was asked for. */
+  /** Records a request. `route` is the route pattern, never the actual path. */
   seen(
     request: { readonly method: string; readonly route: string; readonly status: number },
     ms: number,
@@ -58,7 +60,7 @@ export class RequestMeter {
   }
 }
 
-/** The same routes, each request counted. */
+/** Returns the routes wrapped so that each request is recorded. */
 export function meteredRoutes(meter: RequestMeter, routes: Routes): Routes {
   return Object.fromEntries(
     Object.entries(routes).map(([route, handlers]) => [

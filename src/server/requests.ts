@@ -1,4 +1,4 @@
-/** What handlers of the API share: running one, and reading what a request carries. */
+/** Shared code for API handlers: error handling, and reading a request's path, query and body. */
 import type { BunRequest, Server } from "bun";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type * as v from "valibot";
@@ -12,17 +12,20 @@ import { problemOf, problemResponse } from "./problem-status.ts";
 
 export type ApiServer = Server<ExecSocket>;
 
-/** Seconds a request may be quiet; streams lift it for themselves. */
+/** Idle timeout of a request. Streams disable it. */
 const idleTimeoutSeconds = 120;
 
-/** Names the person for whom a program with `api: fleet` asks. */
+/** The header that names the user on whose behalf a program with `api: fleet` makes a request. */
 export const asHeader = "Muster-As";
 
-/** Says who calls, or throws ProblemError. It is asked at each request, so a change of rights counts at once. */
+/**
+ * Authenticates a request, or throws ProblemError. Called for every request, so a permission change takes
+ * effect immediately.
+ */
 export type WhoCalls = (request: Request) => Caller;
 type Handle = (request: BunRequest<string>, server: ApiServer) => Promise<Response | undefined>;
 
-/** Runs a handler, and answers what it throws. */
+/** Wraps a handler so that an exception becomes an error response. */
 export function answering(handle: Handle): Handle {
   return async (request, server) => {
     try {
@@ -40,12 +43,12 @@ export function queryOf(request: Request): unknown {
   return start < 0 ? {} : Object.fromEntries(new URLSearchParams(url.slice(start)));
 }
 
-/** For paths that take no query: one that is there is a mistake. */
+/** Throws if the request has any query parameter. */
 export function refuseQuery(request: Request): void {
   checked(noQuery, queryOf(request), "query");
 }
 
-/** The body of a request whose path takes no query. */
+/** Reads and validates a JSON body, and rejects any query parameter. */
 export async function jsonOfBody<T extends v.GenericSchema>(
   request: Request,
   schema: T,
@@ -60,7 +63,9 @@ async function bodyOf(request: Request, bytesMax: number): Promise<string> {
   return (await bytesOfBody(request, bytesMax, { code: "invalid-request", message })).toString();
 }
 
-/** Read piece by piece, so that nobody fills the agent's memory by saying nothing of the length. */
+/**
+ * Reads the body chunk by chunk, so that a request without Content-Length cannot exhaust the agent's memory.
+ */
 export async function bytesOfBody(request: Request, bytesMax: number, tooLarge: Problem): Promise<Buffer> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
@@ -73,8 +78,9 @@ export async function bytesOfBody(request: Request, bytesMax: number, tooLarge: 
 }
 
 /**
- * Whether the caller has closed its connection. An agent that stood still finds a request and the end of its connection at once, and the
- * server tells of the end only after another look at its sockets: one lies between any two turns of the event loop.
+ * Returns whether the client has closed its connection. After a stall, the agent finds a request and its
+ * disconnect at the same time, but the server reports the disconnect only after it polls its sockets again.
+ * Waiting two event loop iterations guarantees such a poll.
  */
 export async function isGivenUp({ signal }: Request): Promise<boolean> {
   await nextTurn();
@@ -82,7 +88,7 @@ export async function isGivenUp({ signal }: Request): Promise<boolean> {
   return signal.aborted;
 }
 
-/** Aborts when the caller is gone, and lifts the limit on quiet time. */
+/** Returns a controller that aborts when the client disconnects, and disables the idle timeout. */
 export function abortWith(request: Request, server: ApiServer): AbortController {
   server.timeout(request, 0);
   const abort = new AbortController();

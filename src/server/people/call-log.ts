@@ -1,4 +1,7 @@
-/** The agent's log of one person or program: a line for each change, each entered container and each refusal. */
+/**
+ * The audit log for one user or program: one line for each change, each container access and each refused
+ * request.
+ */
 import type { Problem } from "../../model/problem.ts";
 import { withoutTokens } from "../../model/rights/token.ts";
 import type { LogFields, Logger } from "../../ports/logger.ts";
@@ -7,24 +10,30 @@ import type { WitnessedRoute } from "../witness.ts";
 export interface LoggedCall {
   readonly route: WitnessedRoute;
   readonly request: Pick<Request, "url">;
-  /** Its query or body; undefined when it was refused before that was read. */
+  /** The request's query or body. Undefined if the request was refused before it was read. */
   readonly given: unknown;
   readonly problem: Problem | undefined;
-  /** For whom a program asks. */
+  /** The user on whose behalf a program made the request. */
   readonly person?: string | null;
 }
 
-/** What a request names. Nothing else of it is logged: specs, commands and files hold passwords. */
+/**
+ * The request fields that identify its target. Nothing else is logged, because specs, commands and files can
+ * contain passwords.
+ */
 const namingFields = [
   ...["name", "namespace", "namespaces", "role", "node", "availability"],
   ...["kind", "replicas", "replica", "container", "port", "path", "reference", "volume"],
 ];
-/** These take an editor and change nothing: `plan` asks them. */
+/** Routes that require the editor role but change nothing. `muster plan` calls them. */
 const questions = ["/v1/deployments/:namespace/:name/sealed", "/v1/images/tags", "/v1/images/ports"];
-/** A holder repeats this request every two seconds. */
+/** A lock holder repeats this request every two seconds. */
 const lockConfirmation = "POST /v1/stores/:namespace/:name/locks/:lock";
 const textMax = 200;
-/** Everybody can be refused without end, and must not push the other lines out of the log that way. */
+/**
+ * Rate limit for logging refusals. Any caller can cause unlimited refusals, which must not push other lines
+ * out of the log.
+ */
 const refusalsMax = 20;
 const refusalsSpanMs = 60_000;
 
@@ -61,7 +70,7 @@ export class CallLog {
       this.#logger.info(`${this.#who} was refused`, { ...fields, reason: message.slice(0, 2 * textMax) });
   }
 
-  /** Tells of the refusals that got no line. */
+  /** Logs how many refusals were suppressed, and resets the rate limit. */
   flush(): void {
     if (this.#refusals > refusalsMax)
       this.#logger.info(`${this.#who} was refused more often`, { times: this.#refusals - refusalsMax });
@@ -73,12 +82,12 @@ export class CallLog {
 
 function namedIn(given: unknown): LogFields {
   if (typeof given !== "object" || given === null) return {};
-  // Beside an archive.
+  // A request with an archive has its fields under `query`.
   if ("query" in given) return namedIn(given.query);
   const named = Object.entries(given).filter(
     ([field, value]) => namingFields.includes(field) && isPlain(value),
   );
-  // `node` is the agent's own name in each of its lines.
+  // Log `node` as `machine`, because every log line already uses `node` for the agent's own name.
   return Object.fromEntries(
     named.map(([field, value]) => [
       field === "node" ? "machine" : field,

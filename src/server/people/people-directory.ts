@@ -1,8 +1,9 @@
 /**
- * The directory with the sockets of people. One agent has it, by a lock, and nobody but root writes in it or above it.
+ * The directory of per-user API sockets. One agent owns it through a lock, and only root may write to it or
+ * its parents.
  *
- *   NAME.sock   mode 0600, owned by the person's account
- *   .agent/     mode 0700: the lock, and sockets that are not for people to open
+ * - `NAME.sock`: mode 0600, owned by the user's account
+ * - `.agent/`: mode 0700, holds the lock and the agent's internal sockets
  */
 import { chmodSync, lchownSync, lstatSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
@@ -12,7 +13,7 @@ import { personSocket, privateName } from "../../api/socket-names.ts";
 const lockName = "lock";
 const socketMode = 0o600;
 const writableByOthers = 0o022;
-/** As /tmp has it: each user renames and removes only their own entries. */
+/** The sticky bit, as on /tmp: users can rename and remove only their own entries. */
 const sticky = 0o1000;
 /** sun_path holds 108 bytes, the last of them NUL (unix(7)). */
 const pathBytesMax = 107;
@@ -23,14 +24,17 @@ export class PeopleDirectory {
   #lock: FileLock;
   #count = 0;
 
-  /** Makes it, and clears what a killed agent has left. Throws when another agent has it, or when it is no safe place. */
+  /**
+   * Creates and locks the directory, and removes sockets left by a killed agent. Throws if another agent
+   * holds the lock or the path is unsafe.
+   */
   constructor(path: string) {
     this.#path = path;
     this.#private = join(path, privateName);
     this.#lock = this.#take();
   }
 
-  /** A new path for a socket that only the agent can open. A directory that somebody has removed is made again. */
+  /** Returns a new socket path that only the agent can open. Recreates the directory if it was deleted. */
   privatePath(): string {
     if (!this.#lock.isHeld()) {
       const lost = this.#lock;
@@ -40,7 +44,10 @@ export class PeopleDirectory {
     return join(this.#private, `${++this.#count}`);
   }
 
-  /** Moves a socket from its private path to its place. It appears there with its owner and its mode. */
+  /**
+   * Renames a socket from its private path to its public one, so that it appears with its owner and mode
+   * already set.
+   */
   publish(socket: string, name: string, uid: number): void {
     const path = this.#socketOf(name);
     if (Buffer.byteLength(path) > pathBytesMax)
@@ -50,7 +57,7 @@ export class PeopleDirectory {
     renameSync(socket, path);
   }
 
-  /** Whether the socket is as it was published. Its owner can change its mode. */
+  /** Returns whether the socket is still as it was published. Its owner is able to change its mode. */
   isIntact(name: string, uid: number): boolean {
     try {
       const found = lstatSync(this.#socketOf(name));
@@ -62,16 +69,19 @@ export class PeopleDirectory {
     }
   }
 
-  /** Never throws: the person's connections are cut after it, and a file that stays leads nowhere. */
+  /**
+   * Removes the socket file. Never throws, because the user's connections must still be closed afterwards and
+   * a leftover file is harmless.
+   */
   withdraw(name: string): void {
     try {
       if (this.#lock.isHeld()) rmSync(this.#socketOf(name));
     } catch {
-      // Somebody has removed it, or put something else there.
+      // The file was already removed or replaced.
     }
   }
 
-  /** The next agent may have it. */
+  /** Releases the lock for the next agent. */
   close(): void {
     this.#lock.release();
   }
@@ -80,7 +90,7 @@ export class PeopleDirectory {
     const path = this.#path;
     makeSafe(path, { isShared: false });
     const entries = readdirSync(path);
-    // Its sockets are about to be removed, and must not be those of other programs.
+    // The sockets in the directory are about to be removed, so they must not belong to other programs.
     if (entries.length > 0 && !entries.includes(privateName))
       throw new Error(`${path} has other files in it`);
     mkdirSync(this.#private, { recursive: true, mode: 0o700 });
@@ -104,7 +114,10 @@ export class PeopleDirectory {
   }
 }
 
-/** From the root down, so that nobody can put a link in the place of a part that was looked at. */
+/**
+ * Creates and checks each path component from the root down, so that an already checked component cannot be
+ * swapped for a symlink.
+ */
 function makeSafe(path: string, { isShared }: { readonly isShared: boolean }): void {
   if (dirname(path) !== path) makeSafe(dirname(path), { isShared: true });
   if (lstatSync(path, { throwIfNoEntry: false }) === undefined)

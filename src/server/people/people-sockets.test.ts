@@ -1,4 +1,6 @@
-/** The sockets of people before the agent that ships. The accounts are made up; all of them have this process's uid. */
+/**
+ * Tests of per-user sockets against the real agent. The accounts are fake, and all have this process's uid.
+ */
 import { afterAll, beforeAll, describe, expect, spyOn, test } from "bun:test";
 import { once } from "node:events";
 import {
@@ -70,7 +72,7 @@ async function grant(caller: Caller): Promise<void> {
   await holds(`${caller.name} has a socket`, () => existsSync(socketOf(caller.name)));
 }
 
-/** Calls `use` while the person holds a lock that needs confirmations. */
+/** Calls `use` while the user holds a lock that needs confirmations. */
 async function withConfirmedLock(
   name: string,
   use: (confirm: () => Promise<object>) => Promise<void>,
@@ -88,7 +90,7 @@ async function withConfirmedLock(
   }
 }
 
-/** Resolves when the stream is under way. */
+/** Opens a stream and resolves once it has started. */
 async function follow(
   name: string,
 ): Promise<{ readonly isOpen: () => boolean; readonly ended: Promise<unknown> }> {
@@ -109,8 +111,8 @@ afterAll(async () => {
   rmSync(top, { recursive: true });
 });
 
-describe("a person's socket", () => {
-  test("follows the account, and stays while accounts cannot be looked up", async () => {
+describe("a user's socket", () => {
+  test("exists while the account does, and stays while account lookups fail", async () => {
     await node.agent.access.add({ name: "late", role: "viewer" }, { by: "root" });
     expect(readdirSync(directory).toSorted()).toEqual([".agent", "root.sock"]);
     accounts.set("late", uid);
@@ -126,7 +128,7 @@ describe("a person's socket", () => {
     expect((await as("late", "ps")).errors).toContain("an operator may say: muster access add late");
   });
 
-  test("is made anew when its owner has opened it to others", async () => {
+  test("is recreated if its owner makes it accessible to others", async () => {
     await grant({ name: "open", role: "viewer" });
     const stream = await follow("open");
     chmodSync(socketOf("open"), 0o666);
@@ -137,7 +139,7 @@ describe("a person's socket", () => {
     );
   });
 
-  test("keeps streams when rights grow, and ends streams and sessions when they shrink", async () => {
+  test("keeps streams when permissions grow, and closes streams and sessions when they shrink", async () => {
     await grant({ name: "ann", role: "viewer", namespaces: ["shop"] });
     const stream = await follow("ann");
     await grant({ name: "ann", role: "editor", namespaces: ["blog", "shop"] });
@@ -152,7 +154,7 @@ describe("a person's socket", () => {
     await next.ended;
   });
 
-  test("refuses the streams of a person who loses access, so that their commands end", async () => {
+  test("ends streams with an error when the user loses access, so that their commands exit", async () => {
     await grant({ name: "leaver", role: "viewer", namespaces: ["shop"] });
     const client = new MusterClient(socketOf("leaver"));
     const { signal } = new AbortController();
@@ -166,7 +168,7 @@ describe("a person's socket", () => {
       await expect(Array.fromAsync<unknown>(stream)).rejects.toThrow("leaver has no access");
   });
 
-  test("has a bound on connections, which is that person's alone", async () => {
+  test("has a connection limit that affects only that user", async () => {
     await grant({ name: "many", role: "viewer" });
     await grant({ name: "other", role: "viewer" });
     const held = [];
@@ -183,7 +185,7 @@ describe("a person's socket", () => {
   });
 });
 
-test("one person does not get all the watches of a node, and one that ends makes room", async () => {
+test("a user's watches are limited, and closing one frees a slot", async () => {
   await grant({ name: "keen", role: "viewer" });
   const ends = new AbortController();
   const watch = (name: string, query = "") =>
@@ -198,7 +200,7 @@ test("one person does not get all the watches of a node, and one that ends makes
   ends.abort();
 });
 
-test("an operator who gives up their own access still hears that it is done", async () => {
+test("an operator who revokes their own access still gets the response", async () => {
   await grant({ name: "olga", role: "operator" });
   expect(await as("olga", "access rm olga")).toMatchObject({ code: 0 });
   expect(lines.at(-1)).toMatchObject({
@@ -209,8 +211,8 @@ test("an operator who gives up their own access still hears that it is done", as
   });
 });
 
-describe("what people do", () => {
-  test("the history names them, and root is the user", async () => {
+describe("auditing", () => {
+  test("the history names the caller, and shows root as user", async () => {
     await grant({ name: "bob", role: "editor", namespaces: ["shop"] });
     for (const [name, words] of [
       ["bob", "run web --name api -e PASSWORD=hunter2 --wait"],
@@ -226,7 +228,7 @@ describe("what people do", () => {
     ]);
   });
 
-  test("the log has changes, entered containers and a bounded number of refusals, and no secret", async () => {
+  test("the log records changes, container access and a limited number of refusals, but no secrets", async () => {
     await grant({ name: "eve", role: "editor", namespaces: ["shop"] });
     await as("eve", "run web --name db -n shop -e PASSWORD=hunter2 --wait");
     await as("eve", "exec -n shop db -- exit 0 hunter2");
@@ -251,7 +253,7 @@ describe("what people do", () => {
     expect(JSON.stringify(lines)).not.toContain("hunter2");
   });
 
-  test("a plan is no change in the log, and a removed volume has its name there", async () => {
+  test("a plan is not logged as a change, and a volume removal is logged with the volume's name", async () => {
     await grant({ name: "pia", role: "editor" });
     await runAgainst(socketOf("pia"), ["plan", "-f", "-"], "name: planned\nimage: web\npull: always\n");
     await as("pia", "volume rm planned/data");
@@ -260,7 +262,7 @@ describe("what people do", () => {
     ]);
   });
 
-  test("the confirmations of a held lock get no line in the log", async () => {
+  test("confirmations of a held lock are not logged", async () => {
     await grant({ name: "lou", role: "editor", namespaces: ["shop"] });
     await withConfirmedLock("lou", async (confirm) => {
       await confirm();
@@ -269,7 +271,7 @@ describe("what people do", () => {
   });
 });
 
-test("an editor confirms a lock while the directory cannot say whether a program owns the store", async () => {
+test("an editor can confirm a lock while the directory cannot determine whether a program owns the store", async () => {
   await grant({ name: "max", role: "editor", namespaces: ["shop"] });
   await withConfirmedLock("max", async (confirm) => {
     using _inspect = spyOn(node.agent.deployments, "inspect").mockResolvedValue(
@@ -279,7 +281,7 @@ test("an editor confirms a lock while the directory cannot say whether a program
   });
 });
 
-describe("the directory", () => {
+describe("the socket directory", () => {
   async function refusalOf(path: string): Promise<unknown> {
     const from = lines.length;
     const api = await createApi(node.agent, { socketPath: join(top, "second"), people: peopleIn(path) });
@@ -287,18 +289,18 @@ describe("the directory", () => {
     return lines.slice(from).find(({ reason }) => reason !== undefined)?.["reason"];
   }
 
-  test("stays with the agent that has it", async () => {
+  test("cannot be taken over by a second agent", async () => {
     expect(await refusalOf(directory)).toBe(`another agent has ${directory}`);
     expect((await as("root", "status")).code).toBe(0);
   });
 
-  test("is made again when somebody removes it", async () => {
+  test("is recreated if it is deleted", async () => {
     rmSync(directory, { recursive: true });
     await holds("root's socket is back", () => existsSync(socketOf("root")));
     expect(await refusalOf(directory)).toBe(`another agent has ${directory}`);
   });
 
-  test("is not taken behind a link, where others write, or among other files", async () => {
+  test("is rejected if it is behind a symlink, writable by others, or contains other files", async () => {
     const [link, open, used] = [join(top, "link"), join(top, "open"), join(top, "used")];
     for (const path of [open, used]) mkdirSync(path, { mode: 0o755 });
     symlinkSync(used, link);
@@ -311,7 +313,7 @@ describe("the directory", () => {
   });
 });
 
-test("an account counts under its own name only", async () => {
+test("an account lookup matches only the exact name", async () => {
   expect([...(await lookUpAccounts(["muster-nobody", "root"]))]).toEqual([["root", 0]]);
   expect([
     ...accountsIn("ann:x:7:7::/:\nBob:x:8:8::/:\nann:x:9:9::/:\neve:x::::/:\n", ["ann", "bob", "eve"]),

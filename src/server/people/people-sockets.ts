@@ -1,8 +1,8 @@
 /**
- * Keeps a socket for root, and for each person who has access and an account on this machine.
+ * Maintains an API socket for root, and for each user who has access and an account on this machine.
  *
- * A change of access is carried out at once, with the accounts as they were last seen: taking back waits for no
- * directory server. Nothing tells of a change of accounts, so they are looked up again and again.
+ * An access change is applied immediately, using the cached accounts, so that a revocation never waits for a
+ * directory server. Account changes produce no notification, so accounts are polled.
  */
 import { errorMessage } from "../../model/error-message.ts";
 import { covers, type Grant } from "../../model/rights/access.ts";
@@ -15,7 +15,7 @@ import { PersonSocket, type PersonSocketParts } from "./person-socket.ts";
 export interface PeopleOptions {
   readonly directory: string;
   readonly logger: Logger;
-  /** In place of the machine's accounts, and of the pause between two looks at them. */
+  /** Overrides the account lookup and its poll interval. */
   readonly accounts?: { readonly lookUp: LookUpAccounts; readonly pauseMs: number };
 }
 
@@ -26,7 +26,10 @@ export interface People {
 
 const machineAccounts = { lookUp: lookUpAccounts, pauseMs: 2_000 };
 
-/** Resolves when the sockets are there. Undefined, and logged, when the directory is not to be had: the agent runs without. */
+/**
+ * Starts serving the user sockets. If the directory is unusable, logs a warning and returns undefined, and
+ * the agent runs without them.
+ */
 export async function servePeople(
   people: People,
   serve: PersonSocketParts["serve"],
@@ -51,7 +54,10 @@ export class PeopleSockets {
   readonly #parts: PersonSocketParts;
   readonly #accounts: Required<PeopleOptions>["accounts"];
   readonly #sockets = new Map<string, PersonSocket>();
-  /** People of whom a fault is logged, and "" for the look-up: a lasting fault is one line. */
+  /**
+   * Users whose socket error was already logged, with "" for the account lookup. A persistent error is logged
+   * once.
+   */
   readonly #faults = new Set<string>();
   #uids: ReadonlyMap<string, number> = new Map();
   #lookUp: "idle" | "running" | "wanted-again" = "idle";
@@ -64,7 +70,7 @@ export class PeopleSockets {
     this.#accounts = accounts;
   }
 
-  /** Waits for root's socket alone: the start of an agent does not depend on a directory server. */
+  /** Waits only for root's socket, so that agent startup does not depend on a directory server. */
   async start(): Promise<void> {
     this.#people.listen(() => {
       void this.#settle();
@@ -82,14 +88,20 @@ export class PeopleSockets {
     this.#parts.directory.close();
   }
 
-  /** An account that happens to have the name of a token is somebody else. */
+  /**
+   * Returns the grants that belong to accounts. Token grants are excluded, because an account with the same
+   * name is a different user.
+   */
   #named(): readonly Caller[] {
     return this.#people
       .current()
       .filter(({ name, token }) => name !== rootCaller.name && token === undefined);
   }
 
-  /** One at a time; after a failure the accounts stay as they were last seen. */
+  /**
+   * Looks up the accounts and reconciles the sockets. Only one lookup runs at a time, and a failed one keeps
+   * the cached accounts.
+   */
   async #look(): Promise<void> {
     if (this.#isClosed) return;
     if (this.#lookUp !== "idle") return void (this.#lookUp = "wanted-again");
@@ -105,7 +117,10 @@ export class PeopleSockets {
     if (!this.#isClosed) this.#timer = setTimeout(() => void this.#look(), pauseMs);
   }
 
-  /** All is decided before the first wait, so two of these do not meet. */
+  /**
+   * Reconciles the sockets with the grants. All decisions are made before the first await, so concurrent
+   * calls do not conflict.
+   */
   async #settle(): Promise<void> {
     if (this.#isClosed) return;
     const wanted = new Map([[rootCaller.name, { caller: rootCaller, uid: process.geteuid?.() ?? 0 }]]);

@@ -1,4 +1,7 @@
-/** One person's socket: whoever connects to it is that person, with the rights that it was opened for or wider ones. */
+/**
+ * The API socket of one user. Any client that connects is treated as that user, with the permissions that the
+ * socket was opened for or wider ones.
+ */
 import { setMaxListeners } from "node:events";
 import { rootCaller, type Caller } from "../../model/rights/caller.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
@@ -9,11 +12,11 @@ import { CallLog } from "./call-log.ts";
 import type { PeopleDirectory } from "./people-directory.ts";
 import { Relay } from "./relay.ts";
 
-/** One command has 256 requests under way at most. */
+/** A single CLI command has at most 256 requests in flight. */
 export const connectionsMax = 300;
-/** A share of the readers that a node takes. */
+/** One user's share of the node's limit on watch streams. */
 export const watchesMax = 20;
-/** For an answer that is written to pass the relay. */
+/** Time for a response that was already written to pass through the relay. */
 const lastAnswerMs = 100;
 
 export interface PersonSocketParts {
@@ -25,20 +28,26 @@ export interface PersonSocketParts {
 
 export class PersonSocket {
   readonly uid: number;
-  /** May be replaced by wider rights. Narrower ones need a new socket: streams and sessions were let in by these. */
+  /**
+   * May be replaced by a caller with wider permissions. Narrower permissions need a new socket, because open
+   * streams and sessions were authorized with the current ones.
+   */
   caller: Caller;
   readonly #directory: PeopleDirectory;
   readonly #log: CallLog;
   readonly #server: ApiServer;
   readonly #relay: Relay;
-  /** The person's own changes of access, which may be the reason that the socket closes: they still get their answer. */
+  /**
+   * The user's pending access changes. They may be the reason that the socket closes, and must still get
+   * their response.
+   */
   readonly #accessChanges = new Set<Promise<void>>();
   readonly #watches = new Set<Request>();
   readonly #withdrawal = new AbortController();
   #stage: "opening" | "open" | "closed" = "opening";
 
   constructor({ directory, logger, serve }: PersonSocketParts, caller: Caller, uid: number) {
-    // Each stream of the person listens.
+    // Every stream of the user adds a listener.
     setMaxListeners(0, this.#withdrawal.signal);
     this.uid = uid;
     this.caller = caller;
@@ -54,7 +63,7 @@ export class PersonSocket {
     });
   }
 
-  /** Resolves when the person can connect. */
+  /** Resolves when the user can connect. */
   async open(): Promise<void> {
     const path = this.#directory.privatePath();
     await this.#relay.listen(path);
@@ -63,12 +72,12 @@ export class PersonSocket {
     this.#stage = "open";
   }
 
-  /** False when its file was removed, or its owner has opened it to others. */
+  /** False if the socket file was removed, or its owner made it accessible to others. */
   get isIntact(): boolean {
     return this.#stage === "opening" || this.#directory.isIntact(this.caller.name, this.uid);
   }
 
-  /** Takes no further request, waits at most `graceMs` for the ones under way, then cuts them. */
+  /** Stops accepting requests, waits up to `graceMs` for those in flight, then closes their connections. */
   async close(graceMs: number): Promise<void> {
     if (this.#stage === "open") this.#directory.withdraw(this.caller.name);
     this.#stage = "closed";
@@ -86,7 +95,10 @@ export class PersonSocket {
     this.#log.flush();
   }
 
-  /** Ends streams and sessions with a refusal, which tells their clients not to connect again, and closes the socket. */
+  /**
+   * Closes the socket, and ends streams and sessions with a `forbidden` error, so that their clients do not
+   * reconnect.
+   */
   withdraw({ keepsAccess }: { readonly keepsAccess: boolean }): Promise<void> {
     const { name } = this.caller;
     const closed = this.close(lastAnswerMs);

@@ -1,12 +1,15 @@
 /**
- * Takes a caller's connections and joins each to the HTTP server behind. That server neither counts connections nor
- * bounds them; here they are counted, and all of them can be cut, whatever they carry.
+ * A proxy between a caller's socket and the HTTP server. The HTTP server neither counts nor limits
+ * connections. The relay does both, and can close all of them regardless of their protocol.
  */
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { Problem } from "../../model/problem.ts";
 
-/** So many connections beyond the bound are told why, for so long; further ones are closed without a word. */
+/**
+ * Up to `refusedMax` connections over the limit get an error response and stay open for `refusedMs`. Further
+ * ones are closed without a response.
+ */
 const refusedMax = 16;
 const refusedMs = 1_000;
 
@@ -14,16 +17,16 @@ export interface RelayOptions {
   /** The socket of the HTTP server. */
   readonly target: string;
   readonly connectionsMax: number;
-  /** A bound that it shares with other relays is reached. */
+  /** Returns whether a limit shared with other relays has been reached. */
   readonly isFull?: () => boolean;
-  /** What a connection beyond the bound is told. */
+  /** Returns the error for a connection over the limit. */
   readonly tooMany: () => Problem;
 }
 
 export class Relay {
   readonly #options: RelayOptions;
   readonly #server: Server;
-  /** Each of the person's connections, with its own to the server. */
+  /** Maps each client connection to its connection to the HTTP server. */
   readonly #joined = new Map<Socket, Socket>();
   readonly #refused = new Set<Socket>();
 
@@ -34,7 +37,7 @@ export class Relay {
 
   async listen(path: string): Promise<void> {
     await once(this.#server.listen(path), "listening");
-    // A connection that cannot be accepted is that caller's failure, and none of the agent.
+    // A failed accept affects only that client, and must not crash the agent.
     this.#server.on("error", () => {});
   }
 
@@ -42,13 +45,13 @@ export class Relay {
     return this.#joined.size;
   }
 
-  /** Ends all connections that there are. */
+  /** Closes all current connections. */
   cut(): void {
     for (const socket of [...this.#joined].flat()) socket.destroy();
     for (const socket of this.#refused) socket.destroy();
   }
 
-  /** Takes no new connections, and resolves when the last one has ended. */
+  /** Stops accepting connections, and resolves when the last one has closed. */
   close(): Promise<void> {
     return new Promise((resolve) => this.#server.close(() => resolve()));
   }
@@ -59,7 +62,7 @@ export class Relay {
       return this.#refuse(outer);
     const inner = connect(this.#options.target);
     this.#joined.set(outer, inner);
-    // The server's last words are still passed on, such as a refusal of an upload that it has not read.
+    // Flush the server's final bytes to the client, such as the rejection of an upload that it did not read.
     inner.on("error", () => outer.destroySoon());
     inner.on("end", () => outer.destroySoon());
     outer.on("close", () => {

@@ -1,4 +1,4 @@
-/** Replicas of a node in memory, at the sockets that the agent makes for them. */
+/** Tests of the API sockets that an in-memory node creates for its replicas. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { once } from "node:events";
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
@@ -29,7 +29,7 @@ async function must(words: string, input?: string): Promise<string> {
   return out;
 }
 
-/** Each program is named after its `api`. */
+/** Returns a program's socket path. Each test program is named after its `api` value. */
 function socketOf(name: string): string {
   const found = readdirSync(directory).find((one) => one.startsWith(`${name}-0-`));
   return join(directory, defined(found, `the directory of ${name}`), "muster.sock");
@@ -49,7 +49,7 @@ afterAll(async () => {
   rmSync(directory, { recursive: true });
 });
 
-test("a replica with api has a socket that says who it is, in a directory of root's", async () => {
+test("a replica with api gets a socket that identifies it, inside a root-only directory", async () => {
   expect(readdirSync(directory).filter((name) => name.startsWith("plain"))).toEqual([]);
   const modes = [directory, dirname(socketOf("self")), socketOf("self")].map(
     (path) => statSync(path).mode & 0o777,
@@ -78,19 +78,22 @@ test.each([
   expect((await node.muster("apply -f -", `name: wrong\nimage: web\n${fields}`)).errors).toContain(words);
 });
 
-test.each(["self", "read"])("api: %s has its own store with its secrets, and no other", async (name) => {
-  const put = { method: "PUT", body: "hunter2" };
-  await ask(node.socketPath, "/v1/stores/shop/plain/values/key", put);
-  const own = `/v1/stores/shop/${name}/values/key`;
-  expect((await ask(socketOf(name), `${own}?secret=true`, put)).status).toBe(200);
-  expect(await (await ask(socketOf(name), `${own}?stale=true`)).text()).toBe("hunter2");
-  for (const init of [{}, put])
-    expect((await ask(socketOf(name), "/v1/stores/shop/plain/values/key", init)).status).toBe(403);
-  const listed = await (await ask(socketOf(name), "/v1/stores")).text();
-  expect([listed.includes(`"${name}"`), listed.includes('"plain"')]).toEqual([true, name === "read"]);
-});
+test.each(["self", "read"])(
+  "api: %s can use its own store, including secrets, but no other store's values",
+  async (name) => {
+    const put = { method: "PUT", body: "hunter2" };
+    await ask(node.socketPath, "/v1/stores/shop/plain/values/key", put);
+    const own = `/v1/stores/shop/${name}/values/key`;
+    expect((await ask(socketOf(name), `${own}?secret=true`, put)).status).toBe(200);
+    expect(await (await ask(socketOf(name), `${own}?stale=true`)).text()).toBe("hunter2");
+    for (const init of [{}, put])
+      expect((await ask(socketOf(name), "/v1/stores/shop/plain/values/key", init)).status).toBe(403);
+    const listed = await (await ask(socketOf(name), "/v1/stores")).text();
+    expect([listed.includes(`"${name}"`), listed.includes('"plain"')]).toEqual([true, name === "read"]);
+  },
+);
 
-test("a program's store is closed to the editors of its namespace, but for what is no secret", async () => {
+test("editors of the namespace can only read the non-secret values of a program's store", async () => {
   const store = "/v1/stores/shop/read";
   const put = { method: "PUT", body: "abc" };
   await ask(socketOf("read"), `${store}/values/commit`, put);
@@ -115,7 +118,7 @@ test("a program's store is closed to the editors of its namespace, but for what 
     expect((await ask(socketOf("namespace"), `/v1/stores/shop/${name}/values/key`, put)).status).toBe(200);
 });
 
-test("an editor may write only the pause, and only in the store of a program with api: namespace", async () => {
+test("an editor may write only the pause key, and only in the store of a program with api: namespace", async () => {
   await must("run web --name other -n shop --api namespace --wait");
   const statusOf = async (path: string, method: string): Promise<number> =>
     (await ask(socketOf("namespace"), `/v1/stores/shop/${path}`, { method })).status;
@@ -148,14 +151,14 @@ test.each([
   "exec fleet -- exit 0",
   "exec namespace -- exit 0",
   "run --rm --from fleet -- exit 0",
-])("api: namespace is refused muster %s", async (words) => {
+])("api: namespace may not run muster %s", async (words) => {
   const { code, errors } = await as("namespace", words);
   expect(code).not.toBe(0);
   expect(errors).toContain("shop/namespace/0 has api: namespace");
   expect(errors).toContain("(the field api), and only an operator may");
 });
 
-test("api: namespace applies and prunes beside itself, and cannot declare itself otherwise", async () => {
+test("api: namespace can apply and prune other deployments, but cannot change its own spec", async () => {
   const apply = (manifest: string) =>
     as("namespace", "apply -f - --application git --prune --wait", manifest);
   expect(await apply("name: one\nimage: web")).toMatchObject({ code: 0 });
@@ -170,7 +173,7 @@ test("api: namespace applies and prunes beside itself, and cannot declare itself
   ]);
 });
 
-test("Muster-As is for api: fleet alone, and holds it to the person's access", async () => {
+test("Muster-As requires api: fleet, and limits the request to that user's access", async () => {
   const headers = { "Muster-As": "ann" };
   const scale = (namespace: string) =>
     ask(socketOf("fleet"), `/v1/deployments/${namespace}/plain/scale`, {
@@ -201,7 +204,7 @@ test("Muster-As is for api: fleet alone, and holds it to the person's access", a
   expect((await scale("shop")).status).toBe(403);
 });
 
-test("a replica has so many watches, and gets them back", async () => {
+test("a replica's watches are limited, and closing them frees the slots", async () => {
   const abort = new AbortController();
   const watch = (name: string, { signal } = abort) => ask(socketOf(name), "/v1/watch", { signal });
   const all = await Promise.all(Array.from({ length: watchesMax.replica + 1 }, () => watch("read")));
@@ -213,7 +216,7 @@ test("a replica has so many watches, and gets them back", async () => {
   again.abort();
 });
 
-test("a replica has so many connections, and others are served meanwhile", async () => {
+test("a replica's connections are limited, and other replicas are still served", async () => {
   await must("run web --name greedy -n shop --api self --wait");
   const held = [];
   for (let count = 0; count < connectionsMax; count++) {
@@ -226,7 +229,7 @@ test("a replica has so many connections, and others are served meanwhile", async
   for (const socket of held) socket.destroy();
 });
 
-test("the socket and its streams end with the replica", async () => {
+test("the socket and its streams are closed when the replica stops", async () => {
   await must("run web --name brief -n shop --api read --wait");
   const path = socketOf("brief");
   const watch = await ask(path, "/v1/watch");
@@ -235,7 +238,7 @@ test("the socket and its streams end with the replica", async () => {
   expect(existsSync(dirname(path))).toBe(false);
 });
 
-test("the next API serves the same directories, and clears the others", async () => {
+test("a restarted API server reuses the socket directories and removes stale ones", async () => {
   const before = statSync(dirname(socketOf("self"))).ino;
   await node.api.close(0);
   mkdirSync(join(directory, "left"));

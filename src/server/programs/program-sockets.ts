@@ -1,8 +1,9 @@
 /**
- * The sockets of replicas with `api`, in a directory that only root can enter:
+ * The API sockets of replicas with `api`, in a directory that only root can enter.
  *
- *   REPLICA/muster.sock   for everybody who gets there; REPLICA/ is mounted in that replica, and outlasts the agent
- *   .agent/               sockets that are not for replicas to open
+ * - `REPLICA/muster.sock`: open to any process that can reach it. `REPLICA/` is mounted in that replica and
+ *   survives an agent restart.
+ * - `.agent/`: the agent's internal sockets
  */
 import { chmodSync, closeSync, mkdirSync, openSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -20,7 +21,10 @@ export interface ProgramsOptions {
 
 export class ProgramSockets implements SocketServer {
   readonly #directory: string;
-  /** The path of a socket has 107 bytes at most (unix(7)), and that of a data directory has no such limit. */
+  /**
+   * Descriptor of `.agent/`, used to build short paths: a socket path is limited to 107 bytes (unix(7)), and
+   * the data directory's path may be longer.
+   */
   readonly #privateFd: number;
   readonly #parts: ReplicaSocketParts;
   readonly #sockets = new Map<string, { readonly socket: ReplicaSocket; readonly opened: Promise<string> }>();
@@ -76,7 +80,7 @@ export class ProgramSockets implements SocketServer {
     for (const name of readdirSync(this.#directory)) if (!kept.has(name)) this.#remove(name);
   }
 
-  /** The directories stay: containers that go on have them mounted. */
+  /** Closes the sockets but keeps their directories, because running containers have them mounted. */
   async close(graceMs: number): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;

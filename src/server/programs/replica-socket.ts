@@ -1,4 +1,7 @@
-/** One replica's socket: whoever connects to it is that replica, or with `Muster-As` or `Muster-Token` somebody for whom the replica asks. */
+/**
+ * The API socket of one replica. Any client that connects is treated as that replica, or as the user that it
+ * names with `Muster-As` or `Muster-Token`.
+ */
 import { ProblemError, type Problem } from "../../model/problem.ts";
 import type { Caller } from "../../model/rights/caller.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -10,9 +13,12 @@ import type { ApiServer } from "../requests.ts";
 import type { WitnessOf } from "../witness.ts";
 import { StandIns, type KnownAccess } from "./stand-ins.ts";
 
-/** Of all replicas on a machine together; each has as many as a person. */
+/** Connection limit for all replicas on a machine together. Each replica has the same limit as a user. */
 const allConnectionsMax = 3_000;
-/** Shares of the readers that a node takes: no deployment gets them all, and some are left for people. */
+/**
+ * Shares of the node's limit on watch streams, so that no deployment takes them all and some remain for
+ * users.
+ */
 export const watchesMax = { replica: 10, deployment: 40, all: 80 };
 
 export interface ReplicaSocketParts extends Pick<PersonSocketParts, "serve"> {
@@ -28,7 +34,7 @@ export class ReplicaSocket {
   readonly #log: CallLog;
   readonly #server: ApiServer;
   readonly #relay: Relay;
-  /** With the name of its caller. */
+  /** Open watch requests, each with the name of its caller. */
   readonly #watches = new Map<Request, string>();
   readonly #standIns: StandIns;
 
@@ -62,7 +68,9 @@ export class ReplicaSocket {
     this.#standIns.accessChanged();
   }
 
-  /** Takes no further connection, waits at most `graceMs` for the requests under way, then cuts them. */
+  /**
+   * Stops accepting connections, waits up to `graceMs` for requests in flight, then closes their connections.
+   */
   async close(graceMs: number): Promise<void> {
     const ended = Promise.all([this.#relay.close(), this.#server.stop(false)]);
     const { promise: graceOver, resolve } = Promise.withResolvers<void>();
@@ -99,7 +107,7 @@ export class ReplicaSocket {
         if (problem !== undefined || request.signal.aborted) this.#watches.delete(request);
         // A program may write its store many times a second, which would push all other lines out of the log.
         if (route.path.startsWith("/v1/stores/") && problem?.code !== "forbidden") return;
-        // Nor is each renewal of its problems or gauges worth a line.
+        // Renewals of a program's problems and gauges are not logged either.
         if (route.path.startsWith("/v1/self/") && problem === undefined) return;
         this.#log.served({
           route,
@@ -112,7 +120,10 @@ export class ReplicaSocket {
     };
   };
 
-  /** Each for whom the replica asks has the share of a replica, so that one token does not take the watches of all. */
+  /**
+   * Throws if a watch limit is reached. Each impersonated user has a separate per-replica limit, so that one
+   * token cannot use up the watches of all.
+   */
   #refuseWatch({ name }: Caller): void {
     if ([...this.#watches.values()].filter((one) => one === name).length >= watchesMax.replica)
       throw new ProblemError(this.#tooMany(`${name} has ${watchesMax.replica} watches at this agent`));

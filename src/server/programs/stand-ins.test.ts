@@ -1,4 +1,4 @@
-/** Tokens, as a program with `api: fleet` shows them to a node in memory. */
+/** Tests of access tokens, which a program with `api: fleet` presents to an in-memory node. */
 import { afterAll, expect, spyOn, test } from "bun:test";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -52,7 +52,7 @@ const holder = (token: string) => new MusterClient(forHolderOf(socketOf("gate"),
 const ask = (token: string, path = "/v1/self", init: BunFetchRequestInit = {}) =>
   fetch(`http://muster${path}`, { unix: socketOf("gate"), headers: { [tokenHeader]: token }, ...init });
 
-test("a token is shown once, has its grant's rights and name, and is kept nowhere", async () => {
+test("a token is shown once, has its grant's name and permissions, and is never stored or logged", async () => {
   const { out, errors } = await node.muster("access add ci --role editor -n shop --token");
   const token = out.slice(0, -1);
   expect(token).toMatch(tokenPattern);
@@ -71,7 +71,7 @@ test("a token is shown once, has its grant's rights and name, and is kept nowher
   expect(logged).toContainEqual([expect.any(String), expect.objectContaining({ person: "ci" })]);
 });
 
-test("adding again keeps the token or replaces it, and says which", async () => {
+test("repeating access add keeps or replaces the token, and reports which", async () => {
   const first = await tokenFor("again");
   expect(await must("access add again --role viewer")).toContain("the token is unchanged");
   expect(await holder(first).self()).toMatchObject({ role: "viewer" });
@@ -92,7 +92,7 @@ test("adding again keeps the token or replaces it, and says which", async () => 
     });
 });
 
-test("a token counts only from api: fleet, and its name is no account", async () => {
+test("a token is accepted only from api: fleet, and its name is not an account", async () => {
   const token = await tokenFor("bob", "--role operator");
   await must("access add zoe --role viewer");
   await waitFor("zoe has a socket", async () => readdirSync(people).find((one) => one === "zoe.sock"));
@@ -111,7 +111,7 @@ test("a token counts only from api: fleet, and its name is no account", async ()
     expect(await (await ask(wrong)).json()).toEqual({ problem: unknownTokenProblem });
 });
 
-test("taking a token back ends its streams, sessions and requests under way, and those of nobody else", async () => {
+test("revoking a token ends its streams, sessions and pending requests, and no others", async () => {
   await must("run web --name shell -n shop --wait");
   const shell = { namespace: "shop", name: "shell" };
   const over = new AbortController();
@@ -144,7 +144,7 @@ test("taking a token back ends its streams, sessions and requests under way, and
   over.abort();
 });
 
-test("copies in and out break off with their token", async () => {
+test("uploads and downloads are aborted when their token is revoked", async () => {
   const token = await tokenFor("copier");
   const more = Promise.withResolvers<void>();
   async function* pieces(): AsyncGenerator<Uint8Array> {
@@ -166,7 +166,7 @@ test("copies in and out break off with their token", async () => {
   await expect(out.bytes()).rejects.toThrow();
 });
 
-test("a token expires with its streams, and only a new one helps", async () => {
+test("an expired token ends its streams and cannot be extended", async () => {
   const token = await tokenFor("brief", "--role viewer --expires 1h");
   const watch = await ask(token, "/v1/watch");
   await must("access add brief --role viewer --expires 2s");
@@ -175,14 +175,14 @@ test("a token expires with its streams, and only a new one helps", async () => {
   expect((await node.muster("access add brief --role viewer --expires 1h")).errors).toContain("has expired");
 });
 
-test("an agent that has not heard of the access yet does not call a token unknown", () => {
+test("an agent that has not loaded the grants yet does not report a token as unknown", () => {
   const program = programCaller({ deployment: "muster/ui", replica: 0, api: "fleet" });
   const standIns = new StandIns(program, { current: () => [], hasCaughtUp: () => false });
   expect(() => standIns.callerOf(new Headers({ [tokenHeader]: "any" }))).toThrow("has just started");
   expect(standIns.callerOf(new Headers())).toBe(program);
 });
 
-test("one token does not take the watches of all", async () => {
+test("one token cannot use up the watches of other tokens", async () => {
   const over = new AbortController();
   const watch = async (token: string) => (await ask(token, "/v1/watch", { signal: over.signal })).status;
   const greedy = await tokenFor("greedy");

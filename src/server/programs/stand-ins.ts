@@ -1,6 +1,8 @@
 /**
- * Those for whom a program with `api: fleet` asks: by the name of an account, or by a token.
- * One connection carries the requests of any of them, so a loss of rights ends single requests, and no connection of others.
+ * Impersonation: a program with `api: fleet` makes requests on behalf of users, identified by account name or
+ * token.
+ * One connection carries the requests of several users, so a loss of permissions aborts individual requests
+ * and leaves the connection open.
  */
 import { timingSafeEqual } from "node:crypto";
 import type { AccessApi } from "../../api/access.ts";
@@ -17,7 +19,7 @@ export type KnownAccess = Pick<AccessApi, "current" | "hasCaughtUp">;
 export class StandIns {
   readonly #program: Caller;
   readonly #access: KnownAccess;
-  /** By name, with the widest rights by which a stream or session may have been let in. */
+  /** By user name, the widest grant under which a stream or session may have been authorized. */
   readonly #letIn = new Map<string, { grant: Grant; readonly withdrawn: AbortController }>();
 
   constructor(program: Caller, access: KnownAccess) {
@@ -25,7 +27,9 @@ export class StandIns {
     this.#access = access;
   }
 
-  /** The program itself where the headers name nobody. Throws ProblemError. */
+  /**
+   * Returns the impersonated user, or the program itself if the headers name no user. Throws ProblemError.
+   */
   callerOf(headers: Headers): Caller {
     const grant = this.#program.program?.api === "fleet" ? this.#grantOf(headers) : undefined;
     if (grant === undefined) return this.#program;
@@ -34,7 +38,9 @@ export class StandIns {
     return { name, role, ...(namespaces === undefined ? {} : { namespaces }), through: this.#program.name };
   }
 
-  /** Aborts with a ProblemError when the rights of this caller are narrowed or gone. */
+  /**
+   * Returns a signal that aborts with a ProblemError when this caller's permissions are narrowed or revoked.
+   */
   withdrawalOf({ name, through }: Caller): AbortSignal | undefined {
     return through === undefined ? undefined : this.#letIn.get(name)?.withdrawn.signal;
   }
@@ -65,7 +71,8 @@ export class StandIns {
 
   #grantOf(headers: Headers): Grant | undefined {
     const [name, token] = [headers.get(asHeader), headers.get(tokenHeader)];
-    // A good token must not be called unknown: its holder would give up, where another machine knows it.
+    // Do not report a valid token as unknown. The client would give up, although another machine accepts the
+    // token.
     if ((name ?? token) !== null && !this.#access.hasCaughtUp())
       throw new ProblemError({
         code: "stopping",
@@ -101,7 +108,10 @@ export class StandIns {
     );
   }
 
-  /** Compares with every digest, and all of each: the time depends on their number alone. */
+  /**
+   * Returns the token's grant. Compares against every digest in constant time, so the duration depends only
+   * on the number of grants.
+   */
   #ofToken(token: string): Grant {
     const shown = Buffer.from(sha256Hex(token));
     const [grant] = this.#access

@@ -1,7 +1,8 @@
 /**
- * The node as one caller has it. An endpoint's `needs` decides whether a role may ask at all, and whether the namespace in its path is
- * the caller's; this decides the rest. Every method is spelled out, so the compiler asks who may call a new one.
- * Passwords and the names of other namespaces are removed from all responses afterwards, by `redact.ts`.
+ * Wraps the node API with one caller's permissions. An endpoint's `needs` checks the caller's role and the
+ * namespace in the path, and this file makes all other authorization decisions. Every method is listed
+ * explicitly, so that a new method does not compile until its access is decided.
+ * Afterwards, `redact.ts` removes passwords and the names of other namespaces from all responses.
  */
 import type { ContainersApi } from "../../api/containers.ts";
 import type { DeploymentKey, DeploymentsApi } from "../../api/deployments.ts";
@@ -87,7 +88,8 @@ function watchFor(api: WatchApi, caller: Caller): WatchApi {
       const opened = api.open(within === undefined ? query : { ...query, within });
       return opened.ok ? ok(shown(opened.value)) : opened;
     },
-    // The endpoint holds a caller to its own program. A deployment that names a program shows it its routes, in whichever namespace.
+    // The endpoint already limits a caller to its own program. A deployment that names a program shares its
+    // routes with it, across namespaces.
     routes: (query) => api.routes(query),
     took: (n, program) => api.took(n, program),
   };
@@ -99,7 +101,9 @@ function operatorsOnly(caller: Caller): () => never {
   };
 }
 
-/** Words a refusal for this caller. Sessions send it themselves, so it is redacted here. */
+/**
+ * Rewrites an error outcome for this caller. Sessions send the error themselves, so it must be redacted here.
+ */
 async function told<T>(caller: Caller, asked: Promise<Outcome<T, Problem>>): Promise<Outcome<T, Problem>> {
   const outcome = await asked;
   return outcome.ok ? outcome : refused(refusalFor(caller, redacted(caller, outcome.error)));
@@ -107,7 +111,10 @@ async function told<T>(caller: Caller, asked: Promise<Outcome<T, Problem>>): Pro
 
 function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): DeploymentsApi {
   const written = <T extends object>(asked: Promise<Outcome<T, Problem>>) => told(caller, asked);
-  /** Waiting for a deployment shows its state, and keeping apart from one takes machines from it. Names that an operator has added may stay. */
+  /**
+   * Rejects references to namespaces that the caller may not use: waiting for a deployment reveals its state,
+   * and anti-affinity takes machines away from it. References that an operator added earlier may stay.
+   */
   const refuseStrangers = async (spec: DeploymentSpec): Promise<void> => {
     const beyond = referencesOf(spec).filter(({ name, need }) => !isAllowed(caller, need, namespaceOf(name)));
     if (beyond.length === 0) return;
@@ -127,7 +134,8 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
       await refuseNewWildcards({ deployments: api, quotas }, spec);
       return told(caller, api.sealed(spec, confined));
     },
-    // A program's own deployment is the operators', and these two leave what it runs as it is.
+    // Only operators may change a program's deployment, but the program may scale and restart itself, because
+    // neither changes what it runs.
     async scale(key, replicas, options) {
       if (!isOwn(caller, key)) return written(api.scale(key, replicas, { ...options, ...confined }));
       if ((await quotas.of(key.namespace)) === undefined) refuseUnbounded(caller, key.namespace);
@@ -158,7 +166,10 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
   };
 }
 
-/** Returns the deployments that a spec waits for or is placed by, and the right that this takes in their namespace. */
+/**
+ * Returns the deployments that a spec waits for or uses in placement constraints, each with the permission
+ * required in its namespace.
+ */
 function referencesOf(spec: DeploymentSpec): readonly { readonly name: string; readonly need: Need }[] {
   const { after = {}, place: { on = [], prefer = [] } = {} } = spec;
   const placedBy = [...on, ...prefer].flatMap((constraint) => {
@@ -198,7 +209,9 @@ function containersFor(api: ContainersApi, caller: Caller): ContainersApi {
   };
 }
 
-/** Machines and their totals are the same for everybody: they say why a replica has no place. */
+/**
+ * Every caller sees the machines and their totals, because those explain why a replica cannot be scheduled.
+ */
 function fleetFor(api: FleetApi, caller: Caller): FleetApi {
   const refuse = operatorsOnly(caller);
   return {
@@ -229,7 +242,7 @@ function networkFor(api: NodeApi["network"], caller: Caller): NodeApi["network"]
         ? hasNamespace(caller, found.value.namespace)
         : found.error.code !== "not-found";
       if (isShown || caller.namespaces === undefined) return found;
-      // The same for a name of others as for none.
+      // A name in another namespace gets the same response as a name that does not exist.
       return refused({
         code: "not-found",
         message: `no deployment of ${caller.namespaces.join(", ")} has the name ${query} for replicas of ${from}`,
@@ -333,7 +346,10 @@ function movesFor(api: NodeApi["moves"], deployments: DeploymentsApi, caller: Ca
   };
 }
 
-/** Why its volumes are the operators'. */
+/**
+ * Returns the reason why only an operator may change this deployment's volumes, or undefined if there is
+ * none.
+ */
 async function ownerProblem(deployments: DeploymentsApi, key: DeploymentKey): Promise<Problem | undefined> {
   const owner = await deployments.inspect(key);
   if (!owner.ok && owner.error.code === "not-found") return undefined;

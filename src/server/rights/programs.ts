@@ -1,4 +1,7 @@
-/** What a program may do beside its role: more with its own deployment and store, and with `api: self` nothing else. */
+/**
+ * Authorization rules for programs, on top of their role. A program has extra permissions for its own
+ * deployment and store, and with `api: self` it has no others.
+ */
 import { ProblemError } from "../../model/problem.ts";
 import { callerWords } from "../../model/rights/access.ts";
 import { hasRole, type Caller } from "../../model/rights/caller.ts";
@@ -9,7 +12,10 @@ import { programRefusal, refuseBelow } from "./refusals.ts";
 
 const ofDeployment = "/v1/deployments/:namespace/:name";
 const ownChanges = [`POST ${ofDeployment}/restart`, `PUT ${ofDeployment}/scale`];
-/** Their answers name nothing of others, or are filtered. A new request is closed to `api: self` until it stands here. */
+/**
+ * Routes whose responses are filtered or reveal nothing about other deployments. A new route is closed to
+ * `api: self` until it is listed here.
+ */
 const openToSelf = [
   "/v1/self",
   "/v1/self/problems",
@@ -23,7 +29,7 @@ const openToSelf = [
   "/v1/watch/took",
 ];
 
-/** The caller with the role that holds for this request. Throws `forbidden`. */
+/** Authorizes a request, and returns the caller with its effective role. Throws `forbidden`. */
 export function admitted(
   caller: Caller,
   route: WitnessedRoute,
@@ -38,12 +44,12 @@ export function admitted(
 }
 
 function isForOwner({ method, path, needs }: WitnessedRoute): boolean {
-  // A recovery may give a lock two holders, which is for a person to decide.
+  // A recovery may give a lock two holders, so only a user may decide on one.
   if (path.startsWith("/v1/stores/")) return needs !== "operate" && !path.endsWith("/recovery");
   return path.startsWith(ofDeployment) && (needs === "look" || ownChanges.includes(`${method} ${path}`));
 }
 
-/** Without a quota a program could take all machines. */
+/** Rejects self-scaling without a quota, with which a program could fill all machines. */
 export function refuseUnbounded(caller: Caller, namespace: string): never {
   throw new ProblemError({
     code: "forbidden",
@@ -52,7 +58,7 @@ export function refuseUnbounded(caller: Caller, namespace: string): never {
   });
 }
 
-/** What `api: self` gets of a watch of its namespace. */
+/** Filters the watch lines of a namespace down to those that `api: self` may see. */
 export function ownLines(caller: Caller, lines: readonly WatchLine[]): readonly WatchLine[] {
   const own = caller.program?.deployment;
   return lines.flatMap((line): WatchLine[] => {

@@ -1,30 +1,32 @@
 /**
- * The filter that every JSON response, stream item and error passes on its way to a caller who is not an operator. It goes by the
- * shape of the data and not by the route, so a new route or field is covered without a change here.
+ * Redaction of every JSON response, stream item and error sent to a caller who is not an operator. It depends
+ * on the shape of the data and not on the route, so new routes and fields are covered automatically.
  */
 import { hasNamespace, hasRoleIn, hasRole, type Caller } from "../../model/rights/caller.ts";
 import { withheld, withheldHashes, withheldQuotes, withheldSpec } from "../../model/rights/withheld.ts";
 import type { DeploymentSpec } from "../../model/spec.ts";
 
 /**
- * The places where a message names another deployment: it has a port, keeps others off its machine, or has evicted a replica.
- * Histories store these messages as text. A name is recognised by its place, because images and paths look alike.
+ * Patterns for messages that name another deployment because it holds a port, has an anti-affinity rule, or
+ * evicted a replica.
+ * Histories store these messages as text. A name is recognised by its context, because image names and paths
+ * look the same.
  */
 const otherNamePatterns = [
   /(?<=taken by |made room for )([a-z0-9-]+)\/[a-z0-9-]+(?:, replica \d+)?/g,
-  // Tried only where a word begins: from each letter of a long word it would take seconds.
+  // Match only at the start of a word. Trying every position of a long word would take seconds.
   /(?<![a-z0-9-])([a-z0-9-]+)\/[a-z0-9-]+(?=, which is to be apart| has ports of the machine)/g,
 ];
 export const otherDeployment = "a deployment of another namespace";
 
 /** Fields that may hold a password, wherever they occur. */
 const privateFields = ["command", "entrypoint", "args", "env", "headers", "content"];
-/** Maps with keys of the user's choice. Only their password hashes are private. */
+/** Maps with user-defined keys. Only the password hashes in them are redacted. */
 const userMaps = ["labels", "programs"];
 
 interface Reader {
   readonly caller: Caller;
-  /** The caller is an editor of the namespace that the data belongs to. */
+  /** Whether the caller is an editor of the namespace that the data belongs to. */
   readonly seesPasswords: boolean;
 }
 
@@ -49,7 +51,10 @@ function redactedValue(outer: Reader, value: unknown): unknown {
   return mapValues(value, (item, field) => redactedField(reader, field, item));
 }
 
-/** A spec is the user's own text, but for the reason why a version of a config was declined: that quotes a failure. */
+/**
+ * Redacts a spec. Its text is the user's own, except for the reason why a config version was declined, which
+ * quotes a failure and is redacted like a message.
+ */
 function redactedSpec(reader: Reader, spec: DeploymentSpec): DeploymentSpec {
   const shown = reader.seesPasswords ? spec : withheldSpec(spec);
   const configs = shown.template.configs?.map(({ declined, ...copy }) =>
@@ -68,7 +73,10 @@ function redactedField(reader: Reader, field: string, value: unknown): unknown {
   return redactedValue(reader, value);
 }
 
-/** Keeps the names of variables and headers. A list becomes one word, which hides its length. */
+/**
+ * Hides a value but keeps the names of variables and headers. Other lists become a single item, which hides
+ * their length.
+ */
 function withheldValue(field: string, value: unknown): unknown {
   if (isRecord(value)) return mapValues(value, () => withheld);
   if (!Array.isArray(value)) return withheld;
@@ -77,7 +85,7 @@ function withheldValue(field: string, value: unknown): unknown {
 }
 
 function redactedText({ caller, seesPasswords }: Reader, text: string): string {
-  // Most strings are ids and names.
+  // Fast path: most strings are ids and names.
   if (!text.includes(" ")) return text;
   return otherNamePatterns.reduce(
     (shown, pattern) =>
@@ -88,7 +96,7 @@ function redactedText({ caller, seesPasswords }: Reader, text: string): string {
   );
 }
 
-/** Returns the namespace that a view, an event or a line of a watch is about. */
+/** Returns the namespace that a view, an event or a watch line belongs to. */
 function namespaceOf({ namespace, deployment }: Readonly<Record<string, unknown>>): string | undefined {
   if (typeof namespace === "string") return namespace;
   return typeof deployment === "string" && deployment.includes("/") ? deployment.split("/", 1)[0] : undefined;
