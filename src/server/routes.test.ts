@@ -22,7 +22,7 @@ afterAll(async () => {
 const read = (text: string) => v.parse(deploymentSchema("shop"), readSource(text, "in").documents[0]?.value);
 const specWith = (programs: string) => read(`name: web\nimage: app\nprograms: ${programs}`);
 
-test("scalars of a manifest become JSON, and the manifest of a spec gives the same spec", () => {
+test("scalars in the programs field become JSON, and survive a round trip through a manifest", () => {
   const spec = specWith(`{proxy: [{port: 80, on: true, v: 1.10, w: no}], a/b: '{"id":"7","x":null}', c: }`);
   expect(spec.programs).toEqual({
     "muster/proxy": [{ port: 80, on: true, v: "1.10", w: "no" }],
@@ -40,11 +40,11 @@ test.each([
   [`{proxy: '{"constructor":1}'}`, "cannot be used"],
   [`{proxy: ${"[".repeat(17)}${"]".repeat(17)}}`, "nested more than 16"],
   [`{proxy: [${"x".repeat(17_000)}]}`, "larger than 16 KiB"],
-])("faulty programs are refused: %#", (programs, words) => {
+])("an invalid programs field is rejected: %#", (programs, words) => {
   expect(() => specWith(programs)).toThrow(words);
 });
 
-test("a program gets the routes of those that name it, in any namespace", async () => {
+test("a program receives the routes of the deployments that name it, from any namespace", async () => {
   await root.client.declare({ ...specWith("{other: {}}"), name: "db" }, { createOnly: true });
   await root.client.declare(specWith("{proxy: {port: 80}, other: {}}"), { createOnly: true });
   const told = new Map<string, Route | undefined>();
@@ -85,13 +85,13 @@ test.each([
   ["root for a program", root, "kinds=route&program=proxy", 200],
   ["a viewer", viewer, "kinds=route&program=proxy", 403],
   ["a program for another one", proxy, "kinds=route&program=other", 403],
-])("routes for %s", async (_who, { socketPath }, query, status) => {
+])("a route watch by %s gets the expected status", async (_who, { socketPath }, query, status) => {
   const answer = await fetch(`http://muster/v1/watch?${query}`, { unix: socketPath });
   await answer.body?.cancel();
   expect(answer.status).toBe(status);
 });
 
-test("a write that builds on other programs is refused, and plan and inspect show the field", async () => {
+test("a conditional write fails if programs has changed, and plan and inspect show the field", async () => {
   const named = (programs: string) => ({ ...specWith(programs), name: "site" });
   await root.client.declare(named("{}"), { createOnly: true });
   for (const next of ["{proxy: {port: 80}}", "{proxy: {port: 81}}", "{}", "{proxy: {port: 82}}"]) {

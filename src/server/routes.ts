@@ -1,4 +1,7 @@
-/** All endpoints, and the table of routes that the server takes. Routing between nodes is the node's own business. */
+/**
+ * The list of all endpoints, and the route table for the HTTP server. The node itself forwards requests to
+ * other nodes.
+ */
 import type { Route, RouteTable } from "../api/routes.ts";
 import { lockEndpoints } from "./endpoints/lock-endpoints.ts";
 import type { Caller } from "../model/rights/caller.ts";
@@ -45,7 +48,10 @@ type RequestOf<Kind, Value> = Kind extends "nothing"
     ? Value
     : { readonly [Place in Kind & string]: Value };
 
-/** Schemas infer mutable arrays, and the table declares readonly ones. JSON has no such difference. */
+/**
+ * Removes `readonly`, because schemas infer mutable arrays and `RouteTable` declares readonly ones. JSON has
+ * no such difference.
+ */
 type Mutable<T> = { -readonly [Key in keyof T]: Mutable<T[Key]> };
 type Accepts<Parsed, Sent> = [Sent] extends [Parsed] ? true : [Mutable<Sent>] extends [Parsed] ? true : false;
 
@@ -68,7 +74,7 @@ type Mismatched =
 /** Fails to compile, and names the route, when an endpoint and `api/routes.ts` disagree. */
 export type CheckedRoutes<None extends never = Mismatched> = None;
 
-/** The paths as Bun.serve takes them. */
+/** Returns the route table in the form that Bun.serve accepts. */
 export function createRoutes(
   served: readonly Endpoint[],
   parts: Omit<ApiParts, "endpoints">,
@@ -84,7 +90,7 @@ export function createRoutes(
       try {
         refuseStandIn(caller, request);
         const response = await one.serve({ ...parts, endpoints: served, caller, witness }, request, server);
-        // Without a response it has become a session, which tells the witness itself.
+        // No response means that the request was upgraded to a session, which notifies the observer itself.
         if (response !== undefined) witness.ended();
         return response;
       } catch (error) {
@@ -97,7 +103,10 @@ export function createRoutes(
   return meteredRoutes(parts.meter, routes);
 }
 
-/** Whoever sends the header counts on lesser rights, so it is never passed over. */
+/**
+ * Rejects an impersonation header from a caller that may not use it. Ignoring the header would run the
+ * request with more permissions than the sender expects.
+ */
 function refuseStandIn(caller: Caller, { headers }: Request): void {
   const header = [asHeader, tokenHeader].find((one) => headers.has(one));
   if (header === undefined || caller.through !== undefined) return;
@@ -108,7 +117,10 @@ function refuseStandIn(caller: Caller, { headers }: Request): void {
   });
 }
 
-/** A page that a user of this machine has open must not reach the agent: browsers name the page's origin. */
+/**
+ * Rejects browser requests, which carry an Origin header. A web page that is open on this machine must not
+ * reach the agent.
+ */
 function refuseBrowser(request: Request): void {
   if (request.headers.get("origin") === null) return;
   throw new ProblemError({ code: "invalid-request", message: "requests from web pages are refused" });

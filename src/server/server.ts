@@ -1,4 +1,7 @@
-/** The HTTP API of one node: on a unix socket that only its owner can open, on those of people and programs, and if asked for on loopback. */
+/**
+ * The HTTP API server of one node. Listens on a Unix socket that only its owner can open, on the sockets of
+ * users and programs, and optionally on loopback.
+ */
 import type { Server } from "bun";
 import { chmodSync } from "node:fs";
 import { rootCaller } from "../model/rights/caller.ts";
@@ -20,32 +23,35 @@ import type { WitnessOf } from "./witness.ts";
 export interface ApiOptions {
   readonly socketPath: string;
   /**
-   * Also listen on this loopback address, which every user of the machine can connect to; port 0 lets the system
-   * choose. Whoever shows the token has all the rights of the agent.
+   * Also listen on this loopback address, to which every user of the machine can connect. Port 0 picks a free
+   * port. A client with the token has all of the agent's permissions.
    */
   readonly loopback?: {
     readonly hostname: "127.0.0.1" | "::1";
     readonly port: number;
     readonly token: string;
   };
-  /** Also serve `/metrics` and `/targets` on this address, and nothing else: whoever can connect may read them. */
+  /** Also serve `/metrics` and `/targets`, and nothing else, on this address. There is no authentication. */
   readonly metrics?: { readonly hostname: string; readonly port: number };
-  /** Also serve each person who has access, on a socket of their own. */
+  /** Also serve each user who has access, on a separate socket. */
   readonly people?: PeopleOptions;
-  /** Also serve each replica with `api`, on a socket of its own. */
+  /** Also serve each replica with `api`, on a separate socket. */
   readonly programs?: ProgramsOptions;
 }
 
 export interface Api {
-  /** The loopback port that is listened on. */
+  /** The bound loopback port. */
   readonly port: number | undefined;
-  /** The port on which metrics alone are served. */
+  /** The bound port of the metrics listener. */
   readonly metricsPort: number | undefined;
-  /** Takes no new requests, waits at most `graceMs` for the ones under way, then cuts them. */
+  /** Stops accepting requests, waits up to `graceMs` for those in flight, then closes their connections. */
   close(graceMs: number): Promise<void>;
 }
 
-/** Resolves when requests are answered. Throws ProblemError `conflict` when another agent has the socket. */
+/**
+ * Starts the API server and resolves once it is listening. Throws ProblemError `conflict` if another agent is
+ * using the socket.
+ */
 export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api> {
   await clearSocketFile(options.socketPath);
   const meter = new RequestMeter();
@@ -53,7 +59,7 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
   const handlersFor = (whoCalls: WhoCalls, witnessOf?: WitnessOf) =>
     handlers(createRoutes(endpoints, parts, whoCalls, witnessOf), meter);
   const servers: Server<ExecSocket>[] = [];
-  // The file is made with the umask: between making it and chmod anybody could open it.
+  // Restrict the umask, because otherwise anyone could open the socket between its creation and the chmod.
   const umask = process.umask(0o177);
   try {
     servers.push(
@@ -122,17 +128,17 @@ export async function createApi(api: NodeApi, options: ApiOptions): Promise<Api>
   };
 }
 
-/** The path is there, and takes other methods (RFC 9110, 15.5.6). */
+/** The path exists but does not support this method (RFC 9110, 15.5.6). */
 const methodNotAllowed = 405;
 
-/** What Bun.serve takes, beside where it listens. */
+/** Returns the options for Bun.serve, except the listen address. */
 export function handlers(routes: Routes, meter: RequestMeter) {
   const known = Object.entries(routes).map(([path, methods]) => ({
     pattern: new RegExp(`^${path.replaceAll(/:[^/]+/g, "[^/]+")}$`),
     methods: Object.keys(methods),
   }));
   return {
-    // Archives may be of any length; everything else is bounded where it is read.
+    // Archives may have any size. All other bodies are limited where they are read.
     maxRequestBodySize: Number.MAX_SAFE_INTEGER,
     routes,
     fetch(request: Request): Response {
@@ -151,7 +157,7 @@ export function handlers(routes: Routes, meter: RequestMeter) {
       return new Response(answer.body, { status, headers: answer.headers });
     },
     websocket: {
-      // Bun answers pings by itself; a session may be silent for as long as it likes.
+      // No idle timeout: a session may be silent indefinitely, and Bun responds to pings automatically.
       idleTimeout: 0,
       maxPayloadLength: frameBytesMax,
       message: (socket: Bun.ServerWebSocket<ExecSocket>, data: string | Uint8Array) =>

@@ -1,4 +1,4 @@
-/** The file of a unix socket: whether somebody answers behind it, and clearing one that was left behind. */
+/** Unix socket files: checks whether a process is listening on one, and removes stale ones. */
 import { existsSync, lstatSync, unlinkSync } from "node:fs";
 import { ProblemError } from "../model/problem.ts";
 
@@ -26,7 +26,7 @@ export async function isAnswering(path: string): Promise<boolean> {
   }
 }
 
-/** Removes what a killed process left at `path`; throws `conflict` when one still answers there. */
+/** Removes a stale socket at `path`. Throws `conflict` if a process is still listening there. */
 export async function clearSocketFile(path: string): Promise<void> {
   checkSocketPath(path);
   if (await isAnswering(path))

@@ -1,4 +1,7 @@
-/** The agent reads an archive back and forth, so what comes through a pipe or a connection becomes a file first. */
+/**
+ * Spools an image archive from a pipe or connection to a temporary file, because the agent needs random
+ * access to it.
+ */
 import { mkdtemp, open, rm, statfs } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -7,18 +10,21 @@ import { packingOf } from "../model/images/packing.ts";
 import { ProblemError } from "../model/problem.ts";
 
 const spoolBytesMax = 64_000_000_000;
-/** Of the room on its disk: others write there, too. */
+/** Maximum fraction of the free disk space to use, because other processes write there too. */
 const shareMax = 0.9;
 const tarHeaderBytes = 512;
 const roomNext =
   "name the archive's file on the agent's machine instead, or a directory with more room in TMPDIR";
 
-/** Nothing of the file is left once it is disposed of. */
+/** A temporary file, which is deleted on disposal. */
 export interface Spooled extends AsyncDisposable {
   readonly path: string;
 }
 
-/** `called` is what a sentence calls the archive. What the pieces fail with is thrown as it is. */
+/**
+ * Writes the chunks to a temporary file. `called` is the archive's name in error messages. Errors from
+ * `pieces` are rethrown unchanged.
+ */
 export async function spool(pieces: AsyncIterable<Uint8Array>, called: string): Promise<Spooled> {
   const notWritten = (error: unknown): never => {
     if (!(error instanceof Error && "syscall" in error)) throw error;
@@ -40,7 +46,10 @@ export async function spool(pieces: AsyncIterable<Uint8Array>, called: string): 
   return { path, [Symbol.asyncDispose]: remove };
 }
 
-/** Throws ProblemError as soon as it is seen to be no archive, or too long. What is shorter than a header the agent judges. */
+/**
+ * Passes the chunks through, and throws ProblemError as soon as the data is too long or not an archive. Input
+ * shorter than a tar header is left for the agent to reject.
+ */
 export async function* checked(
   pieces: AsyncIterable<Uint8Array>,
   bytesMax: number,

@@ -1,4 +1,4 @@
-/** What the API answers about stores, for its document. */
+/** Response schemas of the store endpoints, for the OpenAPI document. */
 import type { LockLine } from "../model/lock.ts";
 import * as v from "valibot";
 import type { StoreView, ValuesView, ValueWritten } from "../model/store.ts";

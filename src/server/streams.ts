@@ -1,10 +1,10 @@
-/** Answers that go on: newline-delimited JSON and server-sent events, pulled at the reader's pace. */
+/** Streaming responses with backpressure: newline-delimited JSON, server-sent events and raw bytes. */
 import { ProblemError } from "../model/problem.ts";
 import { problemOf } from "./problem-status.ts";
 
 const encoder = new TextEncoder();
 
-/** One JSON value a line; a failure on the way is a last line `{"problem": ...}`. */
+/** Streams one JSON value per line. If the source fails, the last line is `{"problem": ...}`. */
 export function linesResponse<T>(items: AsyncIterable<T>, abort: AbortController): Response {
   return streamResponse(items, abort, "application/x-ndjson", {
     item: (item) => `${JSON.stringify(item)}\n`,
@@ -12,7 +12,7 @@ export function linesResponse<T>(items: AsyncIterable<T>, abort: AbortController
   });
 }
 
-/** Server-sent events; a failure on the way is a last event named `problem`. */
+/** Streams server-sent events. If the source fails, the last event is named `problem`. */
 export function eventsResponse<T>(
   items: AsyncIterable<T>,
   abort: AbortController,
@@ -25,9 +25,8 @@ export function eventsResponse<T>(
 }
 
 /**
- * Bytes as they are.
- * What fails before the first piece rejects; what fails after it breaks the connection,
- * so that nobody takes a part for the whole.
+ * Streams raw bytes. A failure before the first chunk rejects. A later failure breaks the connection, so that
+ * the client cannot mistake a partial response for a complete one.
  */
 export async function bytesResponse(
   source: AsyncIterable<Uint8Array>,
@@ -48,7 +47,7 @@ export async function bytesResponse(
       } catch {
         abort.abort();
         await pieces.return?.().catch(() => {});
-        // An error given here is printed to standard error by the server, trace and all.
+        // Pass no error, because the server would print it to standard error with its stack trace.
         controller.error(undefined);
       }
     },
@@ -65,7 +64,7 @@ interface StreamFormat<T> {
   readonly failure: (error: unknown) => string;
 }
 
-/** Pieces of the answer are about this long when there is much to say. */
+/** Approximate chunk size when much data is pending. */
 const pieceLength = 32 * 1024;
 
 function streamResponse<T>(
@@ -79,7 +78,8 @@ function streamResponse<T>(
   let isCancelled = false;
   let wakeReader = (): void => {};
   let wakeWriter = (): void => {};
-  // The agent's own reason to end it is the last line, whether or not the items end by the signal.
+  // If the agent aborts the stream with a problem, send that as the last line, whether or not the source
+  // reacts to the signal.
   const refuse = (): void => {
     const reason: unknown = abort.signal.reason;
     if (isOver || !(reason instanceof ProblemError)) return;
@@ -111,7 +111,7 @@ function streamResponse<T>(
     },
     async pull(controller) {
       if (text === "" && !isOver) await new Promise<void>((resolve) => (wakeReader = resolve));
-      // What comes within one turn of the loop goes out as one piece.
+      // Batch everything produced within one event loop iteration into one chunk.
       await new Promise<void>((resolve) => setImmediate(resolve));
       if (isCancelled) return;
       if (text !== "") controller.enqueue(encoder.encode(text));

@@ -1,6 +1,7 @@
 /**
- * What runs, as a request's body carries it: resolved, every field present that means nothing by its absence. Each
- * value is as the manifest's parsers leave it, so what they refuse is refused here, too.
+ * Schema of a resolved replica template in a request body. Every field must be present unless its absence has
+ * a meaning. Values must be in the canonical form of the manifest parsers, so the API rejects whatever a
+ * manifest would.
  */
 import { ownImage } from "../model/images/own-image.ts";
 import * as v from "valibot";
@@ -26,7 +27,7 @@ import {
 import { flag, text, texts, whole } from "./body-values.ts";
 import { configNameSchema } from "../wire/template.ts";
 
-/** Text that `parse` leaves as it is. */
+/** Returns a schema for text that is already canonical, meaning that `parse` returns it unchanged. */
 export function parsed(parse: (text: string) => Outcome<string, string>) {
   return v.pipe(
     text,
@@ -48,7 +49,7 @@ function mapOf(what: string, pattern: RegExp) {
   return v.record(matching(`the name of a ${what}`, pattern), text, expected("a map of texts"));
 }
 
-/** Each value as `parse` leaves it, which is given its name, too. */
+/** Returns a schema for a map whose values are already canonical. `parse` receives each key and value. */
 function parsedMap(parse: NamedParser) {
   return v.pipe(
     v.record(v.string(), text, expected("a map of texts")),
@@ -65,7 +66,7 @@ function parsedMap(parse: NamedParser) {
   );
 }
 
-/** Bytes; 0 for no limit. */
+/** Returns a schema for a size in bytes, where 0 means no limit. */
 function bytes(min: number) {
   return v.pipe(
     whole(0, Number.MAX_SAFE_INTEGER),

@@ -1,4 +1,7 @@
-/** A trouble in the API's document. Its kinds grow from release to release, so only what all of them have is fixed. */
+/**
+ * Schema of a deployment problem in the OpenAPI document. Releases add new kinds, so only the fields common
+ * to all kinds are fixed.
+ */
 import * as v from "valibot";
 import { needs, type Trouble } from "../model/trouble.ts";
 import type { Checked } from "../wire/template.ts";

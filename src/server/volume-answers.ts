@@ -1,4 +1,4 @@
-/** What the API answers about volumes and their moves. */
+/** Response schemas for volumes and volume moves. */
 import { array, exactOptional, strictObject, string } from "valibot";
 import type { VolumesView } from "../model/views.ts";
 import { moveViewOf, oldCopyViewOf } from "../wire/moving.ts";

@@ -1,4 +1,4 @@
-/** A line of the watch, for the API's document. */
+/** Response schemas of the watch endpoints, for the OpenAPI document. */
 import { addressFamilies } from "../model/network/endpoints.ts";
 import type { PortSpec } from "../model/spec.ts";
 import { jsonSchema } from "../wire/programs.ts";

@@ -19,7 +19,7 @@ function ask(query: string, body?: object): Promise<Response> {
   return fetch(`http://muster/v1/watch${query}`, { unix: root.socketPath, ...post });
 }
 
-/** Up to `synced`, each as the API's document describes it. */
+/** Reads lines up to `synced`, and validates each against the response schema. */
 async function linesOf({ body }: Response): Promise<readonly WatchLine[]> {
   let text = "";
   for await (const piece of body ?? []) {
@@ -32,7 +32,7 @@ async function linesOf({ body }: Response): Promise<readonly WatchLine[]> {
     .filter((line) => !("beat" in line));
 }
 
-test("a reader resumes by the versions of its lines, whatever its namespace is called", async () => {
+test("a client resumes from the versions in its lines, even in a namespace named constructor", async () => {
   const spec = {
     namespace: "constructor",
     name: "web",
@@ -54,7 +54,7 @@ test("a reader resumes by the versions of its lines, whatever its namespace is c
   ]);
 });
 
-test("a reader with more names than a fleet has is refused", async () => {
+test("a request with more than 25,000 names of one kind is rejected", async () => {
   const event = Object.fromEntries(Array.from({ length: 25_001 }, (_, at) => [`a/b${at}`, ""]));
   const answer = await ask("", { kinds: ["node"], have: { event } });
   expect(answer.status).toBe(400);
@@ -72,7 +72,7 @@ test.each([
   });
 });
 
-test("the most deployments with their histories are not too many values, whatever their versions hold", async () => {
+test("the maximum number of deployments and histories fits the value limit, even with JSON punctuation in versions", async () => {
   const versions = Object.fromEntries(Array.from({ length: 25_000 }, (_, at) => [`a/b${at}`, '",[{']));
   const answer = await ask("", { have: { deployment: versions, event: versions }, tail: -1 });
   expect(await answer.json()).toMatchObject({ problem: { places: [{ path: "tail" }] } });

@@ -1,14 +1,20 @@
-/** Sees the requests of one caller come and go. */
+/** Hooks that observe the lifecycle of one caller's requests, for auditing and limits. */
 import type { Caller, Need } from "../model/rights/caller.ts";
 import type { Problem } from "../model/problem.ts";
 
-/** Of one request. */
+/** The observer of one request. */
 export interface Witness {
-  /** Aborts with a ProblemError when the caller loses the rights by which the request was let in. Absent: its connection is cut then. */
+  /**
+   * Aborts with a ProblemError when the caller loses the permissions that authorized the request. If
+   * undefined, the connection is closed instead.
+   */
   readonly withdrawn?: AbortSignal | undefined;
-  /** Its query or body. A request that is refused early is never read. `over` aborts when lines that go on have ended. */
+  /**
+   * Called with the request's query or body, unless the request is rejected first. `over` aborts when a
+   * streaming response has ended.
+   */
   read(given: unknown, over: AbortSignal): void;
-  /** Its answer, stream or session begins; or it has failed with this. */
+  /** Called when the response, stream or session starts, or with the problem if the request failed. */
   ended(problem?: Problem): void;
 }
 
@@ -18,7 +24,7 @@ export interface WitnessedRoute {
   readonly needs: Need;
 }
 
-/** May turn the request away, by throwing ProblemError. */
+/** Returns the observer for a request. May reject the request by throwing ProblemError. */
 export type WitnessOf = (route: WitnessedRoute, request: Request, caller: Caller) => Witness;
 
 export const noWitness: WitnessOf = () => ({ read() {}, ended() {} });

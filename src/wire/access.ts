@@ -1,4 +1,4 @@
-/** Who may do what, as it comes from peers, the disk and a backup. */
+/** Schemas for access grants from peers, the disk and backups. */
 import * as v from "valibot";
 import { accountFault } from "../model/rights/access.ts";
 import { roles } from "../model/rights/caller.ts";

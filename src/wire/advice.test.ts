@@ -4,7 +4,7 @@ import { adviceCommands } from "../model/advice-words.ts";
 import { helpsSchema } from "./advice.ts";
 import { problemSchema } from "./nouns.ts";
 
-test("every kind of advice gets through to a peer", () => {
+test("every kind of suggested command passes the peer schema", () => {
   const whom = { deployment: "shop/web", nodeName: "n2", namespace: "shop", name: "web", image: "web:1" };
   const kinds = Object.keys(adviceCommands);
   const told = kinds.map((kind) => ({
@@ -18,7 +18,7 @@ test("every kind of advice gets through to a peer", () => {
   expect<unknown>(v.parse(helpsSchema, told).map(({ kind }) => kind)).toEqual(kinds);
 });
 
-test("advice of a newer release is left out, and its words stay", () => {
+test("an unknown suggested command from a newer release is dropped, and the hint text is kept", () => {
   const problem = { code: "conflict", message: "no", next: "muster rest, or muster nodes" } as const;
   const helps = [{ kind: "rest", hours: 8 }, { kind: "list-nodes" }];
   expect(v.parse(problemSchema, { ...problem, helps })).toEqual({

@@ -1,4 +1,7 @@
-/** Advice as peers tell it and disks keep it; with the API's own kind of object it describes the API's answers. */
+/**
+ * Schema of suggested commands, for peer messages and stored records. With a strict object constructor, it
+ * also describes API responses.
+ */
 import * as v from "valibot";
 import { deploymentAdviceKinds, fleetAdviceKinds, machineAdviceKinds, type Advice } from "../model/advice.ts";
 import { roles } from "../model/rights/caller.ts";
@@ -46,7 +49,7 @@ export function adviceOf(object: TemplateRules["object"]): Checked<Advice> {
 
 const adviceSchema = adviceOf(peerRules.object);
 
-/** What only a newer release knows is left out: the sentence beside it still says it. */
+/** Drops the kinds that only a newer release knows. The accompanying text still has the information. */
 export const helpsSchema: Checked<readonly Advice[]> = v.pipe(
   v.array(v.unknown()),
   v.transform((all) =>

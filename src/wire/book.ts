@@ -1,4 +1,4 @@
-/** Records of the promise book, as they come back from disk. */
+/** Schemas for the records of the promise table, as read from disk. */
 import * as v from "valibot";
 import {
   cohortRefSchema,

@@ -1,4 +1,7 @@
-/** What a caller is told who may not: the rule, and who can help. Nothing of another namespace is looked up for it, so it tells nothing of what is there. */
+/**
+ * Builds `forbidden` errors, which state the rule and who can help. They look nothing up in other namespaces,
+ * so they reveal nothing about them.
+ */
 import { callerWords } from "../../model/rights/access.ts";
 import { advise } from "../../model/advice-words.ts";
 import type { Advice } from "../../model/advice.ts";
@@ -23,7 +26,7 @@ const rules: Readonly<Record<Need, string>> = {
   operate: "this request is about machines or the whole fleet, which takes an operator",
 };
 
-/** Throws `forbidden` unless the caller has the role for it, and the namespace where one is named. */
+/** Throws `forbidden` unless the caller has the required role and, if `namespace` is given, access to it. */
 export function refuseBelow(caller: Caller, need: Need, namespace?: string): void {
   if (isAllowed(caller, need, namespace)) return;
   const least = leastRole[need];
@@ -40,7 +43,7 @@ export function refuseBelow(caller: Caller, need: Need, namespace?: string): voi
   const role = hasIt ? caller.role : least;
   const grant = grantOf(caller, role, lacking);
   const message = `${callerWords(caller)}, and ${hasIt ? `has no access to the namespace ${lacking.join()}` : rules[need]}`;
-  // An editor of this namespace can reach every add-on, so that grant is never advised.
+  // An editor of this namespace can reach every add-on, so never suggest that grant.
   if (role === "editor" && lacking.includes(systemNamespace))
     throw new ProblemError({
       code: "forbidden",
@@ -64,7 +67,7 @@ const scopeRules: Readonly<Record<ApiScope, string>> = {
   fleet: "is an operator",
 };
 
-/** Names the least `api` that would do. */
+/** Returns the error for a program, and suggests the narrowest `api` scope that would allow the request. */
 export function programRefusal(caller: Caller, need: Need, namespace: string | undefined): Problem {
   const { deployment = "", api = "self" } = caller.program ?? {};
   const isAtHome = namespace !== undefined && deployment.startsWith(`${namespace}/`);
@@ -77,7 +80,10 @@ export function programRefusal(caller: Caller, need: Need, namespace: string | u
   };
 }
 
-/** The node says which rule holds (model/confinement.ts), and knows no caller. */
+/**
+ * Adds the caller's identity and a hint to a `forbidden` problem. The node names only the rule
+ * (model/confinement.ts), because it does not know the caller.
+ */
 export function refusalFor(caller: Caller, problem: Problem): Problem {
   if (problem.code !== "forbidden") return problem;
   const message = `${callerWords(caller)}; ${problem.message}`;
@@ -91,7 +97,10 @@ export function refusalFor(caller: Caller, problem: Problem): Problem {
   };
 }
 
-/** A grant takes the place of the one before, so it names what the caller has, too. */
+/**
+ * Returns the suggested grant. It includes the caller's current namespaces, because a new grant replaces the
+ * previous one.
+ */
 function grantOf({ name, namespaces }: Caller, role: Role, more: readonly string[]): Advice {
   const isForAll = role === "operator" || namespaces === undefined;
   return { kind: "grant-access", name, role, ...(isForAll ? {} : { namespaces: [...namespaces, ...more] }) };

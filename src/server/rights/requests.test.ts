@@ -1,4 +1,7 @@
-/** Each kind of caller tries every request of the API, and gets what the manual's table says. */
+/**
+ * Sends every API request as each kind of caller, and compares the result with the table in
+ * docs/reference/access.md.
+ */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -28,7 +31,10 @@ const people = [
     personAt(node, { name: role, role, namespaces: ["shop"] }),
   ),
 ];
-/** Each request names the own deployment of one, and for the others a neighbour. */
+/**
+ * Two programs per scope: a request targets the own deployment of one, and a neighbouring deployment for the
+ * other.
+ */
 const programs = apiScopes.flatMap((api) =>
   ["shop/web", "shop/absent"].map((deployment) =>
     personAt(node, programCaller({ deployment, replica: 0, api })),
@@ -64,7 +70,7 @@ beforeAll(async () => {
     await root.client.setNamespace(spec.namespace, true);
     await root.client.stores.put(spec, "key", password);
   }
-  // The past has both namespaces after the next reading.
+  // Wait for the next sample, so that the usage history contains both namespaces.
   await pause(node.world.clock, pastStepMs);
 });
 afterAll(async () => {
@@ -73,15 +79,18 @@ afterAll(async () => {
 });
 
 interface Sample {
-  /** Of the deployment in the path; `web` is there. */
+  /** Name of the deployment in the path. `web` exists. */
   readonly name?: string;
   readonly query?: string;
   readonly body?: object | string;
-  /** Its handler refuses it, which shows that it got there. */
+  /** The handler rejects the request, which proves that it passed authorization. */
   readonly isInvalid?: true;
 }
 
-/** What a request carries, where that is more than its path. Each leaves the fleet as it is, so that all callers meet the same. */
+/**
+ * Returns the query or body for each route that needs one. No sample changes the fleet, so that all callers
+ * see the same state.
+ */
 function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
   const spec = specIn(namespace);
   const reference = `${namespace}-app`;
@@ -173,7 +182,7 @@ async function send({ socketPath }: Person, { method, path }: Endpoint, namespac
   let text = "";
   for await (const piece of response.body ?? []) {
     text += Buffer.from(piece).toString();
-    // A stream that goes on has told everything once.
+    // Stop reading an endless stream once it has sent its initial state.
     if (/\{"(synced|held)"/.test(text)) break;
   }
   return { status: response.status, text };
@@ -187,7 +196,7 @@ const table = page.split("\n").flatMap((line) => {
   return least === undefined ? [] : routes.map(([, route = ""]) => ({ route, least, namespaces }));
 });
 
-test("every request has one row, and the API's document says the same", () => {
+test("every route has one row in the access table, and the OpenAPI document agrees", () => {
   const { paths } = openApiDocument(endpoints, "0");
   const documented = endpoints.map((one) => {
     const operation = paths[one.path.replace(/:(\w+)/g, "{$1}")]?.[one.method.toLowerCase()];
@@ -231,18 +240,21 @@ test.each(endpoints.map((one): [string, Endpoint] => [routeOf(one), one]))("%s",
       !row.namespaces.includes("filtered") ||
       endpoint.method !== "GET" ||
       route === "GET /v1/images/details" ||
-      // A move needs two machines: volume-move.test.ts has them.
+      // A move needs two machines, so volume-move.test.ts covers this route.
       route === "GET /v1/volumes/moves"
     )
       continue;
-    // Without a word on namespaces root sees all of them.
+    // Without a namespace filter, root sees all namespaces.
     expect((await send(root, endpoint, "shop", {})).text).toContain("bank");
     const { text } = await send(person, endpoint, "shop", {});
     expect([text.includes("shop"), text.includes("bank")]).toEqual([true, false]);
   }
 });
 
-/** Deployments whose failures quote the marker: in the output of a probe, or as a command that does not exist. */
+/**
+ * Returns deployments whose failure messages quote the marker, in a probe's output or as a command that does
+ * not exist.
+ */
 function failingIn(namespace: string): readonly DeploymentSpec[] {
   const times = { initialDelayMs: 0, periodMs: 1_000, timeoutMs: 1_000, successThreshold: 1 };
   const liveness: Probe = {

@@ -1,4 +1,7 @@
-/** What a viewer and an editor meet beyond the table of requests: withheld values, and what only operators declare. */
+/**
+ * Tests of viewer and editor restrictions beyond the route table: redacted values, and settings that only
+ * operators may use.
+ */
 import { afterAll, expect, spyOn, test } from "bun:test";
 import { personAt, type Person } from "../../../test/callers.ts";
 import { threadCpuMs } from "../../../test/cpu-time.ts";
@@ -57,7 +60,7 @@ async function refusalOf(asked: Promise<unknown>): Promise<string> {
 
 const manifest = (name: string, more = ""): string => `name: ${name}\nnamespace: shop\nimage: web\n${more}`;
 
-test("an editor's commands work whole", async () => {
+test("an editor can run the usual commands in their namespace", async () => {
   const file = manifest("app", "ports: ['8080:80']\nenv: { KEY: hunter2 }\n");
   for (const words of [
     ...["apply -f - --wait", "plan -f -", "run web --name second --wait", "ps", "ps -A", "inspect app"],
@@ -70,14 +73,14 @@ test("an editor's commands work whole", async () => {
   expect((await editor.muster("whoami")).out).toStartWith("bob is editor of shop, at ");
 });
 
-test("a grant for one namespace gives the default namespace, and -n still wins", async () => {
+test("a grant for one namespace makes it the default, and -n overrides it", async () => {
   expect((await editor.muster("apply -f - --wait", "{ name: bare, image: web }")).out).toContain("shop/bare");
   expect(await viewer.muster("ps")).toMatchObject({ code: 0, out: expect.stringContaining("bare") });
   expect((await viewer.muster("logs bare")).code).toBe(0);
   expect((await viewer.muster("ps -n default")).errors).toContain("has no access to the namespace default");
 });
 
-test("a viewer reads, is told what is withheld, and cannot have it applied", async () => {
+test("a viewer reads a redacted spec, is told that it is redacted, and the spec cannot be applied", async () => {
   await run(specOf("keyed", { env: { KEY: "hunter2" }, command: ["hunter2"] }));
   for (const words of [
     "ps",
@@ -102,7 +105,7 @@ test("a viewer reads, is told what is withheld, and cannot have it applied", asy
   expect(entered.errors).toContain("muster access add ann --role editor -n shop");
 });
 
-test("an editor gives a site a password, and a viewer does not read its hash", async () => {
+test("an editor can set a site's password, and a viewer cannot read its hash", async () => {
   const line = (await editor.muster("entrance password ann", "hunter2\r\n")).out.trim();
   const hash = line.slice("ann:".length);
   expect(await Bun.password.verify("hunter2", hash)).toBe(true);
@@ -131,7 +134,7 @@ test("an editor gives a site a password, and a viewer does not read its hash", a
   expect((await root.muster("apply -f -", read)).code).not.toBe(0);
 });
 
-test("a viewer gets no command or variable from a field that the filter has never seen", () => {
+test("commands and variables are redacted for a viewer even under an unknown field", () => {
   const labels = { env: "production" };
   const response = { next: [{ command: ["login", "hunter2"], env: { KEY: "hunter2" }, labels }] };
   expect(redacted(viewer.caller, response)).toEqual({
@@ -140,7 +143,7 @@ test("a viewer gets no command or variable from a field that the filter has neve
   expect(redacted(editor.caller, response)).toEqual(response);
 });
 
-test("a viewer does not read a probe's output in the reason why a secret was declined", () => {
+test("a viewer cannot read a probe's output in the reason why a secret was declined", () => {
   const declined = {
     version: 2,
     setMs: 2,
@@ -152,7 +155,7 @@ test("a viewer does not read a probe's output in the reason why a secret was dec
   );
 });
 
-test("an editor of all namespaces may wait for an add-on, and cannot keep it off machines", async () => {
+test("an editor of all namespaces can wait for an add-on, but cannot keep it off machines", async () => {
   const { deployments } = apiFor(node.agent, { name: "eve", role: "editor" });
   const waiting = await deployments.sealed({ ...specOf("new"), after: { "muster/entrance": "ready" } });
   expect(waiting.ok).toBe(true);
@@ -160,7 +163,7 @@ test("an editor of all namespaces may wait for an add-on, and cannot keep it off
   expect(await refusalOf(apart)).toContain("a grant for all namespaces can only view it");
 });
 
-test("a refusal advises no editor's access to the namespace muster", async () => {
+test("an error never suggests editor access to the namespace muster", async () => {
   for (const { errors } of [
     await editor.muster("ps -n muster"),
     await viewer.muster("secret set a -n muster", "b"),
@@ -169,7 +172,7 @@ test("a refusal advises no editor's access to the namespace muster", async () =>
   expect((await viewer.muster("ps -n muster")).errors).toContain("--role viewer -n shop -n muster");
 });
 
-test("a viewer does not read what a probe has printed", async () => {
+test("a viewer cannot read a probe's output", async () => {
   const times = {
     initialDelayMs: 0,
     periodMs: 1_000,
@@ -189,7 +192,7 @@ test("a viewer does not read what a probe has printed", async () => {
   await root.client.delete(spec);
 });
 
-test("a refusal does not name the deployment of another namespace that has the port", async () => {
+test("a port conflict error does not name a deployment of another namespace", async () => {
   const ports = [{ container: 80, published: 9090, protocol: "tcp" } as const];
   await run({ ...specOf("vault", { ports }), namespace: "bank" });
   const taking = specOf("taking", { ports });
@@ -204,7 +207,7 @@ test.each([
   "with bank/db, which is to be apart from shop/web",
   "bank/db has ports of the machine for itself already",
   "port 80/tcp is taken by bank/db, replica 2",
-])("others are not named in: %s", (text) => {
+])("names from other namespaces are redacted in: %s", (text) => {
   expect(redacted(editor.caller, [text])[0]).not.toContain("bank");
   expect(redacted({ ...editor.caller, namespaces: ["bank"] }, [text])).toEqual([text]);
 });
@@ -222,13 +225,13 @@ test.each<[string, DeploymentSpec]>([
   ["ulimit rtprio", specOf("new", { ulimits: { rtprio: "99:99" } })],
   ["namespace bank", { ...specOf("new"), after: { "bank/db": "ready" } }],
   ["namespace bank", { ...specOf("new"), place: { on: ["runs!=bank/db"] } }],
-])("an editor does not declare: %s", async (words, spec) => {
+])("an editor may not deploy with: %s", async (words, spec) => {
   for (const asked of [() => editor.client.declare(spec, update), () => editor.client.sealed(spec)])
     expect(await refusalOf(asked())).toMatch(new RegExp(`^forbidden: bob is editor of shop.*${words}`));
   expect(await refusalOf(root.client.inspect(spec))).toStartWith("not-found");
 });
 
-test("an editor keeps what an operator has given, and adds nothing", async () => {
+test("an editor can keep privileged settings that an operator made, but cannot extend them", async () => {
   const given = (key: string, priority: "high" | "critical"): DeploymentSpec => ({
     ...specOf("mail", { env: { KEY: key }, ports: [{ container: 25, published: 25, protocol: "tcp" }] }),
     place: { on: ["runs!=bank/db"], priority },
@@ -238,7 +241,7 @@ test("an editor keeps what an operator has given, and adds nothing", async () =>
   expect(await refusalOf(editor.client.declare(given("2", "critical"), update))).toStartWith("forbidden");
 });
 
-test("a deployment that reaches the machine is the operators', and so is the way back to it", async () => {
+test("only operators can change or enter a deployment with host access, or roll back to such a version", async () => {
   const spec = specOf("vpn", { privileged: true });
   await run(spec);
   const { client } = editor;
@@ -259,7 +262,7 @@ test("a deployment that reaches the machine is the operators', and so is the way
   ])
     expect(await refusalOf(asked()), String(asked)).toMatch(/^forbidden: .*shop\/vpn reaches the machine/);
 
-  // The old replica goes on while the update is held.
+  // The old replica keeps running while the update is paused.
   await root.client.steer(spec, { kind: "pause" });
   await root.client.declare(specOf("vpn"), update);
   expect(await refusalOf(client.copyOut(spec, {}, "/"))).toContain("shop/vpn/0 reaches the machine");
@@ -274,7 +277,7 @@ test("a deployment that reaches the machine is the operators', and so is the way
   expect((await client.scale(spec, 2)).changed).toBe(true);
 });
 
-test("a failing version of an editor does not bring back one that reaches the machine", async () => {
+test("an editor's failing update does not roll back to a version with host access", async () => {
   const spec = specOf("tool", { privileged: true });
   await run(spec);
   await run(specOf("tool"));
@@ -289,7 +292,7 @@ test("a failing version of an editor does not bring back one that reaches the ma
   expect(rollout?.former.find(({ version }) => version === 1)?.outcome).toBe("replaced");
 });
 
-test("a sealed file opens for an editor only where it was sealed", async () => {
+test("an editor can use a sealed file only in the deployment that it was sealed for", async () => {
   const files = [{ path: "/run/key", content: "hunter2", mode: 0o400, secret: true } as const];
   const theirs = await root.client.sealed({ ...specOf("keys", { files }), namespace: "bank" });
   const moved = { ...theirs, namespace: "shop" };
@@ -299,14 +302,14 @@ test("a sealed file opens for an editor only where it was sealed", async () => {
   expect((await root.client.declare(moved, update)).changed).toBe(false);
 });
 
-test("a file with one forbidden deployment changes none", async () => {
+test("a manifest with one forbidden deployment changes nothing", async () => {
   const file = `${manifest("plain")}---\n${manifest("strong", "privileged: true\n")}`;
   for (const words of ["plan -f -", "apply -f -"])
     expect((await editor.muster(words, file)).errors).toContain("shop/strong reaches the machine");
   expect(await refusalOf(root.client.inspect(specOf("plain")))).toStartWith("not-found");
 });
 
-test("a watch says nothing of other namespaces, whatever the reader claims to have", async () => {
+test("a watch reveals nothing about other namespaces, whatever the client sends in have", async () => {
   await run({ ...specOf("ledger"), namespace: "bank" });
   await run(specOf("watched", { env: { KEY: "hunter2" } }));
   const claimed = { "bank/ledger": "1.1-00000000", "bank/absent": "1.1-00000000" };
@@ -325,7 +328,7 @@ test("a watch says nothing of other namespaces, whatever the reader claims to ha
   expect(text).not.toMatch(/bank|hunter2|FATAL/);
 });
 
-test("a key of one caller does not stand for the request of another", async () => {
+test("callers that use the same Idempotency-Key do not affect each other", async () => {
   const spec = specOf("shared-key");
   await run(spec);
   const scale = ({ socketPath }: Person, replicas: number) =>
@@ -341,14 +344,14 @@ test("a key of one caller does not stand for the request of another", async () =
   expect((await root.client.inspect(spec)).spec.replicas).toBe(0);
 });
 
-test("a long label does not hold the agent up while it looks for the names of others", () => {
+test("redacting long labels does not stall the agent", () => {
   const labels = Array<string>(8).fill(`${"a".repeat(32_000)} b`);
   const before = threadCpuMs();
   expect(redacted(viewer.caller, labels)).toEqual(labels);
   expect(threadCpuMs() - before).toBeLessThan(1_000);
 });
 
-test("a body that is full of faults is told the first one", async () => {
+test("a body with very many errors reports only the first", async () => {
   const places = async (count: number): Promise<unknown> => {
     const body = JSON.stringify({ declared: Array<object>(count).fill({}) });
     const address = "http://muster/v1/namespaces/shop/quota-plan";
@@ -358,7 +361,7 @@ test("a body that is full of faults is told the first one", async () => {
   expect([await places(2), await places(20_000)]).toEqual([6, 1]);
 });
 
-test("an editor removes no volume of a deployment whose spec nobody tells", async () => {
+test("an editor cannot remove a volume while its deployment's spec is unavailable", async () => {
   const spec = specOf("silent");
   await run(spec);
   const { volumes } = apiFor(node.agent, editor.caller);
@@ -374,7 +377,7 @@ test("an editor removes no volume of a deployment whose spec nobody tells", asyn
   expect(await refusalOf(volumes.remove({ ...spec, name: "gone" }, "data"))).toContain("has no volume");
 });
 
-test("an editor adds a wildcard host only where the quota lists it, and keeps one that an operator gave", async () => {
+test("an editor can add a wildcard host only if the quota lists it, and can keep one that an operator added", async () => {
   const file = (name: string, host: string): string =>
     manifest(name, `replicas: 0\nports: [80]\nhosts: ["${host}"]\n`);
   for (const words of ["plan -f -", "apply -f -", "run web -n shop --name wide -p 80 --site *.Example.org/a"])

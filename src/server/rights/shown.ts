@@ -1,4 +1,7 @@
-/** Lists without the entries of namespaces that the caller lacks. `redact.ts` filters the text of all responses. */
+/**
+ * Filters that remove entries of namespaces to which the caller has no access. `redact.ts` separately filters
+ * the text of all responses.
+ */
 import { hasNamespace, type Caller } from "../../model/rights/caller.ts";
 import { pulledName, splitVersion } from "../../model/images/image-name.ts";
 import type { MetricFamily, MetricLabels } from "../../model/usage/metric.ts";
@@ -26,7 +29,7 @@ export function shownNetwork(caller: Caller, view: NetworkView): NetworkView {
     nodes: nodes.map((node) => ({
       ...node,
       heldPorts: ownOf(caller, node.heldPorts).map((port) => ({ ...port, holder: shownHolder(port.holder) })),
-      // These name the replica whose rules were repaired.
+      // Repair entries name the affected replica, which may be in another namespace.
       repairs: caller.namespaces === undefined ? node.repairs : [],
     })),
     ...(absent.length === 0 ? {} : { absentPorts: absent }),
@@ -39,13 +42,13 @@ export function shownNetwork(caller: Caller, view: NetworkView): NetworkView {
 export function shownMetrics(caller: Caller, family: MetricFamily): MetricFamily {
   const isShown = ({ labels: { namespace } }: { readonly labels: MetricLabels }): boolean =>
     namespace === undefined || hasNamespace(caller, namespace);
-  // Each branch has its own kind of sample.
+  // The branches look the same, but narrow to different sample types.
   return family.type === "histogram"
     ? { ...family, samples: family.samples.filter(isShown) }
     : { ...family, samples: family.samples.filter(isShown) };
 }
 
-/** Whether one of the deployments names this image. */
+/** Returns whether one of the deployments uses this image. */
 export function isImageOf(deployments: readonly DeploymentView[], reference: string): boolean {
   const whole = (image: string): string => {
     const { name, tag = "latest", digest } = splitVersion(image);

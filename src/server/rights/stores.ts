@@ -1,4 +1,7 @@
-/** The stores as a caller below an operator has them. All requests but the list name their namespace in the path. */
+/**
+ * Wraps the store API for a caller who is not an operator. Every request except the list has its namespace in
+ * the path, where it was already checked.
+ */
 import { configStoreName } from "../../model/config.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { hasNamespace, type Caller } from "../../model/rights/caller.ts";
@@ -12,14 +15,17 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
   const refuse = (message: string): never => {
     throw new ProblemError(refusalFor(caller, { code: "forbidden", message }));
   };
-  /** By that store's values one would change the files of the operators' deployments. */
+  /** Rejects the config store, because writing to it could change the files of operators' deployments. */
   const plain = (store: StoreKey): StoreKey =>
     store.name === configStoreName
       ? refuse(
           `the store ${store.name} holds the configs and secrets of its namespace, and using it directly takes an operator`,
         )
       : store;
-  /** A program acts on what its store says, with rights that an editor may lack. `written` is the key of a write. */
+  /**
+   * Rejects a store that belongs to a program, because the program acts on its contents with permissions that
+   * an editor may lack. `written` is the key being written.
+   */
   const unowned = async (store: StoreKey, written?: string): Promise<StoreKey> => {
     if (written === removalMarkerKey)
       return refuse(`only an operator may write or remove the key ${written}`);
@@ -51,7 +57,8 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
       return read;
     },
     lock: async (store, ...asked) => api.lock(await unowned(store), ...asked),
-    // Only `lock` gives out the secret holder ID. Another check here would end the lease whenever the directory cannot be read.
+    // No ownership check: only `lock` returns the secret holder ID, and a check here would end the lease
+    // whenever the directory is unavailable.
     confirmLock: (...asked) => api.confirmLock(...asked),
     unlock: async (store, ...asked) => api.unlock(await unowned(store), ...asked),
     put: async (store, value, ...rest) => api.put(await unowned(plain(store), value.key), value, ...rest),

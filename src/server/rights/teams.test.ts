@@ -1,4 +1,7 @@
-/** One team's editor cannot take ports or capacity from another team, nor put content into an operator's container. */
+/**
+ * Tests of isolation between teams: an editor cannot take ports or capacity from another team, or put content
+ * into an operator's container.
+ */
 import { afterAll, describe, expect, test } from "bun:test";
 import { personAt, type Person } from "../../../test/callers.ts";
 import { createMemoryNode } from "../../../test/memory-node.ts";
@@ -35,7 +38,7 @@ const apply = "apply -f - --wait";
 describe("published ports", () => {
   const taken = (port: number): string => `port ${port}/tcp is taken by a deployment of another namespace`;
 
-  /** Returns the deployment that the port leads to, for each machine. */
+  /** Returns the deployment to which each machine routes the port. */
   function ownersOf(port: number): readonly (string | undefined)[] {
     return node.world.live.map(
       ({ routes }) =>
@@ -117,7 +120,7 @@ describe("published ports", () => {
     await succeeds(editor, "scale shop/second 1 --wait");
   });
 
-  test("one apply moves a port between two deployments, in any order of the file", async () => {
+  test("a single apply moves a port between two deployments, regardless of their order in the file", async () => {
     const file = (holder: string): string =>
       ["taker", "giver"]
         .map((name) => manifest(name, name === holder ? { ports: ["8085:80"] } : {}))
@@ -156,7 +159,7 @@ describe("a raised priority", () => {
     });
   const evicts = "could evict other deployments";
 
-  test("an editor updates and shrinks such a deployment, and grows it only under a quota", async () => {
+  test("lets an editor update and shrink the deployment, but grow it only under a quota", async () => {
     await succeeds(root, apply, important());
     const larger = { resources: { cpu: "100m", memory: "64Mi" } };
     for (const more of [
@@ -177,7 +180,7 @@ describe("a raised priority", () => {
     await succeeds(editor, "apply -f -", important({ replicas: 4, place: {} }));
   });
 
-  test("an editor neither widens such a job nor begins a run of it", async () => {
+  test("prevents an editor from increasing a job's parallelism or starting a run", async () => {
     const job = (parallel: number): string =>
       manifest("nightly", {
         place: { priority: "high" },
@@ -189,7 +192,7 @@ describe("a raised priority", () => {
     await succeeds(editor, "restart shop/nightly");
   });
 
-  test("an editor restarts such a job without a schedule only under a quota", async () => {
+  test("lets an editor restart an unscheduled job only under a quota", async () => {
     await succeeds(root, apply, manifest("once", { image: "job", place: { priority: "high" }, job: {} }));
     expect(await refusalOf(editor, "restart shop/once")).toContain(evicts);
     await succeeds(root, "namespace quota shop --replicas 100");
@@ -197,7 +200,7 @@ describe("a raised priority", () => {
     await succeeds(root, "namespace quota shop --none");
   });
 
-  test("an editor cannot undo to a greater reservation below the same limit", async () => {
+  test("prevents an editor from rolling back to a larger reservation under the same limit", async () => {
     const reserving = (memory: string): string =>
       manifest("reserving", {
         place: { priority: "high" },

@@ -1,10 +1,16 @@
-/** A wildcard host takes every free name of a domain from all other namespaces, so an operator has to allow it. */
+/**
+ * Authorization of wildcard hosts. A wildcard claims every free name of a domain ahead of all other
+ * namespaces, so an operator must allow it.
+ */
 import { wildcardsOf } from "../../model/entrance/claims.ts";
 import { ProblemError } from "../../model/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/spec.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 
-/** Throws `forbidden` for a wildcard that the deployment does not have already and that its namespace's quota does not list. */
+/**
+ * Throws `forbidden` for a wildcard that the deployment does not already have and that its namespace's quota
+ * does not list.
+ */
 export async function refuseNewWildcards(
   { deployments, quotas }: Pick<NodeApi, "deployments" | "quotas">,
   spec: DeploymentSpec,

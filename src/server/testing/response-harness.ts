@@ -25,9 +25,9 @@ export function schemaFaults(schema: unknown, value: unknown, document: ApiDocum
   );
 }
 
-/** The operation that a request is for. */
+/** Returns the OpenAPI operation that matches a request. */
 export function operationOf(document: ApiDocument, method: string, path: string): Operation | undefined {
-  // Without parameters comes first, as in the server.
+  // Match paths with fewer parameters first, as the server does.
   const patterns = Object.keys(document.paths).toSorted((a, b) => a.split("{").length - b.split("{").length);
   const found = patterns.find((pattern) =>
     new RegExp(`^${pattern.replace(/\{\w+\}/g, "[^/]+")}$`).test(path),
@@ -35,11 +35,11 @@ export function operationOf(document: ApiDocument, method: string, path: string)
   return found === undefined ? undefined : document.paths[found]?.[method.toLowerCase()];
 }
 
-/** Looks into every JSON answer that passes, without taking anything from its reader. */
+/** Validates every JSON response against the document, without consuming its body. */
 export class AnswerCheck {
   readonly #document: ApiDocument;
   readonly faults: string[] = [];
-  /** Operations whose answers were looked at, as `operationId status`. */
+  /** The operations whose responses were validated, as `operationId status`. */
   readonly seen = new Set<string>();
 
   constructor(document: ApiDocument) {
@@ -62,7 +62,7 @@ export class AnswerCheck {
     );
   }
 
-  /** From here on every `fetch` is looked at; the returned function ends that. */
+  /** Wraps the global `fetch` to validate every response. Returns a function that restores it. */
   install(): () => void {
     const plain = globalThis.fetch;
     const looking = async (...given: Parameters<typeof fetch>): Promise<Response> => {
