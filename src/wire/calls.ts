@@ -1,4 +1,4 @@
-/** Bodies of the calls between nodes, by method. */
+/** Request and response schemas of the RPCs between nodes. */
 import { lockMethods } from "./locks.ts";
 import * as v from "valibot";
 import { availabilitySchema, labelsSchema, marksChangeSchema, taintsSchema } from "./membership.ts";
@@ -40,11 +40,14 @@ import { excerptRequestSchema, excerptResponseSchema } from "./watch.ts";
 import { movingMethods } from "./moving.ts";
 import { storeMethods } from "./store-calls.ts";
 
-/** A call for volunteers. */
+/** A request for offers. */
 const callRequestSchema = placementRequestSchema;
 const callResponseSchema = callAnswerSchema;
 
-/** What a replica needs, to be there before it is awarded; the place of the promise that it replaces counts as free. */
+/**
+ * Asks a node to prepare for a replica before the award. The resources of the promise that it replaces count
+ * as free.
+ */
 const prepareRequestSchema = v.object({
   deployment: idSchema,
   volumes: v.exactOptional(sharedVolumesSchema),
@@ -61,7 +64,7 @@ const prepareResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("fault"), detail: textSchema, image: v.exactOptional(textSchema) }),
 ]);
 
-/** Awards for one node's book. */
+/** Promises awarded to one node. */
 const awardRequestSchema = v.object({
   cohort: cohortRefSchema,
   promises: v.pipe(v.array(termsSchema), v.maxLength(10_000)),
@@ -71,7 +74,7 @@ const awardResponseSchema = v.array(
   v.object({ promise: promiseIdSchema, refusal: v.exactOptional(refusalSchema) }),
 );
 
-/** Promises that their cohort no longer wants. */
+/** Promises that their cohort no longer needs. */
 const releaseRequestSchema = v.object({
   cohort: cohortRefSchema,
   promises: v.array(promiseIdSchema),
@@ -82,21 +85,24 @@ const releaseResponseSchema = v.object({
   unknown: v.array(promiseIdSchema),
 });
 
-/** A new steward asks a holder for all it has. */
+/** A new leader asks a node to report all its promises for the cohort. */
 const inquireRequestSchema = v.object({
   cohort: cohortRefSchema,
-  /** All of it is to be reported again, under greater numbers. */
+  /** Report everything again, with higher sequence numbers. */
   isAnew: v.exactOptional(v.literal(true)),
-  /** Of configs that are reloaded. */
+  /** The current copies of configs that are reloaded in place. */
   copies: v.exactOptional(copiesSchema),
 });
 const inquireResponseSchema = v.object({
   reports: v.array(reportSchema),
-  /** The node runs more of the deployment, for another lineage: that may yet become this cohort's. */
+  /** The node also runs replicas of the deployment for another lineage, which this cohort may still adopt. */
   isPartial: v.exactOptional(v.literal(true)),
 });
 
-/** A holder's word to its cohort; the answer says whether this voter took it or who is steward. */
+/**
+ * Status reports from a replica's node to its cohort. The response says whether the voter accepted them, or
+ * names the leader.
+ */
 const reportRequestSchema = v.object({ group: groupIdSchema, reports: v.array(reportSchema) });
 const reportResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("taken") }),
@@ -105,7 +111,7 @@ const reportResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("unknown-group") }),
 ]);
 
-/** Whether a holder may run these on; the answer names those that it may. */
+/** Asks to renew the leases of these promises. The response lists the granted ones. */
 const leaseRequestSchema = v.object({
   group: groupIdSchema,
   promises: v.pipe(v.array(promiseIdSchema), v.maxLength(10_000)),
@@ -116,28 +122,31 @@ const leaseResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("unknown-group") }),
 ]);
 
-/** Which living cohort of a deployment this node knows of, as a guardian. */
+/** Asks a directory node which live cohort it knows for a deployment. */
 const cohortOfRequestSchema = v.object({ deployment: idSchema });
-/** `isNew`: who joined a moment ago may not know it yet. */
+/** `isNew` means that the node has just joined and may not have the record yet. */
 const cohortOfResponseSchema = v.object({
   group: v.exactOptional(groupIdSchema),
   isNew: v.exactOptional(v.literal(true)),
 });
 
-/** The steward tells a holder which reports are in the log and which promises are not the cohort's. */
+/**
+ * The leader tells a replica's node which reports are in the log, and which promises do not belong to the
+ * cohort.
+ */
 const acknowledgeRequestSchema = v.object({
   cohort: cohortRefSchema,
   acked: v.array(v.object({ promise: promiseIdSchema, seq: countSchema })),
   unknown: v.array(promiseIdSchema),
 });
 
-/** A user's change, passed on to the steward. */
+/** A user's change, forwarded to the leader. */
 const changeRequestSchema = v.object({
   group: groupIdSchema,
   requestId: requestIdSchema,
   change: userChangeSchema,
   by: bySchema,
-  /** It came through another member already: who is not steward does not pass it on again. */
+  /** Set if another member already forwarded the request. A non-leader does not forward it again. */
   isRelayed: v.boolean(),
 });
 const changeResponseSchema = v.variant("kind", [
@@ -147,24 +156,24 @@ const changeResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("unknown-group") }),
 ]);
 
-/** A sponsor founds a cohort: the voter makes the bootstrap snapshot durable before it answers. */
+/** A bootstrap node creates a cohort. The voter makes the bootstrap snapshot durable before it responds. */
 const foundRequestSchema = v.object({
   charter: charterSchema,
   snapshot: snapshotSchema,
-  /** Has the receiver's vote in the founding term. */
+  /** The node that gets the receiver's vote in the first term. */
   lead: idSchema,
 });
 
-/** What a node has of a deployment whose cohort is lost. */
+/** Asks which state a node still has of a deployment that has lost quorum. */
 const remainsRequestSchema = v.object({ deployment: idSchema });
 const remainsResponseSchema = v.object({
-  /** Of a member: all entries that it has, applied. */
+  /** If the node is a member, its state with all its log entries applied. */
   newest: v.exactOptional(
     v.object({
       group: groupIdSchema,
       term: countSchema,
       index: countSchema,
-      /** Up to here they are committed; undefined from an earlier release. */
+      /** The commit index. Earlier releases omit it. */
       decided: v.exactOptional(countSchema),
       state: v.instance(Uint8Array),
     }),
@@ -172,12 +181,12 @@ const remainsResponseSchema = v.object({
   held: heldSchema,
 });
 
-/** The founding did not come about: forget the group. */
+/** A request that only names a group, such as the one to discard a group whose bootstrap failed. */
 const groupRequestSchema = v.object({ group: groupIdSchema });
 
 const emptySchema = v.object({});
 
-/** What a view of this kind is asked with; the answers are the JSON views of the API. */
+/** Requests a view of a deployment or its cohort. The response holds the same JSON as the API. */
 const viewRequestSchema = v.object({
   group: groupIdSchema,
   what: v.picklist(["deployment", "cohort"]),
@@ -194,52 +203,52 @@ const runsResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("unknown-group") }),
 ]);
 
-/** Whether the fleet has other namespaces, or other versions of them, than who asks knows. */
+/** Asks whether the receiver's list of namespaces differs from the sender's. */
 const namespacesRequestSchema = v.object({ digest: v.pipe(v.string(), v.maxLength(64)) });
-/** Nothing, when there is no news. */
+/** Empty if the lists are equal. */
 const namespacesResponseSchema = v.object({ versions: v.exactOptional(knownNamespacesSchema) });
 
-/** Whether this node has a shared volume, or is to have it. */
+/** Asks whether a node has a shared volume, or is assigned to have it. */
 const keepsVolumeRequestSchema = v.object({ volume: sharedVolumeSchema });
 const keepsVolumeResponseSchema = v.object({ isKept: v.boolean() });
 
-/** What a deployment has alone is to become the shared volume of that name. */
+/** Converts a deployment's private volume into the shared volume of that name. */
 const shareVolumeRequestSchema = v.object({ deployment: idSchema, volume: sharedVolumeSchema });
 const shareVolumeResponseSchema = v.object({ isShared: v.boolean() });
 
-/** One node's own promises. */
+/** A response that carries a view as JSON text, such as the node's own promises. */
 const jsonResponseSchema = v.object({ json: v.string() });
 
 const containerNameSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(1_024));
 
-/** New runs in place of what a promise keeps running. */
+/** Restarts the containers of a promise in place. */
 const restartRequestSchema = v.object({
   promise: promiseIdSchema,
-  /** Absent: all but the init containers. */
+  /** If absent, all containers except the init containers. */
   container: v.exactOptional(containerNameSchema),
 });
 const restartResponseSchema = v.object({ isHeld: v.boolean() });
 
 const availabilityRequestSchema = v.object({ availability: availabilitySchema });
 
-/** The node answers with all that it has then, or says why not. */
+/** The node's labels and taints after the change, or the reason why it was rejected. */
 const marksResponseSchema = v.variant("ok", [
   v.object({ ok: v.literal(true), value: v.object({ labels: labelsSchema, taints: taintsSchema }) }),
   v.object({ ok: v.literal(false), error: problemSchema }),
 ]);
 
-/** Whether the member that asks may change the keys that it knows, or that it will not after all. */
+/** Asks for consent to rotate the keys identified by `mark`. With `isOver`, withdraws that request. */
 const agreeOnKeysRequestSchema = v.object({
   mark: v.exactOptional(v.pipe(v.string(), v.maxLength(64))),
   isOver: v.exactOptional(v.boolean()),
 });
 const agreeOnKeysResponseSchema = v.object({ isAgreed: v.boolean() });
 
-/** With keys to take, or without; either way the answer is what the node has then. */
+/** Optionally offers a key chain to adopt. The response is always the node's resulting chain. */
 const keysRequestSchema = v.object({ chain: v.exactOptional(keyChainSchema) });
 const keysResponseSchema = v.object({ chain: keyChainSchema });
 
-/** Every call between nodes: its name on the wire and the schemas of its two bodies. */
+/** All RPCs between nodes, each with its wire name and its request and response schemas. */
 export const methods = {
   call: { name: "placement.call", request: callRequestSchema, response: callResponseSchema },
   award: { name: "promise.award", request: awardRequestSchema, response: awardResponseSchema },

@@ -16,7 +16,7 @@ function codeOf(run: () => unknown): string {
 }
 
 describe("codec", () => {
-  test("every plain value survives", () => {
+  test("round-trips every plain value", () => {
     const key = fc.string().filter((text) => text !== "__proto__");
     const plain = fc.letrec((tie) => ({
       value: fc.oneof(
@@ -38,7 +38,7 @@ describe("codec", () => {
     );
   });
 
-  test("bytes stay Uint8Array and do not alias the message", () => {
+  test("decodes bytes as a Uint8Array that does not alias the message", () => {
     const message = encode({ bytes: new Uint8Array([1, 2, 3]) });
     const { bytes } = v.parse(v.object({ bytes: v.instance(Uint8Array) }), decode(Buffer.from(message)));
     expect(bytes.constructor).toBe(Uint8Array);
@@ -46,16 +46,16 @@ describe("codec", () => {
     expect([...bytes]).toEqual([1, 2, 3]);
   });
 
-  test("undefined members survive, a Map with text keys becomes an object", () => {
+  test("keeps undefined members, and turns a Map with string keys into an object", () => {
     expect(decode(encode({ a: undefined, b: new Map([["c", 1]]) }))).toEqual({ a: undefined, b: { c: 1 } });
   });
 
-  test("what is not plain data is refused when it is encoded", () => {
+  test("refuses to encode anything but plain data", () => {
     for (const value of [new Date(0), new Map([[1, 2]]), 2n ** 70n, Symbol("a")])
       expect(codeOf(() => encode(value))).toBe("unencodable");
   });
 
-  test("arbitrary bytes either decode to plain data or are refused as malformed", () => {
+  test("decodes arbitrary bytes to plain data or rejects them as malformed", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         expect(["no error", "malformed"]).toContain(codeOf(() => decode(bytes)));
@@ -64,7 +64,7 @@ describe("codec", () => {
     );
   });
 
-  test("claims of length and depth beyond the bytes cost nothing", () => {
+  test("rejects lengths beyond the input and excessive nesting", () => {
     expect(codeOf(() => decode(new Uint8Array([0xdd, 0xff, 0xff, 0xff, 0xff, 0])))).toBe("malformed");
     expect(codeOf(() => decode(new Uint8Array([0xc6, 0xff, 0xff, 0xff, 0xff, 0])))).toBe("malformed");
     expect(codeOf(() => decode(new Uint8Array(100_000).fill(0x91)))).toBe("malformed");
@@ -73,7 +73,7 @@ describe("codec", () => {
     expect(codeOf(() => decode(deep(depthMax + 1)))).toBe("malformed");
   });
 
-  test("a mismatch names the field", () => {
+  test("names the field in a schema mismatch", () => {
     const schema = v.object({ term: v.number(), inner: v.object({ vote: v.string() }) });
     expect(decodeAs(schema, encode({ term: 1, inner: { vote: "a" } }))).toEqual({
       term: 1,

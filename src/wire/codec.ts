@@ -1,17 +1,18 @@
 /**
- * Values to bytes and back: MessagePack holding plain data only (null, undefined, booleans, numbers, text,
- * Uint8Array, arrays, objects with text keys). A Map with text keys becomes an object, a Set an array.
+ * The wire codec: MessagePack restricted to plain data (null, undefined, booleans, numbers, strings,
+ * Uint8Array, arrays, and objects with string keys). A Map with string keys becomes an object, and a Set
+ * becomes an array.
  *
- * JSON has no bytes, and protobuf needs generated code for each message. What a message must contain is said by a schema
- * (`decodeAs`); fields that it does not know are ignored, which is how newer nodes talk to older ones.
+ * JSON has no binary type, and protobuf needs generated code for each message. A schema defines what a
+ * message must contain (`decodeAs`). Unknown fields are ignored, which lets newer nodes talk to older ones.
  */
-// The "/pack" entry has no native addon: one file must run anywhere.
+// The "/pack" entry point has no native addon, so the single binary runs anywhere.
 import { Packr } from "msgpackr/pack";
 import * as v from "valibot";
 import { structureFault } from "./structure.ts";
 import { WireError } from "./wire-error.ts";
 
-/** Largest message decoded; the transport's largest frame. */
+/** Maximum message size, equal to the transport's maximum frame size. */
 export const messageBytesMax = 16 * 1024 * 1024;
 
 const packr = new Packr({
@@ -23,8 +24,8 @@ const packr = new Packr({
 });
 
 /**
- * Throws WireError `unencodable` for what has no plain form (dates, symbols, big integers, non-text keys),
- * `too-large` past the bound.
+ * Encodes a value. Throws WireError `unencodable` for non-plain data (dates, symbols, big integers,
+ * non-string keys), and `too-large` above the size limit.
  */
 export function encode(value: unknown): Uint8Array {
   let packed: Uint8Array;
@@ -40,21 +41,23 @@ export function encode(value: unknown): Uint8Array {
   return new Uint8Array(packed.buffer, packed.byteOffset, packed.byteLength);
 }
 
-/** The plain value; the bytes may be reused afterwards. Throws WireError `malformed` or `too-large`. */
+/**
+ * Decodes a message. The caller may reuse `bytes` afterwards. Throws WireError `malformed` or `too-large`.
+ */
 export function decode(bytes: Uint8Array): unknown {
   if (bytes.byteLength > messageBytesMax)
     throw new WireError("too-large", `a message of ${bytes.byteLength} bytes exceeds ${messageBytesMax}`);
   const fault = structureFault(bytes);
   if (fault !== undefined) throw new WireError("malformed", `malformed message: ${fault}`);
   try {
-    // A plain view, because a Buffer would come back as Buffers.
+    // Pass a plain Uint8Array, because with a Buffer the binary fields would be decoded as Buffers.
     return packr.unpack(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));
   } catch (cause) {
     throw new WireError("malformed", "malformed message", { cause });
   }
 }
 
-/** `decode`, then the schema. Throws WireError `mismatch` naming the first field that is wrong. */
+/** Decodes a message and validates it. Throws WireError `mismatch`, which names the first invalid field. */
 export function decodeAs<const Schema extends v.GenericSchema>(
   schema: Schema,
   bytes: Uint8Array,
@@ -62,7 +65,7 @@ export function decodeAs<const Schema extends v.GenericSchema>(
   return checkedAs(schema, decode(bytes));
 }
 
-/** What `decodeAs` does after decoding, for a value that was never encoded. */
+/** Validates a value like `decodeAs`, without decoding. */
 export function checkedAs<const Schema extends v.GenericSchema>(
   schema: Schema,
   value: unknown,
@@ -73,7 +76,7 @@ export function checkedAs<const Schema extends v.GenericSchema>(
   throw new WireError("mismatch", `unexpected message: ${v.getDotPath(issue) ?? "value"}: ${issue.message}`);
 }
 
-/** A value that travels as JSON text inside a message, checked as `decodeAs` does. */
+/** Parses JSON text embedded in a message, and validates it like `decodeAs`. */
 export function jsonAs<const Schema extends v.GenericSchema>(
   schema: Schema,
   json: string,

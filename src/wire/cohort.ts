@@ -1,4 +1,4 @@
-/** Log entries of a cohort, as they come out of the replicated log. */
+/** Schemas of a cohort's Raft log entries and replicated state. */
 import { locksChange, locksSchema } from "./locks.ts";
 import * as v from "valibot";
 import { historyKinds } from "../model/event.ts";
@@ -44,7 +44,7 @@ const promiseIdsSchema = v.array(promiseIdSchema);
 const slotsSchema = v.array(countSchema);
 
 const stamp = { atMs: millisSchema, actor: v.union([idSchema, v.literal("user")]), proposal: countSchema };
-/** Of a caller: a person's, and room for a deployment's. */
+/** The caller's name. Long enough for a user or a deployment. */
 export const bySchema = v.exactOptional(v.pipe(v.string(), v.minLength(1), v.maxLength(256)));
 const request = {
   ...stamp,
@@ -137,7 +137,7 @@ const metChange = {
 const storeChange = { kind: v.literal("store"), change: storeChangeSchema };
 const holdChange = { kind: v.literal("hold"), epoch: countSchema };
 
-/** What a user asks of a deployment that exists, passed on to its steward. */
+/** A user's change to an existing deployment, forwarded to its leader. */
 export const userChangeSchema = v.variant("kind", [
   v.object(declareChange),
   v.object(scaleChange),
@@ -289,7 +289,7 @@ export const receiptSchema = v.object({
   helps: v.exactOptional(helpsSchema),
 });
 
-/** The answer to a user's write, as the log remembers it. */
+/** The result of a user's write, as kept in the replicated state. */
 export const requestAnswerSchema = v.variant("ok", [
   v.object({ ok: v.literal(true), value: receiptSchema }),
   v.object({ ok: v.literal(false), error: problemSchema }),

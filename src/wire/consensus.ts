@@ -1,4 +1,4 @@
-/** Consensus messages between members of a group, and the form of entries on disk. */
+/** Schemas of Raft messages between the members of a group, and of log entries on disk. */
 import * as v from "valibot";
 import { bytesSchema, countSchema, groupIdSchema, idSchema } from "./scalars.ts";
 
@@ -96,21 +96,24 @@ export const messageSchema = v.variant("kind", [
   v.object({ ...envelope, kind: v.literal("timeout-now") }),
 ]);
 
-/** One post on the consensus channel: messages of one group. */
+/** One message on the consensus channel, with Raft messages for a single group. */
 export const groupMessagesSchema = v.object({
   group: groupIdSchema,
   messages: v.pipe(v.array(messageSchema), v.maxLength(1_024)),
 });
 
-/** Of a group that rests (`src/core/consensus/rest.ts`); absent where the receiver might not know it. */
+/** Set for a quiesced group (`src/core/consensus/rest.ts`). Omitted if the receiver might not support it. */
 const restSchema = v.optional(v.boolean());
 const beatSchema = v.tuple([groupIdSchema, countSchema, countSchema, countSchema, restSchema]);
 const answerSchema = v.tuple([groupIdSchema, countSchema, countSchema, restSchema]);
 
-/** One post on the beats channel: heartbeats and answers of any number of groups; who sent them says the connection. */
+/**
+ * One message on the heartbeat channel, with heartbeats and responses for any number of groups. The
+ * connection identifies the sender.
+ */
 export const beatsSchema = v.object({
-  /** Group, term, commit, read sequence, rest. */
+  /** Tuples of group, term, commit index, read sequence and quiesce flag. */
   beats: v.pipe(v.array(beatSchema), v.maxLength(1_024)),
-  /** Group, term, read sequence, rest. */
+  /** Tuples of group, term, read sequence and quiesce flag. */
   answers: v.pipe(v.array(answerSchema), v.maxLength(1_024)),
 });

@@ -1,8 +1,8 @@
-/** What travels by way of a third node: first to it, then from it to whom it is for. */
+/** Schemas of relayed traffic: from the sender to a relay node, and from the relay to the destination. */
 import * as v from "valibot";
 import { bytesSchema, countSchema, idSchema, textSchema } from "./scalars.ts";
 
-/** Asks the receiver to pass something on. `name` is a method or a channel. */
+/** Asks the receiver to relay a message. `name` is a method or a channel. */
 export const detourSchema = v.object({
   to: v.object({ id: idSchema, addresses: v.pipe(v.array(textSchema), v.maxLength(64)) }),
   name: textSchema,
@@ -10,15 +10,15 @@ export const detourSchema = v.object({
   timeoutMs: countSchema,
 });
 
-/** Passed on for another node. */
+/** A message relayed on behalf of `from`. */
 export const passedOnSchema = v.object({ from: idSchema, name: textSchema, payload: bytesSchema });
 
-/** What became of a call that was passed on. */
+/** The result of a relayed call. */
 export const detourAnswerSchema = v.variant("kind", [
   v.object({ kind: v.literal("answer"), payload: bytesSchema }),
   v.object({
     kind: v.literal("failure"),
-    /** `remote`: the node it was for gave an error, whose message `detail` is. */
+    /** `remote` means that the destination returned an error, whose message is `detail`. */
     code: v.picklist(["remote", "unreachable"]),
     detail: v.string(),
   }),

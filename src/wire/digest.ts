@@ -1,4 +1,4 @@
-/** Identifiers that are digests, and the one form in which a value is hashed. */
+/** Hash-based identifiers, and the canonical JSON form in which values are hashed. */
 import { assert } from "../model/assert.ts";
 import type { DeploymentId, NodeId } from "../model/ids.ts";
 import type { SharedVolume } from "../model/template.ts";
@@ -20,22 +20,23 @@ export function deploymentIdOf(namespace: string, name: string): DeploymentId {
   return sha256Hex(`${namespace}\0${name}`).slice(0, idHexDigits);
 }
 
-/** Of a volume that deployments of a namespace share, as `shop/data`. */
+/** Returns the id of a volume that the deployments of a namespace share, such as `shop/data`. */
 export function volumeIdOf(volume: SharedVolume): DeploymentId {
   return sha256Hex(`volume\0${volume}`).slice(0, idHexDigits);
 }
 
 /**
- * 64 hex digits over the canonical JSON of a replica template: equal templates, equal hash,
- * whatever the order of their fields. Its copies of configs do not count: a manifest has the hash of what was declared by it.
+ * Returns the SHA-256 of a replica template's canonical JSON as 64 hex digits, so field order does not
+ * matter. Copies of configs are excluded, so that a manifest has the same hash as the template deployed from
+ * it.
  */
 export function templateHashOf(template: object): string {
   return sha256Hex(canonicalJson({ ...template, configs: undefined }));
 }
 
 /**
- * JSON without white space, keys in ascending UTF-16 order at every level, members with the value
- * undefined left out (RFC 8785 in spirit). Plain data only.
+ * Returns JSON without whitespace, with keys in ascending UTF-16 order at every level and undefined members
+ * omitted (similar to RFC 8785). Accepts plain data only.
  */
 export function canonicalJson(value: unknown): string {
   if (Array.isArray(value)) return `[${value.map((item) => canonicalJson(item)).join(",")}]`;
@@ -52,19 +53,22 @@ export function canonicalJson(value: unknown): string {
 }
 
 /**
- * By which nodes tell each other whose replica opens a connection: from 1 to 65535, for packets have room for 16 bits. Two namespaces of
- * one number would reach each other, so a fleet has none.
+ * Returns the number that identifies a connection's source namespace between nodes. It ranges from 1 to
+ * 65535, because packets have 16 bits for it. Two namespaces with the same number could reach each other, so
+ * a fleet does not allow that.
  */
 export function namespaceNumberOf(namespace: string): number {
   return (Number.parseInt(namespaceKeyOf(namespace).slice(0, 8), 16) % 65_535) + 1;
 }
 
-/** The directory key of a namespace's index; that of the empty name is the key of the record of namespaces. */
+/**
+ * Returns the directory key of a namespace's index. The empty name gives the key of the list of namespaces.
+ */
 export function namespaceKeyOf(namespace: string): string {
   return sha256Hex(`namespace\0${namespace}`).slice(0, idHexDigits);
 }
 
-/** Of `NAMESPACE/NAME`. */
+/** Returns the deployment id for `NAMESPACE/NAME`. */
 export function idOfName(deployment: string): DeploymentId {
   const [namespace = "", name = ""] = deployment.split("/");
   return deploymentIdOf(namespace, name);

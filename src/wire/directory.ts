@@ -1,4 +1,4 @@
-/** Messages of the directory. The schemas of records stand in its table of kinds. */
+/** Schemas of directory messages. The schemas of the records are in the directory's table of record kinds. */
 import * as v from "valibot";
 import { countSchema, idSchema, nameSchema } from "./scalars.ts";
 
@@ -16,7 +16,10 @@ export const knownNamespacesSchema = v.pipe(
 
 export type KnownNamespaces = v.InferOutput<typeof knownNamespacesSchema>;
 
-/** How nodes compare and tell a record that all of them hold. The other takes the entries, and answers with its own unless their hash is `hash` then. */
+/**
+ * Returns the RPC that synchronizes a record held by all nodes. The receiver merges the entries, and responds
+ * with its own unless their hash then equals `hash`.
+ */
 export function copyMethodOf<Entry>(kind: string, entries: v.GenericSchema<unknown, readonly Entry[]>) {
   return {
     name: `fleet.record.${kind}`,

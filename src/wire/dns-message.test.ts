@@ -14,7 +14,7 @@ const extension: OptAnswer = {
   options: [],
 };
 
-/** The code that refuses a packet, with the extension's upper bits. */
+/** Returns the error code for a packet, including the upper bits from the EDNS extension. */
 function refusalOf(packet: Packet): number | undefined {
   const read = readQuestion(encode({ type: "query", id: 7, ...packet }));
   if (read?.kind !== "refusal") return undefined;
@@ -24,11 +24,11 @@ function refusalOf(packet: Packet): number | undefined {
   return (flags & 15) | (extended << 4);
 }
 
-test("each kind of packet that is not understood has its code", () => {
+test("each kind of unsupported packet gets its response code", () => {
   expect(refusalOf({ questions: [question] })).toBeUndefined();
   expect(refusalOf({ questions: [] })).toBe(1);
   expect(refusalOf({ questions: [question, question] })).toBe(1);
-  // A notice of a changed zone (opcode 4).
+  // A NOTIFY message (opcode 4).
   expect(refusalOf({ questions: [question], flags: 4 << 11 })).toBe(4);
   expect(refusalOf({ questions: [question], additionals: [extension] })).toBe(16);
 });

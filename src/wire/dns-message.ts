@@ -1,8 +1,9 @@
 /**
- * Packets of the domain name system (RFC 1035, 6891): a question out of bytes, and its answer into as many as may be sent.
+ * DNS messages (RFC 1035, 6891): parses a query, and encodes a response within the size limit.
  *
- * By dns-packet, which half of npm's programs that speak DNS use: it has not needed a release since 2023, and its
- * repository is looked after. It throws at what it cannot read and takes what no resolver sends, so both are sorted out here.
+ * Uses dns-packet, which is widely used on npm and still maintained, although it has needed no release since
+ * 2023. The library throws on unreadable input and accepts packets that no resolver sends, so this file
+ * handles both cases.
  */
 import {
   decode,
@@ -25,14 +26,17 @@ export const responseCodes = {
 export type ResponseCode = keyof typeof responseCodes;
 
 export interface DnsQuestion {
-  /** As it was written, without a dot at its end. */
+  /** The queried name in its original case, without the trailing dot. */
   readonly name: string;
-  /** Such as `AAAA`; `UNKNOWN_65` for one that the library has no name for. */
+  /** The record type, such as `AAAA`, or `UNKNOWN_65` for a type that the library has no name for. */
   readonly type: string;
   readonly isInternet: boolean;
-  /** For the answer's head. */
+  /** The values to copy into the response. */
   readonly head: { readonly id: number; readonly isRecursionDesired: boolean; readonly question: Question };
-  /** What fits into a datagram for who asks; undefined: 512 bytes, and the answer has no extension either. */
+  /**
+   * The client's EDNS UDP payload size. If undefined, the limit is 512 bytes and the response has no OPT
+   * record either.
+   */
   readonly datagramBytes?: number;
 }
 
@@ -41,23 +45,23 @@ export type DnsRecord = Exclude<Answer, OptAnswer>;
 export interface DnsAnswer {
   readonly code: ResponseCode;
   readonly answers?: readonly DnsRecord[];
-  /** Where a name that does not exist, or has nothing of the type, is from. */
+  /** The authority section, which names the zone if the name does not exist or has no record of the type. */
   readonly authorities?: readonly DnsRecord[];
-  /** Left out first when there is no room. */
+  /** The additional section, which is dropped first if the response is too large. */
   readonly additionals?: readonly DnsRecord[];
 }
 
-/** The question of a packet, or the answer that refuses it. */
+/** The parsed question, or the error response to send. */
 export type ReadPacket =
   | { readonly kind: "question"; readonly question: DnsQuestion }
   | { readonly kind: "refusal"; readonly answer: Uint8Array };
 
 const headBytes = 12;
-/** The numbers of authorities and additionals follow it. */
+/** Offset of ANCOUNT in the header. NSCOUNT and ARCOUNT follow it. */
 const answerCountAt = 6;
 const pointerToQuestion = Buffer.of(0xc0, headBytes);
 const plainDatagramBytes = 512;
-/** Passes every link without being taken apart (DNS flag day 2020). */
+/** The UDP payload size that avoids fragmentation on every link (DNS flag day 2020). */
 export const datagramBytesMax = 1_232;
 export const streamBytesMax = 65_535;
 
@@ -78,13 +82,13 @@ const isCut = 1 << 9;
 const recursionDesired = 1 << 8;
 const recursionAvailable = 1 << 7;
 
-/** Undefined for what must not be answered. */
+/** Parses a query. Returns undefined for a packet that must get no response. */
 export function readQuestion(packet: Uint8Array): ReadPacket | undefined {
   const bytes = Buffer.from(packet.buffer, packet.byteOffset, packet.byteLength);
-  // An answer to an answer could go on for ever.
+  // Never respond to a response, because that could loop forever.
   if (bytes.length < headBytes || (bytes.readUInt8(2) & isResponse) !== 0) return undefined;
   if (((bytes.readUInt8(2) >> 3) & 15) !== 0) return refusal(bytes, "notImplemented");
-  // Nobody asks two at once, and a question brings neither answers nor authorities.
+  // A valid query has exactly one question, and no answer or authority records.
   if (bytes.readUInt16BE(4) !== 1 || bytes.readUInt32BE(6) !== 0) return refusal(bytes, "malformed");
   let decoded: Packet;
   try {
@@ -116,7 +120,7 @@ export function readQuestion(packet: Uint8Array): ReadPacket | undefined {
   };
 }
 
-/** The head alone: what is behind it could not be read. */
+/** Returns an error response with only a header, because the rest of the query could not be read. */
 function refusal(packet: Buffer, code: ResponseCode): ReadPacket {
   return {
     kind: "refusal",
@@ -124,7 +128,10 @@ function refusal(packet: Buffer, code: ResponseCode): ReadPacket {
   };
 }
 
-/** Says which version is known: the code for that has its upper bits in the extension (RFC 6891, 6.1.3). */
+/**
+ * Returns a BADVERS response with the supported EDNS version. The upper bits of that code are in the OPT
+ * record (RFC 6891, 6.1.3).
+ */
 function unknownExtension(packet: Buffer, question: Question): ReadPacket {
   const extension: OptAnswer = { ...ownExtension, extendedRcode: 1 };
   const id = packet.readUInt16BE(0);
@@ -133,8 +140,8 @@ function unknownExtension(packet: Buffer, question: Question): ReadPacket {
 }
 
 /**
- * As many records as fit, in the order given. Cut, it is marked as such: who asks may come again by TCP, and some do not, so
- * what is there has to be of use.
+ * Encodes a response with as many records as fit, in the given order, and sets the TC flag if answers were
+ * dropped. Some clients do not retry over TCP, so a truncated response must still be usable.
  */
 export function writeAnswer(question: DnsQuestion, answer: DnsAnswer, isStream: boolean): Uint8Array {
   const { head, datagramBytes } = question;
@@ -167,10 +174,13 @@ export function writeAnswer(question: DnsQuestion, answer: DnsAnswer, isStream: 
   return Buffer.concat([start, ...sections.flat()]);
 }
 
-/** The library compresses nothing. A record of the name that was asked for points to the question (RFC 1035, 4.1.4). */
+/**
+ * Encodes a record. The library does no name compression, so a record for the queried name gets a pointer to
+ * the question here (RFC 1035, 4.1.4).
+ */
 function recordBytes(record: DnsRecord, { name }: DnsQuestion): Buffer {
   if (record.name !== name) return bytesOf(record);
-  // The root's name is one byte.
+  // Encode with the root name, which is one byte, and replace that byte with the pointer.
   return Buffer.concat([pointerToQuestion, bytesOf({ ...record, name: "." }).subarray(1)]);
 }
 

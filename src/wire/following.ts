@@ -1,4 +1,4 @@
-/** What stewards and followers say to each other about endpoints. */
+/** Schemas of the endpoint updates between deployment leaders and subscribed nodes. */
 import { programsSchema } from "./programs.ts";
 import * as v from "valibot";
 import { progresses } from "../model/order.ts";
@@ -16,7 +16,7 @@ import {
 import { portsSchema } from "./template.ts";
 import { listedVersionSchema } from "./version-order.ts";
 
-/** Cohorts in one message: more than one node leads. */
+/** Maximum number of cohorts in one message, which is more than any node leads. */
 const groupsMax = 100_000;
 
 const versionsSchema = v.pipe(

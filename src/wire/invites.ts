@@ -1,4 +1,4 @@
-/** What members tell each other of invites. */
+/** Schemas of the invite information that members exchange. */
 import * as v from "valibot";
 import type { MadeInvite } from "../model/views.ts";
 
@@ -11,7 +11,10 @@ export const madeInviteSchema = v.object({
   once: v.boolean(),
 }) satisfies v.GenericSchema<unknown, MadeInvite>;
 
-/** `good` are those that the member made, `takenBack` all that it heard of. */
+/**
+ * `good` lists the valid invites that the member created, and `takenBack` all revoked invites that it knows
+ * of.
+ */
 export const knownInvitesSchema = v.object({
   good: v.array(madeInviteSchema),
   takenBack: v.array(endingInviteSchema),

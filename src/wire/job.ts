@@ -1,4 +1,4 @@
-/** A job's settings and its runs, as peers, disks and the API have them. */
+/** Schemas of a job's settings and runs, for peer messages, stored state and the API. */
 import * as v from "valibot";
 import {
   completionsMax,
@@ -101,7 +101,7 @@ export function runsViewOf(is: RunRules): Checked<RunsView> {
   } satisfies FieldsOf<RunsView>);
 }
 
-/** The end of an output after sealing, with room to spare. */
+/** The encrypted tail of a run's output. The limit leaves a generous margin. */
 export const sealedOutputSchema = v.pipe(text, v.maxLength(4 * outputBytesKept));
 const storedRules: RunRules = { object: v.object, word: toldSchema, count: countSchema };
 export const runFields = runFieldsOf(storedRules);

@@ -1,6 +1,6 @@
 import * as v from "valibot";
 
-/** Undefined when the text is no JSON, or not of that shape. */
+/** Parses and validates JSON. Returns undefined if the text is not JSON or does not match the schema. */
 export function parseJson<Output>(
   schema: v.GenericSchema<unknown, Output>,
   text: string,

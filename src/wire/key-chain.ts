@@ -1,4 +1,4 @@
-/** A fleet's keys as its members hand them on, and keep them. */
+/** Schema of the fleet's key chain, as members exchange and store it. */
 import * as v from "valibot";
 import type { KeyChain } from "../model/key-chain.ts";
 import { idSchema, millisSchema } from "./scalars.ts";
@@ -25,15 +25,16 @@ export const keyChainSchema = v.object({
 }) satisfies v.GenericSchema<unknown, KeyChain>;
 
 /**
- * Tells others which chain a node has: how many changes, and a digest over them. Short, because it travels in gossip. The chain holds
- * secrets of 256 random bits, so the digest gives nothing away. Undefined before the first change.
+ * Returns a short identifier of the chain for gossip: the number of rotations and a digest of them. The
+ * digest reveals nothing, because the chain contains 256-bit random secrets. Returns undefined before the
+ * first rotation.
  */
 export function markOf(chain: KeyChain): string | undefined {
   const { length } = chain.changes;
   return length === 0 ? undefined : `${length}.${sha256Hex(textOf(chain)).slice(0, 8)}`;
 }
 
-/** How many changes a node of this mark knows. */
+/** Returns the number of key rotations in the chain that `mark` identifies. */
 export function changesIn(mark: string | undefined): number {
   return mark === undefined ? 0 : Number.parseInt(mark, 10);
 }

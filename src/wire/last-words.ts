@@ -1,4 +1,7 @@
-/** What a run that failed wrote last: as its node stores it, and as nodes ask each other for it. */
+/**
+ * Schemas of crash output, the last lines that a failed container wrote, as stored and as exchanged between
+ * nodes.
+ */
 import * as v from "valibot";
 import { countSchema, idSchema, millisSchema, promiseIdSchema } from "./scalars.ts";
 import { logLinesSchema } from "./stream-headers.ts";
@@ -15,12 +18,12 @@ export const keptWordsSchema = v.object({
   promise: promiseIdSchema,
   /** Wall clock of the node. */
   atMs: millisSchema,
-  /** The lines as JSON. */
+  /** The lines as JSON, encrypted. */
   sealed: v.string(),
 });
 export type KeptWords = v.InferOutput<typeof keptWordsSchema>;
 
-/** What is absent may be any. */
+/** An absent field matches any value. */
 export const lastWordsQuestionSchema = v.object({
   deployment: idSchema,
   epoch: countSchema,
@@ -30,7 +33,7 @@ export const lastWordsQuestionSchema = v.object({
 });
 export type LastWordsQuestion = v.InferOutput<typeof lastWordsQuestionSchema>;
 
-/** The newest that fit. */
+/** The newest crash output that matches the request. */
 export const lastWordsAnswerSchema = v.object({
   words: v.exactOptional(v.object({ replica: countSchema, atMs: millisSchema, lines: logLinesSchema })),
 });

@@ -1,4 +1,4 @@
-/** Locks in a store's log and snapshot, and the questions about them. */
+/** Schemas of locks in a store's log and snapshot, and of the lock RPCs. */
 import * as v from "valibot";
 import { lockNamePattern } from "../model/lock.ts";
 import { countSchema, groupIdSchema, idSchema } from "./scalars.ts";
@@ -28,7 +28,10 @@ const elsewhere = [
 export const lockMethods = {
   claimLock: {
     name: "lock.claim",
-    /** `isWaiting`: the answer may take a beat, unless the lock comes to this claim before. */
+    /**
+     * With `isWaiting`, this is a long poll: the response may take one heartbeat interval, unless the claim
+     * gets the lock earlier.
+     */
     request: v.object({ group: groupIdSchema, claim: v.object(claim), isWaiting: v.boolean() }),
     response: v.variant("kind", [
       v.object({ kind: v.literal("held"), fence: countSchema }),
@@ -38,7 +41,9 @@ export const lockMethods = {
       ...elsewhere,
     ]),
   },
-  /** Sent to the node that serves a holder's stream. Only a node that knows this call gives out holder IDs. */
+  /**
+   * Sent to the node that serves a holder's stream. Only a node that supports this call issues holder IDs.
+   */
   confirmLock: {
     name: "lock.confirm",
     /** `store` is `NAMESPACE/NAME`. */

@@ -13,7 +13,7 @@ const probes = fc.oneof(
   fc.record({ ...envelope, kind: fc.constantFrom("ack" as const, "nack" as const), sequence }),
 );
 
-test("a probe without news comes back as it was, in less than half the bytes", () => {
+test("a probe without updates round-trips in less than half the bytes of MessagePack", () => {
   fc.assert(
     fc.property(probes, (message) => {
       const bytes = encodeMembership(message);
@@ -23,7 +23,7 @@ test("a probe without news comes back as it was, in less than half the bytes", (
   );
 });
 
-test("what has no short form goes as MessagePack", () => {
+test("a message without a short form is encoded as MessagePack", () => {
   const from = { id: "a".repeat(32), address: "10.0.0.1:7440" };
   const left = { kind: "left" as const, id: "b".repeat(32), incarnation: 3 };
   const longer = [
@@ -38,7 +38,7 @@ test("what has no short form goes as MessagePack", () => {
   }
 });
 
-test("a short datagram that is none is refused, whatever it holds", () => {
+test("arbitrary bytes after the short marker either round-trip or are rejected", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 400 }), (tail) => {
       try {

@@ -1,11 +1,10 @@
 /**
- * Membership's datagrams.
- * Nearly all of them, in an idle fleet, are a ping or its answer with no news aboard,
- * and they are most of what an idle node does; those have a short form of fixed places:
+ * Encoding of membership datagrams. In an idle fleet nearly all are pings or their replies without
+ * piggybacked updates, and they are most of an idle node's work. Those use a short fixed layout:
  *
- *     0xc1 · kind u8 · sequence u32 · sender 16 · target 16 (a ping's) · the sender's address, ASCII
+ * `0xc1 · kind u8 · sequence u32 · sender 16 · target 16 (ping only) · sender address in ASCII`
  *
- * Everything else is MessagePack, in which no value begins with 0xc1.
+ * All other datagrams are MessagePack, in which no value begins with 0xc1.
  */
 import type * as v from "valibot";
 import { decodeAs, encode } from "./codec.ts";
@@ -14,7 +13,7 @@ import { WireError } from "./wire-error.ts";
 
 type Message = v.InferOutput<typeof membershipMessageSchema>;
 
-/** What the two forms need to know of a message; its kind decides which fields it has. */
+/** The message fields that the encoder needs. `kind` determines which are present. */
 export interface MembershipDatagram {
   readonly kind: Message["kind"];
   readonly from: { readonly id: string; readonly address: string };
@@ -30,7 +29,7 @@ const idBytes = 16;
 const addressCharsMin = 3;
 const addressCharsMax = 280;
 const sequenceMax = 0xffff_ffff;
-/** Printable, so that no address is written otherwise than it is read. */
+/** Printable ASCII only, so that an address decodes exactly as it was encoded. */
 const addressPattern = /^[\x21-\x7e]+$/;
 
 /** Throws WireError as `encode` does. */

@@ -1,4 +1,4 @@
-/** Membership's datagrams and full states as they come from peers. */
+/** Schemas of the membership datagrams and full-state messages from peers. */
 import * as v from "valibot";
 import { availabilities, memberConditions, memberStatuses, toldNetworksMax } from "../model/member.ts";
 import { countSchema, idSchema, millisSchema, nameSchema } from "./scalars.ts";
@@ -8,12 +8,15 @@ const statusSchema = v.picklist(memberStatuses);
 
 export const blockSchema = v.pipe(countSchema, v.maxValue(2 ** 23 - 1));
 
-/** Whoever encrypts by it looks closer: one of another kind is none. */
+/**
+ * Checked only loosely here. The code that encrypts with the value validates it, and ignores an unknown
+ * format.
+ */
 export const wireguardSchema = v.pipe(v.string(), v.maxLength(64));
 
 export const availabilitySchema = v.picklist(availabilities);
 
-/** More than fit into a datagram. */
+/** Limit on labels and taints. More than this would not fit in a datagram anyway. */
 const marksMax = 256;
 const markSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(253));
 const labelValueSchema = v.pipe(v.string(), v.maxLength(253));

@@ -1,4 +1,4 @@
-/** Moves of data: what nodes ask each other, and what a node keeps on disk. */
+/** Schemas for volume moves: the RPCs between nodes, and the records on disk. */
 import * as v from "valibot";
 import { moveStages, type Move, type MoveView, type OldCopyView } from "../model/move.ts";
 import { bySchema } from "./cohort.ts";
@@ -85,7 +85,7 @@ const beginSchema = v.object({
 /** Without `refusal` the target agrees. */
 const consentSchema = v.object({ refusal: optional(textSchema) });
 
-/** The first four are asked of the source, the others by the source of the target. */
+/** The first four RPCs go to the source node. The source sends the others to the target. */
 export const movingMethods = {
   beginMove: { name: "move.begin", request: beginSchema, response: viewOutcomeSchema },
   cancelMove: {

@@ -1,4 +1,7 @@
-/** What nodes answer each other of the network between machines; with the API's own rules it describes the API's answers. */
+/**
+ * Schemas of the network views that nodes exchange. With the API's strict rules, they also describe API
+ * responses.
+ */
 import * as v from "valibot";
 import {
   packetPlaces,

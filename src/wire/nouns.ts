@@ -1,4 +1,7 @@
-/** Schemas of the shared nouns, for everything that comes from a peer or from disk. Bounded, like all that enters. */
+/**
+ * Schemas of the shared domain types, for data from peers and from disk. Like all input, they have size
+ * limits.
+ */
 import { programsSchema } from "./programs.ts";
 import * as v from "valibot";
 import { addressFamilies } from "../model/network/endpoints.ts";
@@ -82,7 +85,7 @@ export const phaseSchema = v.picklist(instancePhases);
 
 export const containerPhaseSchema = v.picklist(containerPhases);
 
-/** Containers of a replica, init containers among them. */
+/** Maximum number of containers in a replica, including init containers. */
 const containersMax = 128;
 
 export const limitHitsSchema = v.object({
@@ -208,7 +211,7 @@ export const callAnswerSchema = v.variant("kind", [
 ]);
 
 const ancestorSchema = v.object({ group: groupIdSchema, specVersion: countSchema });
-/** Of lineages. */
+/** A list of lineages, such as a cohort's ancestors. */
 export const lineSchema = v.pipe(v.array(ancestorSchema), v.maxLength(64));
 
 export const charterSchema = v.object({

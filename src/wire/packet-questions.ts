@@ -1,4 +1,4 @@
-/** What nodes ask each other to follow a packet on its way, and answer. Replicas are named by their IPv6 addresses. */
+/** Schemas of the packet trace RPC between nodes. Replicas are identified by their IPv6 addresses. */
 import * as v from "valibot";
 import { packetPlaces } from "../model/network/network-views.ts";
 import { protocols } from "../model/spec.ts";
@@ -16,15 +16,15 @@ const portSchema = v.object({
   protocol: v.picklist(protocols),
 });
 
-/** As the overlay's port has them. Without `from` the packet is the node's own. */
+/** Mirrors the trace requests of the overlay port. Without `from`, the packet comes from the node itself. */
 export const packetQuestionSchema = v.variant("part", [
   v.object({
     part: v.literal("leaving"),
     from: v.exactOptional(addressSchema),
     to: targetSchema,
-    /** The deployment that the target is of. */
+    /** The deployment that the target belongs to. */
     deployment: v.exactOptional(v.object({ namespace: nameSchema, name: nameSchema })),
-    /** It was asked for by its name. */
+    /** Whether the target was addressed by name. */
     isNamed: v.boolean(),
   }),
   v.object({ part: v.literal("tunnel"), from: idSchema }),

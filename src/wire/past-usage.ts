@@ -1,4 +1,7 @@
-/** The question for a machine's last hour, its answer, and what the API makes of all answers. */
+/**
+ * Schemas for the last hour of resource usage: the RPC to one machine, and the API response that combines all
+ * machines.
+ */
 import * as v from "valibot";
 import { pastSteps, type OwnPast, type PastQuestion, type PastUsageView } from "../model/usage/past-usage.ts";
 import { countSchema } from "./scalars.ts";

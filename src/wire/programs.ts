@@ -1,9 +1,9 @@
-/** The field `programs`, and the routes that follow from it. */
+/** Schemas of the `programs` field, from which routes are derived. */
 import * as v from "valibot";
 import type { Json, Programs } from "../model/programs.ts";
 import { deploymentNameSchema } from "./scalars.ts";
 
-/** Of plain values, finite numbers and no more than so many levels. */
+/** Returns whether `value` is JSON data with finite numbers and at most `depthMax` levels of nesting. */
 export function isJson(value: unknown, depthMax: number): value is Json {
   if (typeof value === "number") return Number.isFinite(value);
   if (typeof value !== "object") return typeof value === "string" || typeof value === "boolean";
@@ -12,7 +12,7 @@ export function isJson(value: unknown, depthMax: number): value is Json {
   return Object.values(value).every((member) => isJson(member, depthMax - 1));
 }
 
-/** Wider than what a request may say. */
+/** More permissive than the schema for API requests. */
 export const jsonSchema = v.pipe(
   v.unknown(),
   v.check((value) => isJson(value, 48), "expected JSON"),

@@ -1,4 +1,4 @@
-/** Quotas and what counts towards them, as peers and the API say it. */
+/** Schemas of quotas and quota usage, for peer messages and the API. */
 import * as v from "valibot";
 import { limitedResources, quotaWildcardsMax, type Quota, type ReplicaLimits } from "../model/quota/quota.ts";
 import type { Checked, FieldsOf } from "./template.ts";

@@ -1,8 +1,11 @@
-/** The output of a job's tries: as a node stores it, and as nodes ask each other which they have. */
+/** Schemas for the output of a job's tries: the stored records, and the RPC that lists them. */
 import * as v from "valibot";
 import { countSchema, idSchema, millisSchema, promiseIdSchema } from "./scalars.ts";
 
-/** The number alone does not name a run: both sides of a cut count, and so does a later job of the same name. */
+/**
+ * Identifies a run. The number alone is ambiguous, because both sides of a network partition assign numbers,
+ * and so does a later job of the same name.
+ */
 export const runKeySchema = v.object({ deployment: idSchema, number: countSchema, dueMs: millisSchema });
 export type RunKey = v.InferOutput<typeof runKeySchema>;
 
@@ -11,16 +14,16 @@ const heldTrySchema = v.object({
   replica: countSchema,
   completion: countSchema,
   try: countSchema,
-  /** Its first lines have made room for later ones. */
+  /** Whether the earliest lines were dropped to make space for later ones. */
   isCut: v.boolean(),
-  /** Its promise has left the book: no more lines come. */
+  /** Whether the promise has left the promise table, so that no more lines will follow. */
   isOver: v.boolean(),
 });
 export type HeldTry = v.InferOutput<typeof heldTrySchema>;
 
 export const heldTriesSchema = v.object({ tries: v.array(heldTrySchema) });
 
-/** Of one container; its lines are a record of their own, read only when somebody asks. */
+/** Metadata of one container's output. The lines are in a separate record, which is read only on request. */
 export const keptOutputSchema = v.object({
   ...runKeySchema.entries,
   ...v.omit(heldTrySchema, ["isOver"]).entries,

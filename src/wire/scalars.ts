@@ -1,9 +1,9 @@
 /**
- * Schemas of the plain values that nouns are made of.
+ * Schemas of the primitive values from which the domain types are built.
  *
- * valibot, because one schema checks and gives the type,
- * for 50 KB and a millisecond. zod takes 8 MB more of a process that runs for months;
- * ajv and typebox make code from strings, which the binary forbids.
+ * Muster uses valibot because one schema gives both validation and the type, for 50 KB and a millisecond. zod
+ * would add 8 MB to a process that runs for months. ajv and typebox generate code from strings, which the
+ * binary forbids.
  */
 import * as v from "valibot";
 import { milestones, prerequisitesMax } from "../model/order.ts";
@@ -24,9 +24,9 @@ export const countSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 /** Wall-clock readings may be fractional or skewed; they only have to be finite. */
 export const millisSchema = v.pipe(v.number(), v.finite());
 export const textSchema = v.pipe(v.string(), v.maxLength(4_096));
-/** A DNS label; before that of a store's cohort stands a prefix. */
+/** A DNS label, with room for the prefix that the name of a store's cohort has. */
 export const nameSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(63 + storePrefix.length));
-/** `NAMESPACE/NAME` or `NAMESPACE/*`; a newer release may know more of them. */
+/** `NAMESPACE/NAME` or `NAMESPACE/*`. Checked loosely, because a newer release may allow other forms. */
 const callersSchema = v.pipe(v.array(v.pipe(v.string(), v.minLength(1), v.maxLength(256))), v.maxLength(256));
 export const reachEntries = {
   allow: v.exactOptional(callersSchema),
@@ -49,7 +49,7 @@ export const placeSchema = v.object({
 });
 /** `NAMESPACE/NAME`. */
 export const deploymentNameSchema = v.pipe(v.string(), v.minLength(3), v.maxLength(127 + storePrefix.length));
-/** By `NAMESPACE/NAME`. */
+/** Keyed by `NAMESPACE/NAME`. */
 export const prerequisitesSchema = v.pipe(
   v.record(deploymentNameSchema, v.picklist(milestones)),
   v.check((after) => Object.keys(after).length <= prerequisitesMax),
@@ -58,14 +58,16 @@ export const bytesSchema = v.instance(Uint8Array);
 
 const wordSchema = v.pipe(v.string(), v.regex(/^[a-z][a-z-]{0,31}$/, "expected a word"));
 
-/** One of the words, or one that only a newer release knows. */
+/**
+ * Returns an open enum schema, which accepts the listed values and keeps unknown ones from newer releases.
+ */
 export function toldSchema<const Words extends readonly string[]>(
   _words: Words,
 ): v.GenericSchema<unknown, Told<Words[number]>> {
   return wordSchema;
 }
 
-/** One of the words; what only a newer release knows is read as `other`. */
+/** Returns an enum schema that maps unknown values from newer releases to `other`. */
 export function knownSchema<const Words extends readonly string[]>(words: Words, other: Words[number]) {
   return v.pipe(
     wordSchema,

@@ -1,4 +1,4 @@
-/** What nodes ask the members of a store's cohort. */
+/** Schemas of the RPCs to the members of a store's cohort. */
 import * as v from "valibot";
 import { requestIdSchema } from "./cohort.ts";
 import { problemSchema } from "./nouns.ts";
@@ -17,7 +17,7 @@ export const storeMethods = {
     response: v.variant("kind", [
       v.object({ kind: v.literal("written"), version: countSchema, changed: v.boolean() }),
       v.object({ kind: v.literal("problem"), problem: problemSchema }),
-      /** It is in the log, and the second machine has yet to get it. */
+      /** The write is in the log, but has not been replicated to a second machine yet. */
       v.object({ kind: v.literal("uncopied") }),
       ...elsewhere,
     ]),
@@ -26,13 +26,13 @@ export const storeMethods = {
     name: "store.read",
     request: v.object({
       group: groupIdSchema,
-      /** Any member answers with what it has. */
+      /** Allows any member to respond from its local state. */
       isStale: v.boolean(),
       key: v.exactOptional(valueKeySchema),
       prefix: v.exactOptional(valueKeySchema),
-      /** Otherwise the contents are empty. */
+      /** If false, the values are returned with empty contents. */
       withContents: v.boolean(),
-      /** A steward whose store has this version sends no values. */
+      /** The leader omits the values if the store is still at this version. */
       unlessVersion: v.exactOptional(countSchema),
     }),
     response: v.variant("kind", [

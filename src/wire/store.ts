@@ -1,4 +1,4 @@
-/** Stores, as logs, snapshots and calls carry them. */
+/** Schemas of key-value store data in log entries, snapshots and RPCs. */
 import { holdingSchema } from "./locks.ts";
 import * as v from "valibot";
 import { valueKeyLengthMax } from "../model/store.ts";

@@ -1,4 +1,4 @@
-/** Streams between nodes: what opens them, and their frames. */
+/** Schemas of the streams between nodes: their opening headers and their frames. */
 import * as v from "valibot";
 import { problemSchema } from "./nouns.ts";
 import { bytesSchema, countSchema, groupIdSchema, promiseIdSchema } from "./scalars.ts";
@@ -20,7 +20,7 @@ export const logsHeaderSchema = v.object({
   container: v.exactOptional(containerNameSchema),
 });
 
-/** Lines that were there at once. */
+/** A batch of log lines. */
 export const logLinesSchema = v.array(
   v.object({
     stream: v.picklist(["stdout", "stderr"]),
@@ -31,7 +31,7 @@ export const logLinesSchema = v.array(
 
 export const execHeaderSchema = v.object({
   promise: promiseIdSchema,
-  /** Absent: the first of the spec. */
+  /** Defaults to the first container of the spec. */
   container: v.exactOptional(containerNameSchema),
   request: v.object({
     args: v.pipe(v.array(v.string()), v.minLength(1)),
@@ -49,7 +49,7 @@ export const eventsHeaderSchema = v.object({
   tail: v.exactOptional(countSchema),
 });
 
-/** Frames of an exec stream, towards the process and back. */
+/** Frames of an exec stream, to the process and from it. */
 export const execInputSchema = v.variant("kind", [
   v.object({ kind: v.literal("input"), data: bytesSchema }),
   v.object({ kind: v.literal("end") }),
@@ -65,14 +65,14 @@ export const execOutputSchema = v.variant("kind", [
   v.object({ kind: v.literal("problem"), problem: problemSchema }),
 ]);
 
-/** The frames that follow are those of an exec. */
+/** Header of an attach stream, which then uses the exec frames. */
 export const attachHeaderSchema = v.object({
   promise: promiseIdSchema,
   container: containerNameSchema,
   terminal: v.exactOptional(v.object({ columns: countSchema, rows: countSchema })),
 });
 
-/** The frames that follow are those of an exec, whose output and input are the connection's. */
+/** Header of a port-forward stream, which then carries the connection's data in exec frames. */
 export const forwardHeaderSchema = v.object({
   promise: promiseIdSchema,
   port: v.pipe(countSchema, v.minValue(1), v.maxValue(65_535)),
@@ -85,7 +85,7 @@ export const copyHeaderSchema = v.object({
   path: v.pipe(v.string(), v.minLength(1), v.maxLength(4_096)),
 });
 
-/** Of an archive; who has all of it says `done`. */
+/** Frames of an archive copy. The side that has the complete archive sends `done`. */
 export const copyFrameSchema = v.variant("kind", [
   v.object({ kind: v.literal("started") }),
   v.object({ kind: v.literal("data"), data: bytesSchema }),

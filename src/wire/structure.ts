@@ -1,18 +1,21 @@
 /**
- * Walks MessagePack bytes without building anything, so that a peer cannot make the decoder allocate more
- * than it sent, overflow the stack, or construct anything but plain data: no extension types (dates, sets,
- * errors, regular expressions, references), text keys only, bounded depth, every length covered by bytes.
+ * Validates MessagePack bytes before decoding, without building any value. This keeps a peer from making the
+ * decoder allocate more than was sent, overflow the stack, or construct anything but plain data.
+ *
+ * The rules: no extension types (dates, sets, errors, regular expressions, references), string keys only,
+ * limited depth, and no length beyond the end of the input.
  */
 
 /** Deepest nesting of arrays and maps. */
 export const depthMax = 64;
 
-/** Undefined when `bytes` hold exactly one permitted value, else what is wrong and where. */
+/** Returns undefined if `bytes` hold exactly one permitted value, and otherwise the error and its offset. */
 export function structureFault(bytes: Uint8Array): string | undefined {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const size = bytes.byteLength;
   let at = 0;
-  // Values still to come on each open level; a map counts its keys too, and `keyed` tells when one is next.
+  // Number of values remaining on each open level. A map's keys count too, and `keyed` marks the levels that
+  // are maps.
   const left: number[] = [1];
   const keyed: boolean[] = [false];
   while (left.length > 0) {
@@ -37,7 +40,7 @@ export function structureFault(bytes: Uint8Array): string | undefined {
     at += header;
     if (layout.kind === "array" || layout.kind === "map") {
       const values = layout.kind === "map" ? count * 2 : count;
-      // Each value takes a byte at least: a longer claim is a lie and would only cost memory.
+      // Each value takes at least one byte, so a larger count is invalid and would only waste memory.
       if (values > size - at) return `a length beyond the end at byte ${at}`;
       if (left.length > depthMax) return `nested deeper than ${depthMax} at byte ${at}`;
       left.push(values);
@@ -54,7 +57,7 @@ interface Layout {
   readonly kind: "scalar" | "array" | "map" | "undefined";
   /** Bytes of the length field after the tag. */
   readonly lengthBytes: 0 | 1 | 2 | 4;
-  /** Payload bytes, or elements, when the tag itself tells. */
+  /** Number of payload bytes or elements, if the tag itself encodes it. */
   readonly count?: number;
 }
 
@@ -108,7 +111,7 @@ function describe(tag: number): Layout | undefined {
     case 0xcd:
     case 0xd1:
       return scalar(2);
-    // fixext 1 of type 0 is msgpackr's form of undefined, the one extension let through.
+    // fixext 1 of type 0 is msgpackr's encoding of undefined, and the only extension allowed.
     case 0xd4:
       return { kind: "undefined", lengthBytes: 0, count: 2 };
     case 0xdc:

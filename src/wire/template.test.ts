@@ -41,13 +41,13 @@ function read(value: unknown): ReplicaTemplate {
   return decodeAs(templateSchema, encode(value));
 }
 
-test("a template comes back with all its fields, and in the same bytes", () => {
+test("a template round-trips with all its fields and re-encodes to the same bytes", () => {
   const once = read(template);
   expect(once).toEqual(template);
   expect(encode(read(once))).toEqual(encode(once));
 });
 
-test("what a newer release adds is left out, and what it allows more of is taken", () => {
+test("unknown fields from a newer release are dropped, and its larger limits are accepted", () => {
   const container = defined(template.containers[0], "the container");
   const newer = {
     ...template,

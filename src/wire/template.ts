@@ -1,6 +1,7 @@
 /**
- * What runs, described once: the fields of a resolved template and of what kind each value is. How a kind is checked depends
- * on who says it, so there are two sets of rules: the ones here are for peers and disk, those of requests are the API's.
+ * The single definition of a resolved replica template: its fields and the kind of each value. Validation
+ * depends on the source, so there are two rule sets. This file has the rules for peers and disk, and the API
+ * server has those for requests.
  */
 import * as v from "valibot";
 import type { Probe, Probes } from "../model/container/probe.ts";
@@ -23,10 +24,10 @@ import { apiScopes } from "../model/rights/program.ts";
 import { countSchema, millisSchema, textSchema } from "./scalars.ts";
 import { configNamePattern, configNameWords, copiesMax, type ConfigCopy } from "../model/config.ts";
 
-/** A schema of whatever may come, whose values are of the type. */
+/** A schema that accepts unknown input and produces a `T`. */
 export type Checked<T> = v.GenericSchema<unknown, T>;
 
-/** One check for each kind of value; `what` is a phrase for whoever has to mend the value. */
+/** One schema for each kind of value. `what` describes the expected value in error messages. */
 export interface TemplateRules {
   object<const Entries extends v.ObjectEntries>(
     entries: Entries,
@@ -34,7 +35,7 @@ export interface TemplateRules {
   list<T>(what: string, item: Checked<T>): Checked<T[]>;
   /** Containers of one replica. */
   containers<T>(item: Checked<T>): Checked<T[]>;
-  /** One of several objects that differ in their kind. */
+  /** A union of objects, discriminated by `kind`. */
   kinds<const Options extends readonly v.GenericSchema[]>(
     what: string,
     options: Options,
@@ -51,9 +52,9 @@ export interface TemplateRules {
   readonly name: Checked<string>;
   readonly image: Checked<string>;
   readonly path: Checked<string>;
-  /** Where a file is put inside a container. */
+  /** The path of a file inside a container. */
   readonly target: Checked<string>;
-  /** A place inside a volume. */
+  /** A path inside a volume. */
   readonly subpath: Checked<string>;
   readonly user: Checked<string>;
   readonly group: Checked<string>;
@@ -63,7 +64,7 @@ export interface TemplateRules {
   readonly runtime: Checked<string>;
   readonly hostname: Checked<string>;
   readonly extraHost: Checked<string>;
-  /** Who answers questions for names: an address. */
+  /** The IP address of a DNS server. */
   readonly resolver: Checked<string>;
   readonly domain: Checked<string>;
   readonly resolverOption: Checked<string>;
@@ -78,13 +79,13 @@ export interface TemplateRules {
 
   readonly port: Checked<number>;
   readonly publishedPort: Checked<number>;
-  /** One of a machine, IPv4 or IPv6. */
+  /** An IPv4 or IPv6 address of a machine. */
   readonly address: Checked<string>;
   readonly cpu: Checked<number>;
   /** Bytes, or 0 for no limit. */
   readonly memory: Checked<number>;
   readonly size: Checked<number>;
-  /** Of /dev/shm: there is always a limit. */
+  /** The size of /dev/shm, which always has a limit. */
   readonly sharedMemory: Checked<number>;
   readonly pids: Checked<number>;
   readonly mode: Checked<number>;
@@ -96,7 +97,10 @@ export interface TemplateRules {
   readonly stopTimeout: Checked<number>;
 }
 
-/** Every field of the type, optional ones too: one that is left out here would be lost on its way. */
+/**
+ * Requires a schema for every field of `T`, including optional ones, because a field without a schema would
+ * be silently dropped.
+ */
 export type FieldsOf<T> = Readonly<Record<keyof T, v.GenericSchema>>;
 
 const optional = v.exactOptional;
@@ -278,8 +282,8 @@ const args = v.pipe(v.array(argument), v.maxLength(4_096));
 const texts = v.record(v.string(), v.string());
 
 /**
- * Wider than what requests may say, though bounded: a newer release may allow more than this one, and has fields that this
- * one does not know and leaves out.
+ * More permissive than the rules for API requests, but still bounded. A newer release may allow larger
+ * values, and its unknown fields are dropped.
  */
 export const peerRules: TemplateRules = {
   object: (entries) => v.object(entries),

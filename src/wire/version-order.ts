@@ -1,4 +1,4 @@
-/** Versions that are waited for, in requests, log entries and listings. */
+/** Schemas of the versions that a deployment waits for, in requests, log entries and listings. */
 import * as v from "valibot";
 import { prerequisitesMax } from "../model/order.ts";
 import { listedCauseMax, versionStandings } from "../model/version-order.ts";

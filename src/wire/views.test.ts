@@ -53,17 +53,17 @@ const cohort: CohortView = {
   freshness,
 };
 
-/** What a peer sends is JSON text. */
+/** Parses a value the way a peer's view arrives, as JSON text. */
 function read<Schema extends v.GenericSchema>(schema: Schema, value: unknown): v.InferOutput<Schema> {
   return jsonAs(schema, JSON.stringify(value));
 }
 
-test("a view comes back as it was told", () => {
+test("a view round-trips unchanged", () => {
   expect(read(deploymentViewSchema, deployment)).toEqual(deployment);
   expect(read(cohortViewSchema, cohort)).toEqual(cohort);
 });
 
-test("of a newer release's view the fields that are known here are read, and its words kept", () => {
+test("a view from a newer release loses its unknown fields and keeps its unknown enum values", () => {
   const replicas = [{ ...replica, phase: "frozen", zone: "a", containers: [{ ...container, phase: "new" }] }];
   const newer = { ...deployment, status: "paused", kind: "job", replicas };
   expect(read(deploymentViewSchema, newer)).toEqual({
@@ -84,11 +84,11 @@ test.each([
   ["lacks its members", cohortViewSchema, JSON.stringify({ ...cohort, members: undefined })],
   ["has a number for a text", promiseViewsSchema, '[{"promise":1}]'],
   ["has no machine", nodeUsageViewSchema, '{"node":"a","nodeName":"a","atMs":1,"containers":[]}'],
-] as const)("an answer that %s is refused", (_what, schema, json) => {
+] as const)("a response that %s is rejected", (_what, schema, json) => {
   expect(() => jsonAs<v.GenericSchema>(schema, json)).toThrow();
 });
 
-test("an event keeps the kind that a newer release gave it", () => {
+test("an event keeps an unknown kind from a newer release", () => {
   const event = {
     deployment: "default/web",
     index: 1,
@@ -101,7 +101,7 @@ test("an event keeps the kind that a newer release gave it", () => {
   expect(checkedAs(historyEventSchema, { ...event, machine: "one" })).toEqual(event);
 });
 
-test("a code or reason that only a newer release knows is read as one that asks for no other step", () => {
+test("an unknown problem code or refusal reason falls back to a neutral one", () => {
   const problem = { code: "frozen", message: "default/web is frozen", next: "thaw it" };
   expect(checkedAs(problemSchema, problem)).toEqual({ ...problem, code: "unsupported" });
   expect(checkedAs(problemSchema, { ...problem, code: "conflict" }).code).toBe("conflict");

@@ -1,6 +1,7 @@
 /**
- * What nodes answer each other of deployments, promises and usage, described once. As with templates there are two sets of
- * rules: the ones here read what a peer says, the API's document tells exactly what this release says.
+ * The single definition of the deployment, promise and usage views that nodes exchange. As for templates,
+ * there are two rule sets. The tolerant rules here parse data from peers, and the API's strict rules document
+ * exactly what this release sends.
  */
 import * as v from "valibot";
 import type { Advice } from "../model/advice.ts";
@@ -39,7 +40,7 @@ import { peerRules, portOf, type Checked, type FieldsOf, type TemplateRules } fr
 export interface ViewRules {
   readonly object: TemplateRules["object"];
   word<const Words extends readonly string[]>(words: Words): Checked<Told<Words[number]>>;
-  /** What is counted, from 0. */
+  /** A non-negative count. */
   readonly count: Checked<number>;
   readonly spec: Checked<DeploymentSpec>;
   readonly prerequisites: Checked<Prerequisites>;

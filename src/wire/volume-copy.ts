@@ -1,4 +1,4 @@
-/** The stream that carries the passes of one volume. Its bytes are the copier's. */
+/** The stream that carries the copy passes of one volume. The volume copier defines its content. */
 import * as v from "valibot";
 import { idSchema, nameSchema } from "./scalars.ts";
 

@@ -40,11 +40,11 @@ const bulletinSchema: Checked<Bulletin> = v.object({
   is: watchedDeploymentOf(peerViewRules),
 });
 
-/** A frame of the stream, as JSON like all views. An empty one says that the node is still there. */
+/** A frame of the status update stream, sent as JSON like all views. An empty frame is a keepalive. */
 export const bulletinsFrameSchema = v.object({
   bulletins: v.array(bulletinSchema),
   withdrawn: v.array(groupIdSchema),
-  /** Every cohort has had its first bulletin. */
+  /** True once the initial status of every cohort has been sent. */
   isWhole: v.boolean(),
 });
 
@@ -68,5 +68,5 @@ const excerptSchema: Checked<Excerpt> = v.object({
   isRelated: v.boolean(),
 });
 
-/** Nothing from a node that is no member. */
+/** Empty if the node is not a member of the cohort. */
 export const excerptResponseSchema = v.object({ excerpt: v.exactOptional(excerptSchema) });

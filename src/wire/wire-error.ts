@@ -1,11 +1,13 @@
 /**
- * Why bytes were refused.
- * `malformed`: not MessagePack of the permitted kind; `too-large`: over the bound, nothing was decoded; `mismatch`:
- * well-formed, but not the shape that was asked for; `unencodable`: a value that has no form on the wire.
+ * Reasons for a codec failure.
+ * - `malformed`: not MessagePack, or a type that is not permitted.
+ * - `too-large`: over the size limit, so nothing was decoded.
+ * - `mismatch`: well-formed, but does not match the schema.
+ * - `unencodable`: the value cannot be encoded.
  */
 export type WireErrorCode = "malformed" | "too-large" | "mismatch" | "unencodable";
 
-/** Thrown by the codec. A driver catches it where it takes bytes from a peer and drops the message. */
+/** Thrown by the codec. A driver that receives bytes from a peer catches it and drops the message. */
 export class WireError extends Error {
   override readonly name = "WireError";
   readonly code: WireErrorCode;
