@@ -71,7 +71,7 @@ test("posts and calls reach a node behind a cut link, which sees who sent them",
 test("who is forgotten comes in by no detour either, though the node in between has not heard of it", async () => {
   const { near, far, heard } = await cutApart(a?.id);
   const asked = near.call(far, "m", bytes("hello"), { timeoutMs: 1_000 });
-  expect(await asked.catch(String)).toContain("the fleet has forgotten who asks");
+  expect(await asked.catch(String)).toContain("the caller has been removed from the fleet");
   near.post(far, "raft", bytes("beat"));
   const stream = await near.open(far, "s", bytes("x"), { timeoutMs: 1_000 });
   const chunks = (async () => {

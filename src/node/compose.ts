@@ -90,7 +90,7 @@ export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Pr
     throw new ProblemError({
       code: "unsupported",
       message: `--encryption on: ${fault}`,
-      ...advise`${{ kind: "run-doctor" }} says what to install; --encryption auto starts without it`,
+      ...advise`${{ kind: "run-doctor" }} shows what to install; or use --encryption auto to start without encryption`,
     });
   const clock = new SystemClock();
   const logger = new LineLogger(
@@ -144,7 +144,7 @@ export async function startNode(options: NodeOptions, fleet?: FleetInMaking): Pr
       processMetrics.close();
       await agent.close();
       groups.close();
-      logger.info("agent ended");
+      logger.info("agent stopped");
     };
     return { api: agent, logger, closed: agent.closed, close, undo: () => close().then(forgetFleet) };
   } catch (error) {
@@ -422,8 +422,8 @@ function openStore(dataDirectory: string): SqliteStore {
         code: isLocked ? "conflict" : "internal",
         message: error.message,
         ...(isLocked
-          ? advise`end that agent first (${{ kind: "stop-agent" }}), or give this one a --data-dir of its own`
-          : { next: `look at ${dataDirectory}` }),
+          ? advise`stop that agent first (${{ kind: "stop-agent" }}), or give this agent its own --data-dir`
+          : { next: `check ${dataDirectory}` }),
       },
       { cause: error },
     );

@@ -38,7 +38,7 @@ export function claimDataDirectory(path: string): void {
     throw new ProblemError({
       code: "conflict",
       message: `${path} holds files that are not Muster's: ${strangers.sort().slice(0, 3).join(", ")}`,
-      next: "give --data-dir a directory that is empty or does not exist yet",
+      next: "set --data-dir to a directory that is empty or does not exist yet",
     });
   } catch (error) {
     if (error instanceof ProblemError) throw error;

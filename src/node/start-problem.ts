@@ -37,8 +37,8 @@ export function startProblem(
     return new ProblemError(
       {
         code: "invalid-request",
-        message: `${options.listen} is no address of this machine`,
-        next: "choose one that is with --listen; how others reach it is for --advertise to say",
+        message: `${options.listen} is not an address of this machine`,
+        next: "set --listen to a local address, and use --advertise for the address that other nodes connect to",
       },
       { cause: error },
     );
@@ -48,7 +48,7 @@ export function startProblem(
       {
         code: "unsupported",
         message: error.message,
-        ...advise`${{ kind: "run-doctor" }} says what to install`,
+        ...advise`${{ kind: "run-doctor" }} shows what to install`,
       },
       { cause: error },
     );
@@ -58,7 +58,7 @@ export function startProblem(
       {
         code: "internal",
         message: `${options.dataDirectory} holds a record that this version cannot read: ${error.message}`,
-        next: "start the version that wrote it, or give this one a --data-dir of its own",
+        next: "start the version that wrote it, or give this version its own --data-dir",
       },
       { cause: error },
     );

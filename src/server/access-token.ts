@@ -48,7 +48,7 @@ export function holderOf(token: string): WhoCalls {
     if (timingSafeEqual(digest(shown), wanted)) return rootCaller;
     throw new ProblemError({
       code: "unauthorized",
-      message: "by TCP the API answers only who shows its token",
+      message: "requests over TCP require the API token",
       next: "send the header Authorization: Bearer TOKEN; the file api-token in the agent's data directory holds it",
     });
   };

@@ -67,7 +67,7 @@ const described = <Schema extends GenericSchema>(schema: Schema, words: string) 
 
 const advice = described(
   adviceOf(strictObject),
-  "A command that helps, and on whom. Later releases have more kinds: pass those over, the text beside them says the same.",
+  "A suggested command and its target. Later releases may add kinds; ignore unknown ones, because the accompanying text has the same information.",
 );
 const helps = array(advice);
 
@@ -98,7 +98,7 @@ const problem: Checked<Problem> = strictObject({
   ),
   next: exactOptional(string()),
   helps: exactOptional(helps),
-  isUnknownRoute: exactOptional(described(literal(true), "What was not found is the request's own path.")),
+  isUnknownRoute: exactOptional(described(literal(true), "The request's path is not a known route.")),
 });
 
 const empty = strictObject({});
@@ -107,11 +107,11 @@ const write: Checked<WriteAnswer> = strictObject({
   deployment: string(),
   templateHash: string(),
   desired: count,
-  changed: described(boolean(), "False when the deployment already was exactly so."),
+  changed: described(boolean(), "False if the deployment already matched the request."),
   epoch: count,
   index: count,
   notes: texts,
-  run: exactOptional(described(count, "Of a job: the run that this write began or ended.")),
+  run: exactOptional(described(count, "For a job, the run that this write started or stopped.")),
   helps: exactOptional(helps),
 });
 
@@ -119,7 +119,7 @@ const deployment: Checked<JudgedDeployment> = strictObject({
   ...deploymentFieldsOf(rules),
   troubles: described(
     array(troubleSchema),
-    "What is wrong or under way, the gravest first; empty when it is well. Without what `/v1/network` tells.",
+    "Problems and work in progress, most severe first; empty if the deployment is healthy. Excludes the problems that `/v1/network` reports.",
   ),
 });
 
@@ -148,7 +148,7 @@ const node: Checked<NodeView> = strictObject({
   condition: exactOptional(
     described(
       picklist(memberConditions),
-      "What the node says of itself: it is about to leave, its store takes no writes, or has taken none for long.",
+      "The condition that the node reports, such as that it is about to leave, or that writes to its store are failing or have failed for a long time.",
     ),
   ),
   addresses: texts,
@@ -158,15 +158,19 @@ const node: Checked<NodeView> = strictObject({
   free: resources,
   zone: exactOptional(string()),
   labels: record(string(), string()),
-  taints: exactOptional(described(texts, "Words that keep away replicas which do not tolerate them.")),
-  protocol: exactOptional(described(count, "The newest version of the protocol that it knows.")),
-  heardMs: exactOptional(described(count, "Of a dead one: when the answering node last heard it.")),
-  returnedMs: exactOptional(described(count, "When the answering agent last saw it come back from a death.")),
-  life: exactOptional(described(count, "Another number after each start of its agent.")),
-  hasFirewall: exactOptional(
-    described(literal(true), "A firewall of its machine drops what is forwarded for replicas."),
+  taints: exactOptional(described(texts, "Taints, which keep away replicas that do not tolerate them.")),
+  protocol: exactOptional(described(count, "The highest protocol version that the node supports.")),
+  heardMs: exactOptional(
+    described(count, "For a dead node, the time of its last contact with the responding node."),
   ),
-  self: described(boolean(), "This is the node that answers."),
+  returnedMs: exactOptional(
+    described(count, "When the responding agent last saw the node return after being dead."),
+  ),
+  life: exactOptional(described(count, "A boot id, which changes each time the node's agent starts.")),
+  hasFirewall: exactOptional(
+    described(literal(true), "A firewall on the machine drops forwarded replica traffic."),
+  ),
+  self: described(boolean(), "True for the responding node."),
 });
 
 const namespace: Checked<NamespaceView> = strictObject({
@@ -188,7 +192,10 @@ const event: Checked<HistoryEvent> = strictObject({
   promise: exactOptional(string()),
   cause: string(),
   heardMs: exactOptional(
-    described(count, "Of `broken` by a machine's death: when the steward last heard it."),
+    described(
+      count,
+      "For a `broken` event caused by a machine failure, the time of the leader's last contact with that machine.",
+    ),
   ),
   helps: exactOptional(helps),
 });
@@ -212,11 +219,11 @@ export const answers = {
       uptimeMs: count,
       fleet: string(),
       members: strictObject({ alive: count, suspect: count, dead: count }),
-      refusal: exactOptional(described(string(), "Why a machine of the fleet does not let this node in.")),
+      refusal: exactOptional(described(string(), "The reason why a machine of the fleet rejects this node.")),
       admittedBy: exactOptional(
         described(
           strictObject({ address: string(), name: exactOptional(string()) }),
-          "The member that let this node in, when it joined with this start of its agent.",
+          "The member that admitted this node, if it joined during the current agent run.",
         ),
       ),
       promises: count,
@@ -228,9 +235,11 @@ export const answers = {
     strictObject({
       caller: string(),
       role: picklist(roles),
-      namespaces: exactOptional(described(texts, "Absent: all of them.")),
-      node: described(string(), "The name of the node that answers."),
-      deployment: exactOptional(described(string(), "Of a program: its deployment, such as shop/web.")),
+      namespaces: exactOptional(described(texts, "If absent, the role applies to all namespaces.")),
+      node: described(string(), "The name of the responding node."),
+      deployment: exactOptional(
+        described(string(), "If the caller is a program, its deployment, such as shop/web."),
+      ),
       replica: exactOptional(count),
       api: exactOptional(picklist(apiScopes)),
     }),
@@ -256,7 +265,7 @@ export const answers = {
           nodeName: string(),
           madeAtMs: count,
           expiresAtMs: count,
-          once: described(boolean(), "It lets one machine in, at the node that made it."),
+          once: described(boolean(), "A single-use invite, which only the node that created it accepts."),
         }),
       ),
       unreachable: texts,
@@ -272,14 +281,20 @@ export const answers = {
     strictObject({
       node: string(),
       name: string(),
-      untold: described(texts, "Nodes that have the fleet's new keys still to come."),
-      waiting: described(texts, "Deployments that may still wait for data on it: no steward answered."),
+      untold: described(texts, "Nodes that have not yet received the fleet's new keys."),
+      waiting: described(
+        texts,
+        "Deployments that may still be waiting for data on the node, because their leader did not respond.",
+      ),
     }),
   ),
   inviteTakenBack: of<Awaited<ReturnType<FleetApi["invites"]["takeBack"]>>>(
     strictObject({
       id: string(),
-      unreachable: described(texts, "Nodes that were not told: they ask others before they let anybody in."),
+      unreachable: described(
+        texts,
+        "Nodes that did not receive the revocation. They check with other nodes before admitting a machine.",
+      ),
     }),
   ),
   promises: of<Awaited<ReturnType<FleetApi["promises"]>>>(
@@ -313,13 +328,13 @@ export const answers = {
       stream: picklist(["stdout", "stderr"]),
       atMs: count,
       text: string(),
-      isNote: exactOptional(described(literal(true), "Muster's own line in the output of a job.")),
+      isNote: exactOptional(described(literal(true), "A line that Muster added to the output of a job.")),
     }),
   ),
   network: of<NetworkView>(
     strictObject({
       openNamespaces: exactOptional(
-        described(texts, "Namespaces whose replicas reach each other, as the answering node knows them."),
+        described(texts, "Namespaces whose replicas can reach each other, as known to the responding node."),
       ),
       nodes: array(nodeNetworkViewOf(rules)),
       unreachable: texts,
@@ -334,7 +349,7 @@ export const answers = {
               name: string(),
             }),
           ),
-          "Published on an address that no node which answers has.",
+          "Ports published on an address that none of the responding nodes has.",
         ),
       ),
     }),
@@ -344,11 +359,14 @@ export const answers = {
     strictObject({
       name: string(),
       isOpen: boolean(),
-      changed: described(boolean(), "False when it was so already."),
+      changed: described(boolean(), "False if the request changed nothing."),
       alike: exactOptional(
-        described(texts, "Namespaces whose packets cannot be told from its own: they come in all the same."),
+        described(
+          texts,
+          "Namespaces whose packets cannot be distinguished from this namespace's, and are therefore still admitted.",
+        ),
       ),
-      withinMs: described(count, "After this every machine that is reached goes by it."),
+      withinMs: described(count, "Time within which every reachable machine enforces the change."),
       ...quotaAndUse,
       unreachable: exactOptional(described(texts, "Machines that have not confirmed the quota.")),
     }),

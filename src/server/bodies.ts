@@ -137,7 +137,7 @@ export const rolloutSchema = v.union(
     closedObject({ kind: v.literal("pause") }),
     closedObject({ kind: v.literal("resume") }),
   ],
-  expected('{"kind": "undo"}, with the version in `to` or without, {"kind": "pause"} or {"kind": "resume"}'),
+  expected('{"kind": "undo"} with an optional version in `to`, {"kind": "pause"} or {"kind": "resume"}'),
 );
 export const inviteSchema = closedObject({
   ttlMs: whole(inviteTtlMsMin, inviteTtlMsMax),
@@ -281,7 +281,7 @@ export const restartQuery = v.pipe(
   choiceQuery,
   v.check(
     ({ replica, container }) => container === undefined || replica !== undefined,
-    "a container is one of a replica: name that, too",
+    "a container can be named only together with a replica",
   ),
 );
 export const filesQuery = closedObject({
@@ -311,7 +311,7 @@ export const saveSchema = closedObject({
 });
 export const tagsSchema = closedObject({
   references: v.pipe(
-    v.array(text, expected("a list of texts")),
+    v.array(text, expected("a list of strings")),
     v.maxLength(tagsAskedMax, `expected ${tagsAskedMax} images at most`),
   ),
 });
@@ -341,9 +341,9 @@ export function checked<Schema extends v.GenericSchema>(
   if (outcome.ok) return outcome.value;
   throw new ProblemError({
     code: "invalid-request",
-    message: `the ${what} is not as expected; nothing was changed`,
+    message: `the ${what} is invalid; nothing was changed`,
     places: outcome.error,
-    next: "correct the places named above; docs/reference/api.md describes every request",
+    next: "correct the fields listed above; docs/reference/api.md describes every request",
   });
 }
 
@@ -401,7 +401,7 @@ export function checkedJson<Schema extends v.GenericSchema>(
   if (isTooDeep(json))
     throw new ProblemError({
       code: "invalid-request",
-      message: `the body is nested more than ${depthMax} deep`,
+      message: `the body is nested more than ${depthMax} levels deep`,
     });
   let reserved: string | undefined;
   let value: unknown;

@@ -15,7 +15,7 @@ export function whole(min: number, max: number) {
 
 export const text = textOf("text");
 export const texts = v.pipe(
-  v.array(text, expected("a list of texts")),
+  v.array(text, expected("a list of strings")),
   v.maxLength(listLengthMax, `more than ${listLengthMax} items`),
 );
 export const flag = v.boolean(expected("true or false"));

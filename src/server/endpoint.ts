@@ -75,7 +75,7 @@ export function archive<T>(
     read(request, signal) {
       const given = checked(schema, queryOf(request), "query");
       if (request.body === null)
-        throw new ProblemError({ code: "invalid-request", message: "the body is to be a tar archive" });
+        throw new ProblemError({ code: "invalid-request", message: "the body must be a tar archive" });
       const bytes =
         signal === undefined
           ? request.body

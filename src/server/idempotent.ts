@@ -10,7 +10,7 @@ const personalIdDigits = 32;
 export const idempotent: HeaderDoc = {
   name: "Idempotency-Key",
   description:
-    "1 to 64 printable ASCII characters; a request sent again with the same key changes nothing twice.",
+    "1 to 64 printable ASCII characters. A retry with the same key does not apply the change twice.",
 };
 
 /**

@@ -39,5 +39,5 @@ export function jobFaults(spec: Parameters<typeof jobConflicts>[0]): readonly st
   const faults = jobConflicts(spec).map(({ path, message }) => `${formatPath(path)} ${message}`);
   return job === undefined || template.restart === restartOfJob(job)
     ? faults
-    : [...faults, `template.restart of a job with ${job.tries} as its tries is ${restartOfJob(job)}`];
+    : [...faults, `template.restart must be ${restartOfJob(job)} for a job with tries set to ${job.tries}`];
 }

@@ -63,14 +63,18 @@ export function openApiDocument(endpoints: readonly Endpoint[], version: string)
       title: "Muster",
       version,
       description:
-        "Every node serves it on its unix socket, and any node answers any request. docs/reference/api.md tells it in words.",
+        "Every node serves this API on its Unix socket, and any node can handle any request. See docs/reference/api.md for details.",
     },
     paths,
     security: [{}, { token: [] }],
     components: {
       schemas: schemas.components,
       securitySchemes: {
-        token: { type: "http", scheme: "bearer", description: "Asked for by TCP, not by the unix socket." },
+        token: {
+          type: "http",
+          scheme: "bearer",
+          description: "Required over TCP, but not on the Unix socket.",
+        },
       },
     },
   };
@@ -95,7 +99,7 @@ function operation(
   ];
   return {
     summary,
-    description: `Takes at least the role ${leastRole[needs]}.`,
+    description: `Requires at least the role ${leastRole[needs]}.`,
     "x-needs": needs,
     operationId: [method.toLowerCase(), ...path.split(/[/:]+/).filter((part) => part !== "")].join("-"),
     ...(parameters.length === 0 ? {} : { parameters }),
@@ -106,7 +110,7 @@ function operation(
       ...success(answer.doc, schemas),
       default: {
         description:
-          "What is wrong, where, and what to do next. Nothing was done, unless it says that the change may still take effect.",
+          "The error, its location, and a suggested next step. Nothing was changed, unless the message says that the change may still take effect.",
         content: { "application/json": { schema: schemas.of(answers.problem) } },
       },
     },
@@ -134,7 +138,7 @@ function success(answer: AnswerDoc, schemas: Converted): Operation["responses"] 
       return {
         200: {
           description:
-            'One JSON value a line, each of this schema; a failure on the way is a last line {"problem"}.',
+            'One JSON value of this schema per line. If the stream fails, the last line is {"problem"}.',
           content: { "application/x-ndjson": { schema: schemas.of(answers[answer.schema]) } },
         },
       };
@@ -142,7 +146,7 @@ function success(answer: AnswerDoc, schemas: Converted): Operation["responses"] 
       return {
         200: {
           description:
-            "Server-sent events whose data is of this schema; a failure is a last event named problem.",
+            "Server-sent events whose data has this schema. If the stream fails, the last event is named problem.",
           content: { "text/event-stream": { schema: schemas.of(answers[answer.schema]) } },
         },
       };
@@ -150,6 +154,6 @@ function success(answer: AnswerDoc, schemas: Converted): Operation["responses"] 
     case "bytes":
       return { 200: { description: "Done.", content: { [answer.type]: {} } } };
     case "websocket":
-      return { 101: { description: "A WebSocket; docs/reference/api.md has its frames." } };
+      return { 101: { description: "A WebSocket. docs/reference/api.md describes its frames." } };
   }
 }

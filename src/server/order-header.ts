@@ -11,7 +11,7 @@ const example = '{"afterVersions": {"shop/migrate": {"templateHash": "...", "epo
 
 export const orderHeader: HeaderDoc = {
   name: "Muster-Order",
-  description: `JSON such as \`${example}\`, from the answers to the declarations of deployments in \`after\`: a new version is held until these versions have got there. \`"runsAgain": true\` makes a new version of the same template.`,
+  description: `JSON such as \`${example}\`, built from the responses to the writes of the deployments in \`after\`. The new version waits until these versions reach their milestones. \`"runsAgain": true\` creates a new version even if the template is unchanged.`,
 };
 
 const orderSchema = v.strictObject(declaredOrderEntries);
@@ -21,12 +21,15 @@ export function orderIn(headers: Headers, { after = {} }: DeploymentSpec): Decla
   if (text === null) return {};
   const order = parseJson(orderSchema, text);
   if (order === undefined)
-    throw new ProblemError({ code: "invalid-request", message: `Muster-Order must be such as ${example}` });
+    throw new ProblemError({
+      code: "invalid-request",
+      message: `Muster-Order must be JSON such as ${example}`,
+    });
   const other = Object.keys(order.afterVersions ?? {}).find((name) => !Object.hasOwn(after, name));
   if (other === undefined) return orderOf(order);
   throw new ProblemError({
     code: "invalid-request",
     message: `Muster-Order names ${JSON.stringify(other)}, which is not in the spec's after`,
-    next: "name it there with its milestone, or leave it out",
+    next: "add it to after with its milestone, or remove it from the header",
   });
 }

@@ -11,7 +11,7 @@ import type { HeaderDoc } from "./endpoint.ts";
 export const pinsHeader: HeaderDoc = {
   name: "Muster-Pins",
   description:
-    "What tags of the spec mean now, as a JSON list like `pins` of a deployment. Another image for the same spec is another version.",
+    "The current digests of the spec's tags, as a JSON list like the `pins` of a deployment. A different image for the same spec creates a new version.",
 };
 
 export function pinsOf(headers: Headers): { readonly pins?: readonly Pin[] } {

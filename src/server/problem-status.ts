@@ -38,6 +38,6 @@ export function problemOf(error: unknown): Problem {
   return {
     code: "internal",
     message: `the agent failed: ${errorMessage(error)}`,
-    next: "look into the agent's log, and report it with that",
+    next: "check the agent's log, and include it when you report this bug",
   };
 }

@@ -16,12 +16,12 @@ export const quotaAndUse = {
       memoryBytes: count,
       replicas: count,
       deployments: v.array(v.strictObject({ name: v.string(), replicas: count, ...limitFieldsOf(count) })),
-      unreachable: v.exactOptional(names("Machines that do not answer: the sum may be too small.")),
+      unreachable: v.exactOptional(names("Machines that did not respond, so the totals may be too low.")),
     }),
   ),
 };
 
 export const quotaOrderSchema: Checked<QuotaOrder> = v.strictObject({
-  first: names("To be declared before the others: they make room."),
-  afterDeletions: names("To be declared last: they need the room of what is deleted."),
+  first: names("Deployments to apply first, because they free quota."),
+  afterDeletions: names("Deployments to apply last, because they need the quota that deletions free."),
 });

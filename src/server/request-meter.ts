@@ -53,7 +53,7 @@ export class RequestMeter {
       {
         type: "histogram",
         name: "muster_api_request_duration_seconds",
-        help: "Time until the answer to a request began, by route.",
+        help: "Time until the response to a request started, by route.",
         samples: rows.map(({ method, route, durations }) => durations.sample({ method, route })),
       },
     ];

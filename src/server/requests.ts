@@ -102,7 +102,7 @@ export async function upgraded(
   data: ExecSocket,
 ): Promise<Response | undefined> {
   if (server.upgrade(request, { data })) return undefined;
-  throw new ProblemError({ code: "invalid-request", message: "this is a WebSocket: ask for the upgrade" });
+  throw new ProblemError({ code: "invalid-request", message: "this route requires a WebSocket upgrade" });
 }
 
 export function namespaceOf(request: BunRequest<string>): string {

@@ -35,7 +35,7 @@ test("scalars in the programs field become JSON, and survive a round trip throug
 test.each([
   ["[proxy]", "expected a map"],
   ["{Proxy: {}}", "is not of the form"],
-  ["{proxy: {}, muster/proxy: {}}", "a second time"],
+  ["{proxy: {}, muster/proxy: {}}", "listed twice"],
   ["{proxy: yes}", "expected a map or a list"],
   [`{proxy: '{"constructor":1}'}`, "cannot be used"],
   [`{proxy: ${"[".repeat(17)}${"]".repeat(17)}}`, "nested more than 16"],
@@ -70,10 +70,11 @@ test.each(["ack", "took"])(
     const end = new AbortController();
     const known: unknown[] = [];
     for await (const line of watchFleet(proxy.client, { kinds: ["route"] }, { signal: end.signal })) {
-      if ("synced" in line) end.abort();
       if (!("route" in line) || line.route !== `shop/${path}`) continue;
       for (const caller of [viewer, proxy, root]) known.push(await post(caller, line.n));
+      break;
     }
+    end.abort();
     expect(known).toEqual([{ isKnown: false }, { isKnown: true }, { isKnown: true }]);
     expect(await post(proxy, -1)).toMatchObject({ problem: { code: "invalid-request" } });
   },

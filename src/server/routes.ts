@@ -113,7 +113,7 @@ function refuseStandIn(caller: Caller, { headers }: Request): void {
   throw new ProblemError({
     code: "forbidden",
     message: `${callerWords(caller)}, and only a program with api: fleet may send ${header}`,
-    next: "leave the header out",
+    next: "remove the header",
   });
 }
 

@@ -10,7 +10,7 @@ export function checkSocketPath(path: string): void {
     throw new ProblemError({
       code: "invalid-request",
       message: `the socket's path is longer than ${pathBytesMax} bytes: ${path}`,
-      next: "choose a shorter --data-dir, or give the socket a path of its own with --socket",
+      next: "choose a shorter --data-dir, or set another socket path with --socket",
     });
 }
 
@@ -32,15 +32,15 @@ export async function clearSocketFile(path: string): Promise<void> {
   if (await isAnswering(path))
     throw new ProblemError({
       code: "conflict",
-      message: `an agent already answers on ${path}`,
-      next: "end it first (muster down --keep), or give this one a --data-dir of its own",
+      message: `an agent is already listening on ${path}`,
+      next: "stop it first (muster down --keep), or give this agent its own --data-dir",
     });
   try {
     const found = lstatSync(path);
     if (!found.isSocket())
       throw new ProblemError({
         code: "conflict",
-        message: `${path} is in the way: it is not a socket`,
+        message: `${path} exists and is not a socket`,
         next: "move it away, or choose another path with --socket",
       });
     unlinkSync(path);

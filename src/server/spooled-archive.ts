@@ -14,7 +14,7 @@ const spoolBytesMax = 64_000_000_000;
 const shareMax = 0.9;
 const tarHeaderBytes = 512;
 const roomNext =
-  "name the archive's file on the agent's machine instead, or a directory with more room in TMPDIR";
+  "give the path of the archive on the agent's machine instead, or set TMPDIR to a directory with more free space";
 
 /** A temporary file, which is deleted on disposal. */
 export interface Spooled extends AsyncDisposable {
@@ -28,7 +28,7 @@ export interface Spooled extends AsyncDisposable {
 export async function spool(pieces: AsyncIterable<Uint8Array>, called: string): Promise<Spooled> {
   const notWritten = (error: unknown): never => {
     if (!(error instanceof Error && "syscall" in error)) throw error;
-    const message = `${called} could not be kept in ${tmpdir()}: ${error.message}`;
+    const message = `${called} could not be written to ${tmpdir()}: ${error.message}`;
     throw new ProblemError({ code: "internal", message, next: roomNext }, { cause: error });
   };
   const directory = await mkdtemp(join(tmpdir(), "muster-load-")).catch(notWritten);
@@ -63,15 +63,15 @@ export async function* checked(
       if (first.length >= tarHeaderBytes && !beginsArchive(first))
         throw new ProblemError({
           code: "invalid-request",
-          message: `${called} is no image archive: it begins neither as a tar file nor as a compressed one`,
-          next: "pipe in what docker save or muster image save writes",
+          message: `${called} is not an image archive: it is neither a tar file nor a compressed file`,
+          next: "pipe in the output of docker save or muster image save",
         });
     }
     bytes += piece.length;
     if (bytes > bytesMax)
       throw new ProblemError({
         code: "invalid-request",
-        message: `${called} is longer than the ${formatBytes(Math.floor(bytesMax))} that it may take in ${tmpdir()}`,
+        message: `${called} exceeds the ${formatBytes(Math.floor(bytesMax))} that it may use in ${tmpdir()}`,
         next: roomNext,
       });
     yield piece;

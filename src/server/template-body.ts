@@ -36,7 +36,7 @@ export function parsed(parse: (text: string) => Outcome<string, string>) {
       const outcome = parse(dataset.value);
       if (!outcome.ok) addIssue({ message: `${describe(dataset.value)} ${outcome.error}` });
       else if (outcome.value !== dataset.value)
-        addIssue({ message: `${describe(dataset.value)} is to be written as ${describe(outcome.value)}` });
+        addIssue({ message: `${describe(dataset.value)} must be written as ${describe(outcome.value)}` });
     }),
   );
 }
@@ -46,20 +46,20 @@ function matching(what: string, pattern: RegExp) {
 }
 
 function mapOf(what: string, pattern: RegExp) {
-  return v.record(matching(`the name of a ${what}`, pattern), text, expected("a map of texts"));
+  return v.record(matching(`the name of a ${what}`, pattern), text, expected("a map of strings"));
 }
 
 /** Returns a schema for a map whose values are already canonical. `parse` receives each key and value. */
 function parsedMap(parse: NamedParser) {
   return v.pipe(
-    v.record(v.string(), text, expected("a map of texts")),
+    v.record(v.string(), text, expected("a map of strings")),
     v.rawCheck(({ dataset, addIssue }) => {
       if (!dataset.typed) return;
       for (const [name, value] of Object.entries(dataset.value)) {
         const outcome = parse(name, value);
         if (outcome.ok && outcome.value === value) continue;
         const path = issuePath(dataset.value, [name]);
-        const message = outcome.ok ? `is to be written as ${describe(outcome.value)}` : outcome.error;
+        const message = outcome.ok ? `must be written as ${describe(outcome.value)}` : outcome.error;
         addIssue({ message, ...(path === undefined ? {} : { path }) });
       }
     }),
@@ -116,7 +116,7 @@ const rules: TemplateRules = {
         ? closedObject({ from: configNameSchema })
         : text,
     ),
-    expected("a map of texts"),
+    expected("a map of strings"),
   ),
   headers: v.pipe(
     mapOf("header", fields.headerNamePattern),

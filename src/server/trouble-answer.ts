@@ -10,17 +10,19 @@ const shape = v.objectWithRest(
   {
     kind: v.pipe(
       v.string(),
-      v.description("What is so; the other fields follow from it. The guide's page on status lists them."),
+      v.description(
+        "The kind of problem, which determines the other fields. The manual's page on statuses lists the kinds.",
+      ),
     ),
     needs: v.pipe(
       v.picklist(needs),
       v.description(
-        "`time`: work under way. `attention`: wrong, and it may pass. `person`: it stays until somebody acts.",
+        "`time`: work is in progress. `attention`: something is wrong but may resolve itself. `person`: a user must act.",
       ),
     ),
     helps: v.pipe(
       v.array(v.objectWithRest({ kind: v.string() }, v.unknown())),
-      v.description("Each is an `Advice`, or something that no single command does."),
+      v.description("Suggested remedies. Each is an `Advice`, or an action that no single command performs."),
     ),
   },
   v.unknown(),

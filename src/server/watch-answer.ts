@@ -24,7 +24,10 @@ function watchLineOf(is: {
 }): Checked<WatchLine> {
   const name = v.string();
   const yes = v.literal(true);
-  const version = v.pipe(v.string(), v.description("Goes into `have` as it is."));
+  const version = v.pipe(
+    v.string(),
+    v.description("An opaque version. Pass it unchanged in `have` to resume."),
+  );
   const replicas = v.array(
     v.strictObject({
       ...{ replica: v.number(), instance: name, node: name, ipv4: name, ipv6: name },
@@ -55,7 +58,7 @@ function watchLineOf(is: {
     v.strictObject({ usage: is.usage }),
     v.strictObject({
       synced: yes,
-      unsure: v.pipe(v.array(name), v.description("Deployments for which no steward speaks.")),
+      unsure: v.pipe(v.array(name), v.description("Deployments whose state no leader has confirmed.")),
       unsureStores: v.exactOptional(v.array(name)),
     }),
     v.strictObject({ beat: v.number() }),

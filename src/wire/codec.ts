@@ -32,7 +32,7 @@ export function encode(value: unknown): Uint8Array {
   try {
     packed = packr.pack(value);
   } catch (cause) {
-    throw new WireError("unencodable", "the value has no form on the wire", { cause });
+    throw new WireError("unencodable", "the value cannot be encoded", { cause });
   }
   if (packed.byteLength > messageBytesMax)
     throw new WireError("too-large", `a message of ${packed.byteLength} bytes exceeds ${messageBytesMax}`);

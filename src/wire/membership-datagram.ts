@@ -63,7 +63,7 @@ function readShort(bytes: Uint8Array): Message {
   const addressAt = headBytes + (kind === "ping" ? 2 : 1) * idBytes;
   const chars = buffer.length - addressAt;
   if (kind === undefined || chars < addressCharsMin || chars > addressCharsMax)
-    throw new WireError("malformed", "malformed message: no short datagram of a known kind");
+    throw new WireError("malformed", "malformed message: not a short datagram of a known kind");
   const address = buffer.toString("latin1", addressAt);
   if (!addressPattern.test(address))
     throw new WireError("malformed", "malformed message: an address that is not printable");

@@ -25,18 +25,21 @@ export function nodeNetworkViewOf(is: ViewRules): Checked<NodeNetworkView> {
     nodeName: text,
     address: v.exactOptional(text),
     block: v.exactOptional(
-      described(text, "The IPv4 addresses of its replicas; absent while it has no part in the network."),
+      described(
+        text,
+        "The IPv4 subnet of the node's replicas; absent while the node is not part of the network.",
+      ),
     ),
     encryption: is.word(["none", "partly", "wireguard"]),
     plain: v.exactOptional(
       described(
         v.array(is.object({ peer: v.exactOptional(text), reason: text })),
-        "To whom packets go without encryption, and why; without a peer, it is why all do.",
+        "Peers whose traffic is not encrypted, and why. An entry without a peer applies to all peers.",
       ),
     ),
     mtuBytes: described(is.count, "Largest packet that a replica sends to one on another machine."),
     roundTripMs: v.exactOptional(
-      described(v.number(), "Through the tunnel to it and back, from the node that answers."),
+      described(v.number(), "Round-trip time through the tunnel, measured from the responding node."),
     ),
     silent: v.exactOptional(
       described(
@@ -45,49 +48,55 @@ export function nodeNetworkViewOf(is: ViewRules): Checked<NodeNetworkView> {
             node: text,
             nodeName: text,
             address: text,
-            port: described(is.count, "UDP port of that machine that packets go to."),
-            isHeard: described(v.boolean(), "Its own packets arrive: only the way there is closed."),
+            port: described(is.count, "The UDP port on that machine to which packets are sent."),
+            isHeard: described(
+              v.boolean(),
+              "Packets from that machine arrive, so only the path to it is blocked.",
+            ),
           }),
         ),
-        "Machines from which nothing comes back through the tunnel.",
+        "Machines that do not respond through the tunnel.",
       ),
     ),
     problems: described(
       v.array(text),
-      "Why it has no part in the network, or which machines it does not reach, and why.",
+      "Why the node is not part of the network, or which machines it cannot reach and why.",
     ),
     helps: v.exactOptional(is.helps),
     repairs: described(
       v.array(is.object({ atMs: is.count, what: text })),
-      "What somebody else had removed or changed, and is back.",
+      "Network settings that something else had removed or changed, and that Muster restored.",
     ),
     heldPorts: described(
       v.array(
         is.object({
           port: is.count,
           protocol: is.word(protocols),
-          address: v.exactOptional(described(text, "Absent: on every address.")),
+          address: v.exactOptional(described(text, "If absent, the port is published on every address.")),
           namespace: text,
           name: text,
           holder: text,
         }),
       ),
-      "Published ports that lead elsewhere on this node.",
+      "Published ports that something else holds on this node.",
     ),
     firewall: v.exactOptional(
       described(
         v.array(
           is.object({
             chain: described(text, "Family, table and chain."),
-            stopsIn: described(v.boolean(), "What others send to published ports."),
-            stopsOut: described(v.boolean(), "What replicas send out of the fleet, or the answers."),
+            stopsIn: described(v.boolean(), "The chain blocks inbound traffic to published ports."),
+            stopsOut: described(
+              v.boolean(),
+              "The chain blocks traffic from replicas to destinations outside the fleet, or its replies.",
+            ),
           }),
         ),
-        "Chains of a firewall that drop or reject what the machine forwards; absent where none is seen.",
+        "Firewall chains that drop or reject forwarded traffic; absent if none was found.",
       ),
     ),
     addresses: v.exactOptional(
-      described(v.array(text), "All that the machine has for itself, by which others may reach it."),
+      described(v.array(text), "All addresses of the machine at which others may reach it."),
     ),
   } satisfies FieldsOf<NodeNetworkView>);
 }
@@ -95,21 +104,24 @@ export function nodeNetworkViewOf(is: ViewRules): Checked<NodeNetworkView> {
 export function nameViewOf(is: ViewRules): Checked<NameView> {
   return is.object({
     query: text,
-    from: described(text, "The namespace of the replica that asks."),
+    from: described(text, "The namespace from which the name is resolved."),
     records: v.array(is.object({ type: text, value: text })),
     namespace: text,
     name: text,
     deployment: text,
     others: v.exactOptional(
-      described(v.array(text), "Which more have the name in common with it; absent: none."),
+      described(v.array(text), "Other deployments that share the name; absent if there are none."),
     ),
     callers: v.exactOptional(
-      described(v.array(text), "Who of the asking namespace is let in; absent: everybody."),
+      described(
+        v.array(text),
+        "The callers in the querying namespace that are allowed to connect; absent if all are.",
+      ),
     ),
     replicas: v.array(is.object({ replica: is.count, nodeName: text, ipv4: text, ipv6: text })),
     group: text,
-    index: described(is.count, "The log index that the answer reflects."),
-    isFresh: described(v.boolean(), "False when it is the last that was heard."),
+    index: described(is.count, "The log index that the response reflects."),
+    isFresh: described(v.boolean(), "False if the data is cached and may be out of date."),
   } satisfies FieldsOf<NameView>);
 }
 
@@ -133,11 +145,11 @@ export function traceViewOf(is: ViewRules): Checked<TraceView> {
               helps: v.exactOptional(is.helps),
             }),
           ),
-          "Up to the first that does not let it pass.",
+          "The steps of the path, up to the first that blocks the packet.",
         ),
       }),
     ),
-    others: described(is.count, "Replicas that were not looked at."),
+    others: described(is.count, "Number of further replicas that were not traced."),
   } satisfies FieldsOf<TraceView>);
 }
 

@@ -37,14 +37,14 @@ export const ownPastSchema: Checked<OwnPast> = v.object({
 export function pastUsageOf(is: ViewRules): Checked<PastUsageView> {
   const untilMs = v.pipe(
     v.number(),
-    v.description("The end of the last step, by the answering node's clock."),
+    v.description("The end of the last step, by the responding node's clock."),
   );
   return is.object({
     nodes: v.array(is.object({ node: text, nodeName: text, untilMs, stepMs: is.count, ...pastFieldsOf(is) })),
     unreachable: v.array(text),
     lacking: v.pipe(
       v.array(text),
-      v.description("Nodes of 0.1.0, which keep no past. Only an agent of 0.2.0 names any."),
+      v.description("Nodes that run 0.1.0 and keep no usage history. Only an agent of 0.2.0 lists any."),
     ),
   });
 }

@@ -10,7 +10,9 @@ export function limitFieldsOf(count: Checked<number>) {
     unlimited: v.exactOptional(
       v.pipe(
         v.array(v.picklist(limitedResources)),
-        v.description("Of these a container has no limit, and counts what it reserves."),
+        v.description(
+          "Resources for which a container has no limit, so that its reservation counts instead.",
+        ),
       ),
     ),
   } satisfies FieldsOf<ReplicaLimits>;

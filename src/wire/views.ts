@@ -62,15 +62,18 @@ export function freshnessOf(is: ViewRules): Checked<Freshness> {
   return is.object({
     source: is.word(["steward", "member", "charter"]),
     node: text,
-    index: described(is.count, "The log index the answer reflects."),
+    index: described(is.count, "The log index that the response reflects."),
     note: optional(text),
   } satisfies FieldsOf<Freshness>);
 }
 
 function pinOf(is: ViewRules): Checked<Pin> {
   return is.object({
-    image: described(text, "As the spec has it."),
-    digest: described(text, "Of what the tag led to: an index where there is one."),
+    image: described(text, "The image reference as written in the spec."),
+    digest: described(
+      text,
+      "The digest that the tag resolved to. For a multi-platform image, the digest of its index.",
+    ),
     origin: described(
       v.picklist(pinOrigins),
       "`node`: other machines may have another image under that name.",
@@ -90,7 +93,7 @@ function containerViewOf(is: ViewRules): Checked<ContainerView> {
     limitHits: optional(
       described(
         is.object({ oomKills: is.count, refusedForks: is.count, atMs: is.count }),
-        "Processes of the run that goes on which were killed for memory, or refused by the limit of pids; and when last.",
+        "Number of OOM kills and of forks denied by the pids limit since the container last started, and the time of the latest.",
       ),
     ),
     lastEnd: optional(text),
@@ -117,8 +120,13 @@ function replicaViewOf(is: ViewRules): Checked<ReplicaView> {
     templateHash: text,
     address: text,
     ipv4: optional(text),
-    misfit: optional(described(text, "Why its node is none for it any more, such as `without disk=ssd`.")),
-    wantedOn: optional(described(text, "Beside `misfit`: the machine that its deployment asks for by name.")),
+    misfit: optional(
+      described(
+        text,
+        "Why the replica's node no longer meets its placement constraints, such as `without disk=ssd`.",
+      ),
+    ),
+    wantedOn: optional(described(text, "With `misfit`, the machine that the deployment requests by name.")),
     chosenPorts: optional(v.array(is.port)),
     problems: optional(
       described(
@@ -132,21 +140,26 @@ function replicaViewOf(is: ViewRules): Checked<ReplicaView> {
 
 function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
   const version = {
-    version: described(is.count, "The number of the declaration that brought it."),
+    version: described(is.count, "The number of the spec change that created this version."),
     declaredMs: is.count,
   };
   return is.object({
     ...version,
-    status: described(is.word(rolloutStatuses), "`done`: it has run for a while in all replicas."),
+    status: described(
+      is.word(rolloutStatuses),
+      "`done` means that the version has run in all replicas for a while.",
+    ),
     failure: optional(
       described(
         is.object({
           version: is.count,
           templateHash: text,
           cause: text,
-          wasHeld: optional(described(v.literal(true), "It never began: the fault is a prerequisite's.")),
+          wasHeld: optional(
+            described(v.literal(true), "The update never started, because a prerequisite failed."),
+          ),
         }),
-        "Of this version, which is paused for it; or of the one in whose place it came back.",
+        "The failure that paused this version, or the failure of the version that was rolled back to this one.",
       ),
     ),
     former: v.array(
@@ -155,7 +168,9 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
         templateHash: text,
         images: text,
         contents: optional(text),
-        machineAccess: optional(described(v.array(is.word(machineAccesses)), "How it reaches the machine.")),
+        machineAccess: optional(
+          described(v.array(is.word(machineAccesses)), "The kinds of host access that this version has."),
+        ),
         limits: optional(is.object(limitFieldsOf(is.count))),
         reserved: optional(
           described(
@@ -168,7 +183,7 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
         pins: optional(v.array(pinOf(is))),
         outcome: described(
           is.word(versionOutcomes),
-          "`replaced`: by another one, before it ran in all replicas.",
+          "`replaced` means that another version replaced this one before it ran in all replicas.",
         ),
         cause: optional(text),
       } satisfies FieldsOf<FormerVersionView>),
@@ -178,8 +193,13 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
 
 function commonRefusalFields(is: ViewRules) {
   return {
-    nodes: described(texts, "Their names."),
-    needs: optional(described(is.count, "For one replica. `cpu`: thousandths of a core; `memory`: bytes.")),
+    nodes: described(texts, "The names of the nodes that refused."),
+    needs: optional(
+      described(
+        is.count,
+        "The amount that one replica needs: thousandths of a core for `cpu`, bytes for `memory`.",
+      ),
+    ),
     most: optional(described(is.count, "The most that any of these nodes had free.")),
     detail: text,
   };
@@ -187,7 +207,10 @@ function commonRefusalFields(is: ViewRules) {
 
 function whyOf(is: ViewRules): Checked<Why> {
   return is.object({
-    replicas: described(is.count, "How many have no place for it; 0 where an update waits while all run."),
+    replicas: described(
+      is.count,
+      "Number of replicas that cannot be scheduled for this reason; 0 if all are running and only an update is waiting.",
+    ),
     reason: is.word([...refusalReasons, ...obstacleKinds]),
     ...commonRefusalFields(is),
     next: optional(text),
@@ -216,30 +239,40 @@ export function deploymentFieldsOf(is: ViewRules) {
     name: text,
     spec: is.spec,
     templateHash: text,
-    pins: optional(described(v.array(pinOf(is)), "What the tags of the spec mean for this version.")),
+    pins: optional(
+      described(v.array(pinOf(is)), "The digests to which the spec's tags resolve in this version."),
+    ),
     status: is.word(["active", "deleting", "deleted"]),
     running: is.count,
     desired: is.count,
     steward: optional(text),
-    voters: optional(described(texts, "Ids of the nodes that keep its log.")),
-    tolerates: optional(described(is.count, "How many more voters may die before changes wait.")),
+    voters: optional(described(texts, "Ids of the nodes that vote on the deployment's log.")),
+    tolerates: optional(
+      described(is.count, "Number of further voters that the deployment can lose before it loses quorum."),
+    ),
     epoch: is.count,
     replicas: v.array(replicaViewOf(is)),
     homes: optional(
       described(
         v.array(is.object({ replica: is.count, node: text, nodeName: text })),
-        "Which node has the data of each replica, also of those that do not run.",
+        "The node that has the data of each replica, including replicas that are not running.",
       ),
     ),
-    unplaced: described(texts, "Why replicas are not placed, one line a reason."),
+    unplaced: described(texts, "Why replicas cannot be scheduled, one line per reason."),
     obstacles: optional(
-      described(v.array(obstacleOf(is)), "`unplaced` as data; absent while nodes are asked anew."),
+      described(
+        v.array(obstacleOf(is)),
+        "`unplaced` as structured data; absent while nodes are being asked for offers again.",
+      ),
     ),
-    why: optional(described(v.array(whyOf(is)), "The obstacles for display, one entry a reason.")),
+    why: optional(described(v.array(whyOf(is)), "`obstacles` prepared for display, one entry per reason.")),
     helps: optional(is.helps),
     rollout: optional(rolloutViewOf(is)),
     awaits: optional(
-      described(is.prerequisites, "Of `after`, what has not been seen yet; absent once it has begun."),
+      described(
+        is.prerequisites,
+        "The prerequisites in `after` that are not met yet; absent once the deployment has started.",
+      ),
     ),
     job: optional(jobViewOf(is)),
     scale: optional(
@@ -247,14 +280,20 @@ export function deploymentFieldsOf(is: ViewRules) {
         min: is.count,
         max: is.count,
         cpuPercent: is.count,
-        isOverloaded: optional(described(v.literal(true), "The load asks for more replicas than `max`.")),
+        isOverloaded: optional(described(v.literal(true), "The load requires more replicas than `max`.")),
         loadPercent: optional(
-          described(is.count, "The last minute's mean, of the reserved CPU. Absent in a watch."),
+          described(
+            is.count,
+            "Mean CPU usage over the last minute, as a percentage of the reserved CPU. Absent in a watch.",
+          ),
         ),
       }),
     ),
     awaitsInVain: optional(
-      described(v.literal(true), "One of these has ended otherwise, and will not get there by itself."),
+      described(
+        v.literal(true),
+        "A prerequisite has ended in another state, and will not reach its milestone without intervention.",
+      ),
     ),
     heldUpdate: optional(
       described(
@@ -263,16 +302,18 @@ export function deploymentFieldsOf(is: ViewRules) {
           declaredMs: is.count,
           images: text,
           desired: is.count,
-          peak: optional(described(is.count, "With scale or job: the most replicas at once.")),
+          peak: optional(
+            described(is.count, "With scale or job, the maximum number of simultaneous replicas."),
+          ),
           limits: is.object(limitFieldsOf(is.count)),
           machineAccess: optional(
-            described(v.array(is.word(machineAccesses)), "How it reaches the machine."),
+            described(v.array(is.word(machineAccesses)), "The kinds of host access that the update has."),
           ),
           configNames: optional(described(texts, "The configs and secrets that it uses.")),
           awaits: is.prerequisites,
           reasons: texts,
         }),
-        "A declaration that waits for versions of other deployments. All other fields are about the one before it.",
+        "An update that is waiting for versions of other deployments. All other fields describe the version before it.",
       ),
     ),
     freshness: freshnessOf(is),

@@ -136,9 +136,9 @@ test("an invite for one machine lets one in, at the member that made it", async 
   const single = (): string => createInvite(first, { ttlMs, addresses: [], nowMs, isSingle: true }).token;
   const used = single();
   const second = await join1("second", used);
-  await expect(join1("third", used)).rejects.toThrow("for one machine, and has been used");
+  await expect(join1("third", used)).rejects.toThrow("single-use and has already been used");
   const others = (await startMember(second)).addresses();
-  await expect(join1("third", single(), others)).rejects.toThrow("good at the machine that made it");
+  await expect(join1("third", single(), others)).rejects.toThrow("valid only at the machine that created it");
   await expect(join1("third", single().replace("muster2", "muster1"))).rejects.toThrow("damaged");
   expect((await join1("third", single(), [...others, ...addresses])).fingerprint).toBe(first.fingerprint);
 });
@@ -163,7 +163,7 @@ test("a book lists what still lets machines in, and who was taken back is let in
   expect(await good()).toEqual([many.made.id]);
   await book.takeBack(many.made, nowMs);
   expect(await good()).toEqual([]);
-  await expect(join1("third", many.token)).rejects.toThrow("the invite was taken back");
+  await expect(join1("third", many.token)).rejects.toThrow("the invite was revoked");
 });
 
 test("any member admits; the new member is equal and admits the next", async () => {

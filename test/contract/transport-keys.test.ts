@@ -218,15 +218,17 @@ test("machines join by invites from after the change, and know the members from 
   const joining = (name: string, token: string, addresses: readonly string[] = []) =>
     joinFleet({ dial: askToJoin }, { dataDirectory: join(directory, name), addresses, token });
   expect(await joining("n4", before).catch(String)).toContain(
-    "the invite is from before a machine was forgotten",
+    "the invite was created before a machine was forgotten",
   );
   expect(await joining("n4", invite(n3, n1.peer.addresses)).catch(String)).toContain(
-    "the invite is from before",
+    "the invite was created before",
   );
   // The machine that was shut out admits by its own invites. It is not asked unless it is named, and then a member objects.
   const at = (...machines: readonly Machine[]) => machines.flatMap(({ peer }) => peer.addresses);
   for (const addresses of [at(n1, n2), at(n1, n3), at(n3, n1)])
-    expect(await joining("n4", invite(n3), addresses).catch(String)).toContain("the invite is from before");
+    expect(await joining("n4", invite(n3), addresses).catch(String)).toContain(
+      "the invite was created before",
+    );
   const { identity, admittedBy } = await joining("n4", invite(n2));
   expect(at(n2)).toContain(admittedBy.address);
   expect(await loadIdentity(join(directory, "n4"))).toEqual(identity);

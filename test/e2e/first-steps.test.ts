@@ -49,7 +49,7 @@ describe.skipIf(isSkipped)("first steps", () => {
       [binaryPath, "up", "--data-dir", join(directory, "lost"), "--listen", "nowhere.invalid"],
       env,
     );
-    expect([up.code, up.errors]).toEqual([1, expect.stringContaining("is no address of this machine")]);
+    expect([up.code, up.errors]).toEqual([1, expect.stringContaining("is not an address of this machine")]);
     for (const words of [["--help"], ["up", "--help"], ["--version"]]) {
       // The reader has ended before the first byte is written.
       const script = 'exec {pipe}> >(exit 0); wait $!; "$@" >&$pipe';
@@ -70,7 +70,7 @@ describe.skipIf(isSkipped)("first steps", () => {
     await waitFor("the store is open", async () => existsSync(join(data, "muster.db")) || undefined);
     process.kill(-agent.pid, "SIGINT");
     const [errors, code] = await Promise.all([agent.stderr.text(), agent.exited]);
-    expect([code, errors]).toEqual([0, expect.stringContaining("agent ended")]);
+    expect([code, errors]).toEqual([0, expect.stringContaining("agent stopped")]);
     expect(readdirSync(data).filter((name) => name.startsWith("identity"))).toEqual(["identity"]);
   });
 

@@ -207,7 +207,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
     const expired = await join1(token);
     expect(expired.code).not.toBe(0);
     expect(expired.code).not.toBe(124);
-    expect(expired.errors).toMatch(/invite ended at .*ask for a new one/);
+    expect(expired.errors).toMatch(/invite expired at .*create a new one/);
     for (const machine of fleet.machines) expect((await fleet.nodes(machine)).length).toBe(3);
   });
 

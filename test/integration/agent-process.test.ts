@@ -173,7 +173,7 @@ test.skipIf(!isAble)(
     const messages = await waitFor("the agent has ended", async () => {
       const lines = readFileSync(log, "utf8").trimEnd().split("\n");
       const said = lines.map((line): unknown => JSON.parse(line).message);
-      return said.at(-1) === "agent ended" ? said : undefined;
+      return said.at(-1) === "agent stopped" ? said : undefined;
     });
     expect(messages).toContain("agent started");
   },

@@ -135,7 +135,11 @@ test("a new version does not rerun a finished job, and the next run uses it", as
 test.each([
   ["secret set pw", "", "is empty"],
   ["secret set pw", " \n\n", "has only white space"],
-  ["apply -f -", "name: a\nimage: web\nfiles: [{path: /a, content: a*b=, binary: true}]", "is not base64"],
+  [
+    "apply -f -",
+    "name: a\nimage: web\nfiles: [{path: /a, content: a*b=, binary: true}]",
+    "is not valid base64",
+  ],
   ["secret set pw", "x".repeat(95 * 1024 + 1), "larger than 95 KiB"],
   ["secret set pw hunter2", "", "the second argument is a file"],
   ["secret set pw=hunter2", "x", "expected a name"],
@@ -188,8 +192,8 @@ test("an editor can set values in their namespace, except those that operator-on
     Buffer.from("x"),
     {},
   );
-  expect(await direct.catch(String)).toContain("takes an operator");
-  expect((await viewer.muster("config get conf")).errors).toContain("takes an editor");
+  expect(await direct.catch(String)).toContain("requires the operator role");
+  expect((await viewer.muster("config get conf")).errors).toContain("requires the editor role");
   const seen = (await viewer.muster("inspect web --json")).out;
   expect([seen.includes('"configs"'), seen.includes("plain-one")]).toEqual([true, false]);
   expect(await out("config get conf")).toBe("plain-one");
@@ -330,7 +334,7 @@ test("a deeply nested body is rejected with the reason, and brackets inside a st
     headers: { "content-type": "application/json" },
   });
   expect(await answer.json()).toMatchObject({
-    problem: { message: "the body is nested more than 128 deep" },
+    problem: { message: "the body is nested more than 128 levels deep" },
   });
   await out("config set a", `\\"${"[".repeat(200)}`);
 });

@@ -166,7 +166,7 @@ test.each([
     "muster up, muster down --forget",
     "systemctl start muster or so",
     "muster finds it",
-    "root or another operator may say: muster access add ann",
+    "root or another operator can run: muster access add ann",
   ].map((text) => [text, text]),
 ])("suggested commands get the typed --host where it applies: %s", (text, wanted) => {
   const names = new Set(commands.map(({ name }) => name));

@@ -28,11 +28,11 @@ test.each(["apply -f -", "plan -f -", "image load -"])(
 
 test.each(["\0", "y\n", "7"])("an endless stream of %j is rejected as not being an archive", async (text) => {
   await expect(spool(endless(Buffer.from(text.repeat(100))), "standard input")).rejects.toThrow(
-    "no image archive",
+    "not an image archive",
   );
 });
 
 test("input that starts like an archive is limited in size", async () => {
   const gzip = Buffer.concat([Bun.gzipSync("a"), Buffer.alloc(1_000)]);
-  await expect(Array.fromAsync(checked(endless(gzip), 51_200, "it"))).rejects.toThrow("longer than the 50Ki");
+  await expect(Array.fromAsync(checked(endless(gzip), 51_200, "it"))).rejects.toThrow("exceeds the 50Ki");
 });

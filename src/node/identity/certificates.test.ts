@@ -68,7 +68,7 @@ test("a second fleet cannot be created in the same directory", async () => {
     const identity = await foundFleet(directory, { name: "muster", nowMs });
     expect(await loadIdentity(directory)).toEqual(identity);
     await expect(foundFleet(directory, { name: "muster", nowMs })).rejects.toThrow(
-      `no fleet could be founded in ${directory}: ${directory}/identity already holds an identity`,
+      `cannot create a fleet in ${directory}: ${directory}/identity already holds an identity`,
     );
   } finally {
     rmSync(directory, { recursive: true, force: true });

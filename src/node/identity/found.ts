@@ -20,7 +20,7 @@ export async function foundFleet(dataDirectory: string, options: FleetOptions): 
     return saveIdentity(dataDirectory, await createFleet(options));
   } catch (cause) {
     const reason = errorMessage(cause);
-    throw new IdentityError("failed", `no fleet could be founded in ${dataDirectory}: ${reason}`, { cause });
+    throw new IdentityError("failed", `cannot create a fleet in ${dataDirectory}: ${reason}`, { cause });
   }
 }
 

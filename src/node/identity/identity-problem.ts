@@ -16,19 +16,19 @@ const problemOfIdentity: Readonly<Record<IdentityError["code"], ProblemCode>> = 
   failed: "internal",
 };
 
-const newInvite = advise`make a new invite with \`${{ kind: "invite" }}\` on a node of the fleet`;
+const newInvite = advise`create a new invite with \`${{ kind: "invite" }}\` on a node of the fleet`;
 const nextOfIdentity: Readonly<Record<IdentityError["code"], Advised>> = {
-  exists: { next: "give --data-dir a directory of its own" },
-  corrupt: { next: "bring the directory's backup back, or join anew with another --data-dir" },
+  exists: { next: "set --data-dir to a separate directory" },
+  corrupt: { next: "restore the directory from a backup, or join again with another --data-dir" },
   "bad-token": newInvite,
   expired: newInvite,
   "wrong-fleet": {
-    next: "compare this machine's clock and the address given with --join with those of the fleet",
+    next: "check this machine's clock, and that the address given with --join belongs to the fleet",
   },
-  unreachable: { next: "check the address given with --join and that the agent there runs" },
+  unreachable: { next: "check the address given with --join, and that an agent is running there" },
   refused: newInvite,
   copied: newInvite,
-  failed: { next: "see to the reason named here, and start again" },
+  failed: { next: "fix the cause above and start again" },
 };
 
 export function identityProblem(error: IdentityError): ProblemError {

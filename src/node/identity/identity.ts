@@ -82,8 +82,8 @@ export function forgetIdentity(dataDirectory: string): void {
 export function copyMessage(dataDirectory: string, original: string): string {
   const directory = join(dataDirectory, identityDirectory);
   return (
-    `this machine is a copy of the one at ${original}, with the same identity, so its agent ends; ` +
-    `for an identity of its own remove ${directory} and ${join(dataDirectory, "muster.db*")}, ` +
+    `this machine is a copy of the one at ${original}, with the same identity, so its agent stops; ` +
+    `to give it a new identity, remove ${directory} and ${join(dataDirectory, "muster.db*")}, ` +
     `and join with a token from ${commandName("invite")}; if the other machine is gone for good, remove ${join(directory, fileNames.copyOf)}`
   );
 }
@@ -105,7 +105,7 @@ export async function loadIdentity(dataDirectory: string): Promise<Identity | un
   if ((found.mode & 0o077) !== 0)
     throw new IdentityError(
       "corrupt",
-      `others may enter ${directory}; run chmod 700 on it after making sure nobody did`,
+      `${directory} is accessible to other users; check that nobody has read it, then run chmod 700 on it`,
     );
   const read = (name: string): string => {
     try {
@@ -248,15 +248,15 @@ function checkIdentity(files: IdentityFiles): Identity {
     return fail("a key or certificate of this node's identity is not readable", cause);
   }
   if (hexOf(rawOf(certificate.publicKey)) !== publicKeys.node)
-    fail("the node's certificate is not for the node's key");
+    fail("the node's certificate does not match the node's key");
   if (hexOf(rawOf(root.publicKey)) !== publicKeys.issuing)
-    fail("the fleet's key is not the root certificate's");
+    fail("the fleet's key does not match the root certificate");
   if (!certificate.checkIssued(root) || !certificate.verify(root.publicKey))
-    fail("the node's certificate is of another fleet");
+    fail("the node's certificate belongs to another fleet");
   if (files.datagramKey.byteLength !== 32) fail("the datagram key is not 32 bytes");
   const founding = { rootPem: files.rootPem, datagramKey: hexOf(files.datagramKey) };
   const chain = files.chain ?? { founding, changes: [] };
-  if (!rootsOf(chain).includes(files.rootPem)) fail(`${fileNames.changes} is of another fleet`);
+  if (!rootsOf(chain).includes(files.rootPem)) fail(`${fileNames.changes} belongs to another fleet`);
   return {
     ...files,
     chain,

@@ -99,15 +99,15 @@ export function parseInvite(token: string): Invite {
   )
     throw new IdentityError(
       "bad-token",
-      `this is not an invite: one begins with ${manyPrefix}. or ${singlePrefix}. and has three parts`,
+      `this is not an invite: an invite begins with ${manyPrefix}. or ${singlePrefix}. and has three parts`,
     );
   try {
     const parsed: unknown = JSON.parse(Buffer.from(body, "base64url").toString("utf8"));
     const invite = v.parse(inviteSchema, parsed);
     if ((head === singlePrefix) === (invite.admitter !== undefined)) return invite;
-    throw new Error("the parts do not fit");
+    throw new Error("the token's prefix does not match its body");
   } catch (cause) {
-    throw new IdentityError("bad-token", "the invite is damaged; copy it as a whole", { cause });
+    throw new IdentityError("bad-token", "the invite is damaged; copy the entire token", { cause });
   }
 }
 
@@ -124,14 +124,14 @@ export function verifyInvite(
   if (invite.fingerprint !== fleet.fingerprint)
     throw new IdentityError("wrong-fleet", "the invite is for another fleet");
   if (!isSignedText(fleet.key, purposes.get(head) ?? "", body, Buffer.from(signature, "base64url")))
-    throw new IdentityError("bad-token", "the invite's signature is not this fleet's");
+    throw new IdentityError("bad-token", "the invite was not signed by this fleet");
   if (fleet.nowMs > invite.expiresAtMs)
-    throw voidInvite("expired", `the invite ended at ${new Date(invite.expiresAtMs).toISOString()}`);
+    throw voidInvite("expired", `the invite expired at ${new Date(invite.expiresAtMs).toISOString()}`);
   return invite;
 }
 
 /** Returns the error for an invite that no member may accept. */
 export function voidInvite(code: "expired" | "refused", why: string): IdentityError {
-  const message = `${why}; ask for a new one with ${commandName("invite")}`;
+  const message = `${why}; create a new one with ${commandName("invite")}`;
   return new IdentityError(code, message, { isObjection: true });
 }

@@ -199,7 +199,10 @@ async function comeBack(
   { chain, certificatePem }: v.InferOutput<typeof answerSchema>,
 ): Promise<Identity> {
   if (chain?.founding.rootPem !== known.chain.founding.rootPem)
-    throw new IdentityError("wrong-fleet", "whoever answered is of another fleet than this machine");
+    throw new IdentityError(
+      "wrong-fleet",
+      "the responding node belongs to a different fleet than this machine",
+    );
   saveKeyChanges(dataDirectory, { chain, certificatePem });
   return defined(await loadIdentity(dataDirectory), "the identity that was written just now");
 }
@@ -219,10 +222,10 @@ async function settle(
     const parsed: unknown = JSON.parse(new TextDecoder().decode(joined.answer));
     answer = v.parse(answerSchema, parsed);
   } catch (cause) {
-    throw new IdentityError("refused", `${joined.address} gave an answer that cannot be read`, { cause });
+    throw new IdentityError("refused", `${joined.address} sent an invalid response`, { cause });
   }
   if (fingerprintOf(answer.rootPem) !== joined.fingerprint)
-    throw new IdentityError("wrong-fleet", `${joined.address} gave the root of another fleet`);
+    throw new IdentityError("wrong-fleet", `${joined.address} sent the root certificate of another fleet`);
   const identity =
     joined.known === undefined
       ? saveIdentity(dataDirectory, {
@@ -252,12 +255,12 @@ function codeOf(error: unknown): string {
  */
 function joinFailure(failures: readonly Failure[]): IdentityError {
   if (failures.length === 0)
-    return new IdentityError("unreachable", "no address to join at: give one with --join host:port");
+    return new IdentityError("unreachable", "no address to join: give one with --join host:port");
   const all = failures.map(({ text }) => text).join("; ");
   if (failures.some(({ code }) => code === "refused"))
     return new IdentityError("refused", `not admitted: ${all}`);
   if (failures.some(({ code }) => code === "wrong-fleet"))
-    return new IdentityError("wrong-fleet", `no member of the fleet of this invite answered: ${all}`);
+    return new IdentityError("wrong-fleet", `no member of the invite's fleet responded: ${all}`);
   const cause = failures.some(({ code }) => code === silent) ? silent : undefined;
   return new IdentityError("unreachable", `no member of the fleet can be reached: ${all}`, { cause });
 }
@@ -291,7 +294,7 @@ export class JoinService {
   /** Handles a join request. Rejects with IdentityError, whose message is shown on the joining machine. */
   async admit(request: Uint8Array): Promise<Uint8Array> {
     const { token, publicKey, proof, knowsKeyChanges } = parseRequest(request);
-    if (knowsKeyChanges !== true) throw new IdentityError("refused", outdatedWords("the machine that asks"));
+    if (knowsKeyChanges !== true) throw new IdentityError("refused", outdatedWords("the joining machine"));
     const nowMs = this.#ports.wallMs();
     const chain = this.#ports.chain();
     const { rootPem, issuingKeyPem, datagramKey, fingerprint } = issuerOf(this.#identity, chain);
@@ -308,7 +311,7 @@ export class JoinService {
         `the fleet has forgotten this machine; after ${commandName("leave")} it can join as a new one`,
         { isObjection: true },
       );
-    if (await this.#ports.isTakenBack(invite.id)) throw voidInvite("refused", "the invite was taken back");
+    if (await this.#ports.isTakenBack(invite.id)) throw voidInvite("refused", "the invite was revoked");
     if (invite.admitter !== undefined) await this.#spend(invite, publicKey, nowMs);
     const answer: v.InferOutput<typeof answerSchema> = {
       certificatePem: await issueNodeCertificate({
@@ -325,16 +328,17 @@ export class JoinService {
       ...(this.#name === undefined ? {} : { name: this.#name }),
       members: this.#ports.members().map(({ id, addresses }) => ({ id, addresses: [...addresses] })),
     };
-    if (this.#ports.chain() !== chain) throw voidInvite("refused", "the fleet's keys changed at this moment");
+    if (this.#ports.chain() !== chain)
+      throw voidInvite("refused", "the fleet's keys changed during the join");
     return new TextEncoder().encode(JSON.stringify(answer));
   }
 
   /** Uses up a single-use invite. Rejects if another node created it or another machine has used it. */
   async #spend(invite: Invite, publicKey: string, nowMs: number): Promise<void> {
     if (invite.admitter !== this.#identity.id)
-      throw new IdentityError("refused", "this invite is good at the machine that made it, and only there");
+      throw new IdentityError("refused", "this invite is valid only at the machine that created it");
     if (!(await this.#ports.book.spend(invite, publicKey, nowMs)))
-      throw voidInvite("refused", "the invite was for one machine, and has been used");
+      throw voidInvite("refused", "the invite is single-use and has already been used");
   }
 }
 
@@ -347,7 +351,7 @@ function refuseEarlier(token: string, { founding, changes }: KeyChain): void {
   if (earlier.some(({ rootPem }) => fingerprintOf(rootPem) === fingerprint))
     throw voidInvite(
       "expired",
-      "the invite is from before a machine was forgotten, when the fleet's keys changed",
+      "the invite was created before a machine was forgotten, which changed the fleet's keys",
     );
 }
 
@@ -356,6 +360,6 @@ function parseRequest(request: Uint8Array): v.InferOutput<typeof requestSchema> 
     const parsed: unknown = JSON.parse(new TextDecoder().decode(request));
     return v.parse(requestSchema, parsed);
   } catch (cause) {
-    throw new IdentityError("refused", "the request to join cannot be read", { cause });
+    throw new IdentityError("refused", "the join request is malformed", { cause });
   }
 }

@@ -49,7 +49,7 @@ export async function identityFor(
     if (options.join.length > 0) {
       throw new ProblemError({
         code: "invalid-request",
-        message: "joining a fleet takes an invite",
+        message: "joining a fleet requires an invite",
         ...advise`run \`${{ kind: "invite" }}\` on any of its nodes and pass the token with --invite`,
       });
     }
@@ -67,7 +67,7 @@ export async function identityFor(
     if (known === undefined || !(error instanceof IdentityError)) throw error;
     if (error.code === "wrong-fleet") throw otherFleet(dataDirectory, error);
     // The machine may still be a member, and the rest of its fleet may be about to start too.
-    logger.warn("the invite did not let this machine in; it starts as the member that it was", {
+    logger.warn("could not join with the invite; starting with the existing identity", {
       reason: error.message,
     });
     return { identity: known, seeds: [], isFounder: false };
@@ -94,8 +94,8 @@ function isOf({ chain }: Identity, token: string): boolean {
 function otherFleet(dataDirectory: string, cause: IdentityError): ProblemError {
   const problem = {
     code: "conflict",
-    message: `the invite is for another fleet than the one that ${dataDirectory} belongs to, as far as can be told: ${cause.message}`,
-    ...advise`start without the invite; or leave the old fleet by ${{ kind: "leave" }}: then it can join`,
+    message: `the invite appears to be for a different fleet than the one that ${dataDirectory} belongs to: ${cause.message}`,
+    ...advise`start without the invite, or leave the old fleet first with ${{ kind: "leave" }}`,
   } as const;
   return new ProblemError(problem, { cause });
 }

@@ -34,7 +34,7 @@ export function openKeyring(identity: Identity, dataDirectory: string): OwnKeyri
  */
 async function proofOf({ id, keyPem }: Identity, { changes }: KeyChain): Promise<string> {
   const newest = changes.at(-1);
-  if (newest === undefined) throw new Error("keys are saved when they have changed");
+  if (newest === undefined) throw new Error("cannot save a key chain that has no key change");
   const { rootPem, issuingKeyPem } = newest;
   return issueNodeCertificate({
     id,

@@ -28,7 +28,7 @@ export function agentMetrics({ status, fleet, book, groups }: AgentParts): reado
     {
       type: "gauge",
       name: "muster_build_info",
-      help: "Always 1; the labels say which program this is.",
+      help: "Always 1. The labels give the version, commit and node name.",
       samples: [{ labels: { version: status.version, commit: status.commit, node: status.name }, value: 1 }],
     },
     single("gauge", "muster_uptime_seconds", "Time since the agent started.", status.uptimeMs / 1000),
@@ -68,7 +68,7 @@ function promisesByPhase(held: Iterable<InstancePhase>): MetricFamily {
   return {
     type: "gauge",
     name: "muster_promises",
-    help: "Promises in this node's book, by the phase of their instance.",
+    help: "Promises on this node, by instance phase.",
     samples: [...counted].map(([phase, value]) => ({ labels: { phase }, value })),
   };
 }
@@ -77,18 +77,18 @@ function reservations(book: BookSummary): readonly MetricFamily[] {
   const free = freeOf(book);
   const { cpuMillis, memoryBytes } = book.capacity;
   return [
-    single("gauge", "muster_capacity_cpu_cores", "CPU that this node offers.", cpuMillis / 1000),
+    single("gauge", "muster_capacity_cpu_cores", "CPU capacity of this node.", cpuMillis / 1000),
     single(
       "gauge",
       "muster_reserved_cpu_cores",
-      "CPU that promises of this node reserve.",
+      "CPU reserved by promises on this node.",
       (cpuMillis - free.cpuMillis) / 1000,
     ),
-    single("gauge", "muster_capacity_memory_bytes", "Memory that this node offers.", memoryBytes),
+    single("gauge", "muster_capacity_memory_bytes", "Memory capacity of this node.", memoryBytes),
     single(
       "gauge",
       "muster_reserved_memory_bytes",
-      "Memory that promises of this node reserve.",
+      "Memory reserved by promises on this node.",
       memoryBytes - free.memoryBytes,
     ),
   ];

@@ -53,34 +53,38 @@ export function deploymentMetrics(
   return [
     gauge(
       "muster_deployment_desired_replicas",
-      "Replicas that a deployment is to have.",
+      "Desired number of replicas of a deployment.",
       ({ desired }) => desired,
     ),
-    gauge("muster_deployment_running_replicas", "Replicas that run and are ready.", ({ running }) => running),
+    gauge(
+      "muster_deployment_running_replicas",
+      "Replicas that are running and ready.",
+      ({ running }) => running,
+    ),
     gauge(
       "muster_deployment_tolerated_losses",
-      "How many more voters of a deployment may die before its changes wait.",
+      "Number of further voters that a deployment can lose before it loses quorum.",
       ({ tolerates = 0 }) => tolerates,
     ),
     gauge(
       "muster_deployment_well",
-      "1 when a deployment has no trouble but work under way, else 0.",
+      "1 if a deployment is healthy or only has work in progress, else 0.",
       ({ troubles }) => Number(troubles.every(({ needs }) => needs === "time")),
     ),
     lastEnd(
       "muster_job_last_success_timestamp_seconds",
-      "When a run of a job last ended well; 0 for never.",
+      "Time when a job's last successful run finished; 0 if there is none.",
       ({ result }) => result === "ok",
     ),
     lastEnd(
       "muster_job_last_failure_timestamp_seconds",
-      "When a run of a job last failed or was lost; 0 for never.",
+      "Time when a job's last failed or lost run ended; 0 if there is none.",
       hasFailed,
     ),
     {
       type: "gauge",
       name: "muster_deployment_troubles",
-      help: "Troubles of a deployment, by their kind and what they need.",
+      help: "Problems of a deployment, by kind and by what is needed to resolve them.",
       samples: all.flatMap((one) =>
         [...Map.groupBy(one.troubles, ({ kind, needs }) => `${kind} ${needs}`).values()].flatMap(
           ([first, ...alike]) =>
@@ -114,7 +118,7 @@ export function guardedDeployments(charters: readonly Charter[]): MetricFamily {
   return {
     type: "gauge",
     name: "muster_deployment_declared",
-    help: "1 for each deployment whose charter this node guards.",
+    help: "1 for each deployment whose directory record this node stores.",
     samples: charters.filter(({ deleted }) => !deleted).map((one) => ({ labels: labelsOf(one), value: 1 })),
   };
 }

@@ -30,13 +30,13 @@ export class FailoverMetrics {
       {
         type: "gauge",
         name: "muster_deployment_last_failover_timestamp_seconds",
-        help: "When the machine was last heard whose death began a deployment's last completed failover.",
+        help: "Time of the last contact with the machine whose failure caused a deployment's last completed failover.",
         samples: all.map(({ labels, atMs }) => ({ labels, value: atMs / 1000 })),
       },
       {
         type: "gauge",
         name: "muster_deployment_last_failover_duration_seconds",
-        help: "From then until the replicas that took over were ready.",
+        help: "Duration of that failover, from the last contact until the replacement replicas were ready.",
         samples: all.map(({ labels, tookMs }) => ({ labels, value: tookMs / 1000 })),
       },
     ];

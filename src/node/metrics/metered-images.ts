@@ -92,13 +92,13 @@ export class MeteredImages implements Images {
       {
         type: "counter",
         name: "muster_image_pulls_total",
-        help: "Images brought from registries, by outcome.",
+        help: "Image pulls from registries, by outcome.",
         samples: [
           { labels: { outcome: "done" }, value: this.#pulled },
           { labels: { outcome: "failed" }, value: this.#failed },
         ],
       },
-      single("counter", "muster_image_pull_bytes_total", "Bytes of images that pulls brought.", this.#bytes),
+      single("counter", "muster_image_pull_bytes_total", "Bytes downloaded by image pulls.", this.#bytes),
     ];
   }
 }

@@ -51,13 +51,13 @@ export class MeteredStore implements Store {
       {
         type: "histogram",
         name: "muster_store_commit_duration_seconds",
-        help: "How long commits of this node's store took until they were durable.",
+        help: "Time until a commit to this node's store was durable.",
         samples: [this.#durations.sample({})],
       },
       single(
         "counter",
         "muster_store_commit_failures_total",
-        "Commits that the store refused, as for a full disk.",
+        "Failed commits to this node's store, for example because the disk is full.",
         this.#failures,
       ),
     ];

@@ -28,7 +28,7 @@ export class RestartCount {
       single(
         "counter",
         "muster_instance_restarts_total",
-        "Starts of instances after their first one, since the agent started.",
+        "Instance restarts since the agent started.",
         this.#total,
       ),
     ];

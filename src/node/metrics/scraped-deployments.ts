@@ -57,7 +57,7 @@ export class ScrapedDeployments {
         return place !== undefined;
       });
     } catch (error) {
-      logger.warn("targets of replicas not renewed", { error: String(error) });
+      logger.warn("cannot refresh the scrape targets of replicas", { error: String(error) });
     }
   }
 }

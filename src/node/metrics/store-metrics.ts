@@ -37,7 +37,7 @@ export function storeLeaders(
   return {
     type: "gauge",
     name: "muster_value_store_has_leader",
-    help: "1 when this node is a member of a key-value store and knows a living leader, else 0.",
+    help: "1 if this node is a member of a key-value store and knows a live leader, else 0.",
     samples: [...new Map(samples).values()],
   };
 }

@@ -15,17 +15,17 @@ export function machineMetrics(machine: MachineUsage): readonly MetricFamily[] {
     single(
       "counter",
       "muster_machine_cpu_seconds_total",
-      "Processor time of all cores that was not idle, since the machine started.",
+      "Non-idle CPU time of all cores since the machine booted.",
       machine.cpuMicros / microsPerSecond,
     ),
-    single("gauge", "muster_machine_cpu_cores", "Cores of the machine.", machine.cpuCount),
+    single("gauge", "muster_machine_cpu_cores", "Number of CPU cores of the machine.", machine.cpuCount),
     single(
       "gauge",
       "muster_machine_memory_used_bytes",
       "Memory of the machine that is not available for new work.",
       machine.memoryBytes,
     ),
-    single("gauge", "muster_machine_memory_bytes", "Memory of the machine.", machine.memoryTotalBytes),
+    single("gauge", "muster_machine_memory_bytes", "Total memory of the machine.", machine.memoryTotalBytes),
   ];
 }
 
@@ -59,42 +59,42 @@ export function containerMetrics(
   return [
     family(
       "muster_container_cpu_seconds_total",
-      "Processor time of a container, since its start.",
+      "CPU time of a container since it started.",
       ({ usage }) => usage && usage.cpuMicros / microsPerSecond,
     ),
     family(
       "muster_container_memory_bytes",
-      "Memory of a container, without file contents that the kernel would drop at once.",
+      "Memory used by a container, excluding page cache that the kernel can reclaim immediately.",
       ({ usage }) => usage?.memoryBytes,
     ),
     family(
       "muster_container_memory_limit_bytes",
-      "The limit of a container's memory; no sample without a limit.",
+      "Memory limit of a container; absent if there is no limit.",
       ({ usage }) => usage?.memoryLimitBytes || undefined,
     ),
     family(
       "muster_container_network_receive_bytes_total",
-      "Bytes that a replica received, told with its first running container.",
+      "Bytes received by a replica, reported under its first running container.",
       ({ network }) => network?.receivedBytes,
     ),
     family(
       "muster_container_network_transmit_bytes_total",
-      "Bytes that a replica sent, told with its first running container.",
+      "Bytes sent by a replica, reported under its first running container.",
       ({ network }) => network?.sentBytes,
     ),
     family(
       "muster_container_restarts_total",
-      "Starts of a container after its first one on this node.",
+      "Restarts of a container on this node.",
       ({ report }) => report.restarts,
     ),
     family(
       "muster_container_memory_kills_total",
-      "Processes of a container that the kernel killed for want of memory, since its start.",
+      "Processes of a container killed by the OOM killer since the container started.",
       ({ report }) => (report.phase === "running" ? (report.limitHits?.oomKills ?? 0) : undefined),
     ),
     family(
       "muster_container_refused_forks_total",
-      "Processes and threads that the limit of pids refused a container, since its start.",
+      "Process and thread creations denied by the pids limit since the container started.",
       ({ report }) => (report.phase === "running" ? (report.limitHits?.refusedForks ?? 0) : undefined),
     ),
   ];

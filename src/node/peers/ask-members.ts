@@ -18,7 +18,7 @@ export async function askMembers<T>(
   const one = async (member: MemberRecord): Promise<readonly T[]> => {
     if (member.status === "left") return [];
     try {
-      if (member.status === "dead") throw new Error("it is dead");
+      if (member.status === "dead") throw new Error("the member is dead");
       return [await ask(member)];
     } catch {
       unreachable.push(member.name);

@@ -51,7 +51,7 @@ export class Detours implements Transport {
         if (method === askName) return this.#passCall(from, payload);
         if (method !== passedName) return handlers.call(from, method, payload);
         const passed = decodeAs(passedOnSchema, payload);
-        if (this.#isForgotten(passed.from)) throw new Error("the fleet has forgotten who asks");
+        if (this.#isForgotten(passed.from)) throw new Error("the caller has been removed from the fleet");
         return handlers.call(passed.from, passed.name, passed.payload);
       },
       open: (from, method, header, stream) => {

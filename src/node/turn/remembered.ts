@@ -52,7 +52,7 @@ export class Remembered<T> {
       this.#written = bytes?.toHex() ?? "";
       return value;
     } catch (error) {
-      this.#ports.logger.warn("what this node had written down cannot be read; it goes on without", {
+      this.#ports.logger.warn("cannot read a stored record; continuing without it", {
         subject,
         error: String(error),
       });
@@ -104,7 +104,7 @@ export class Remembered<T> {
     } catch (error) {
       const { subject } = this.#options;
       if (!this.#isFailing)
-        this.#ports.logger.warn("something was not written down; this node keeps trying", {
+        this.#ports.logger.warn("cannot write a record to the store; retrying", {
           subject,
           error: String(error),
         });

@@ -21,7 +21,7 @@ export function setAsideSoon({ clock, logger, store }: ReservePorts): () => void
     try {
       store.setAside();
     } catch (error) {
-      logger.warn("the store could not set room aside", { error: String(error) });
+      logger.warn("cannot reserve disk space for the store", { error: String(error) });
     }
     cancel = clock.at(clock.now() + againMs, attempt);
   };

@@ -130,13 +130,13 @@ test("unlessRefused rejects when a commit fails, and immediately while the store
   const waiting = turn.unlessRefused(
     () => new Promise<void>((done) => turn.enqueue(() => turn.carryOut({}, [{ ...write("x"), done }]))),
   );
-  await expect(waiting).rejects.toThrow("takes no writes");
+  await expect(waiting).rejects.toThrow("cannot be written");
   expect(turn.failure).toContain("full");
   let hasBegun = false;
   const late = turn.unlessRefused(async () => {
     hasBegun = true;
   });
-  await expect(late).rejects.toThrow("takes no writes");
+  await expect(late).rejects.toThrow("cannot be written");
   expect(hasBegun).toBe(false);
   for (const retry of due) retry();
   await turn.idle();

@@ -74,7 +74,7 @@ export class Turn {
   async unlessRefused<T>(work: () => Promise<T>): Promise<T> {
     const refused = Promise.withResolvers<never>();
     const refuse = (reason: string): void =>
-      refused.reject(new Error(`the store of this node takes no writes: ${reason}`));
+      refused.reject(new Error(`the store of this node cannot be written: ${reason}`));
     if (this.#failure !== undefined) refuse(this.#failure);
     else this.#refusalListeners.add(refuse);
     try {
@@ -181,7 +181,7 @@ export class Turn {
         this.#failure = String(error);
         for (const listener of this.#refusalListeners) listener(this.#failure);
         if (this.#isClosing) return false;
-        this.#ports.logger.error("the store refused a commit; this node stands still until it succeeds", {
+        this.#ports.logger.error("store commit failed; this node is stalled until a retry succeeds", {
           attempt,
           error: String(error),
         });

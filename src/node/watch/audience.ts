@@ -163,7 +163,7 @@ export class Audience {
       return this.#machine.step(input, this.#ports.clock.now());
     } catch (error) {
       const stack = error instanceof Error ? error.stack : undefined;
-      this.#ports.logger.error("the watch has failed; its readers begin anew", {
+      this.#ports.logger.error("watch failed; closing its streams so that readers reconnect", {
         error: stack ?? String(error),
       });
       queueMicrotask(() => this.close());

@@ -186,7 +186,7 @@ export class OwnBulletins {
     try {
       for await (const frame of this.frames(from, abort)) await stream.send(JSON.stringify(frame));
     } catch (error) {
-      this.#ports.logger.debug("bulletins break off", { to: from, error: String(error) });
+      this.#ports.logger.debug("status update stream ended", { to: from, error: String(error) });
     }
     end();
   }

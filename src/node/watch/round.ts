@@ -46,7 +46,7 @@ export class Round {
       try {
         await this.#plan.look(signal);
       } catch (error) {
-        logger.debug("a look for those who watch has failed", { error: String(error) });
+        logger.debug("watch poll failed", { error: String(error) });
       }
       await pause(clock, this.#plan.restMs, signal);
       if (hasReason()) continue;

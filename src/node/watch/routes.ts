@@ -210,7 +210,7 @@ export class Routes {
     const { clock, logger } = this.#ports;
     await new Promise<void>((resolve) => {
       const cancel = clock.at(clock.now() + tookMs, () => {
-        logger.warn("a program has not said took in time, and is not waited for until it does", { program });
+        logger.warn("route ack timed out; not waiting for this program until its next ack", { program });
         feed.missed(n);
         for (const { end } of waits) end();
       });

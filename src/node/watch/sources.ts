@@ -80,7 +80,7 @@ export class Sources {
           if (!attempt.signal.aborted)
             feed({ kind: "source", node, stage: isWhole ? "whole" : "telling", ...news });
       } catch (error) {
-        logger.debug("no bulletins from a node", { from: node, error: String(error) });
+        logger.debug("status update stream from a node failed", { from: node, error: String(error) });
       }
       signal.removeEventListener("abort", end);
       end();

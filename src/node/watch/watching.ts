@@ -19,8 +19,8 @@ export type WatchingPorts = OwnBulletinsPorts & RoutesPorts & ValueLinesPorts & 
 
 const stopping: Problem = {
   code: "stopping",
-  message: "the agent of this node ends",
-  next: "go on at another node, or at this one when it is back",
+  message: "the agent of this node is stopping",
+  next: "continue on another node, or on this one after it restarts",
 };
 
 export class Watching implements WatchApi {
@@ -45,8 +45,8 @@ export class Watching implements WatchApi {
     if ((this.#audience?.size ?? 0) >= readersMax)
       return refused({
         code: "too-many-requests",
-        message: `${readersMax} readers watch at this node already`,
-        next: "watch at another node, or end one of these readers",
+        message: `this node already serves ${readersMax} watch streams`,
+        next: "watch on another node, or close one of these streams",
       });
     const namespaces =
       namespace === undefined ? within : [namespace].filter((one) => within?.includes(one) ?? true);
@@ -70,8 +70,8 @@ export class Watching implements WatchApi {
     if (this.#routes.size < readersMax) return ok(this.#routes.open(query));
     return refused({
       code: "too-many-requests",
-      message: `${readersMax} readers follow routes at this node already`,
-      next: "end one of these readers",
+      message: `this node already serves ${readersMax} route streams`,
+      next: "close one of these streams",
     });
   }
 

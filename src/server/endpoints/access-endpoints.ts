@@ -14,7 +14,7 @@ export const accessEndpoints = [
     method: "GET",
     path: "/v1/access",
     needs: "operate",
-    summary: "The people who have access, and those from whom it was taken back",
+    summary: "List users who have access, and those whose access was revoked",
     takes: nothing,
     answer: json("access"),
     handle: async ({ api }) => ({ access: await api.access.list(), takenBack: api.access.takenBack() }),
@@ -24,7 +24,7 @@ export const accessEndpoints = [
     path: "/v1/access",
     needs: "operate",
     summary:
-      "Gives a person, or the holder of a token, a role in place of the former one; without namespaces, for all of them",
+      "Grant a role to a user or token, replacing the previous grant; without namespaces it applies to all",
     takes: body(
       closedObject({
         name: text,
@@ -41,7 +41,7 @@ export const accessEndpoints = [
     method: "DELETE",
     path: "/v1/access",
     needs: "operate",
-    summary: "Takes back all access of a person",
+    summary: "Revoke all access of a user",
     takes: query(closedObject({ name: text })),
     answer: json("accessChange"),
     handle: async ({ api, given }) => valueOf(await api.access.remove(given.name)),

@@ -30,7 +30,7 @@ const undoBody = closedObject({
 });
 const contentQuery = closedObject({
   ...named,
-  version: v.exactOptional(v.pipe(v.string(), v.regex(/^[1-9]\d{0,8}$/, "expected the number of a version"))),
+  version: v.exactOptional(v.pipe(v.string(), v.regex(/^[1-9]\d{0,8}$/, "expected a version number"))),
 });
 
 function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
@@ -40,7 +40,7 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       method: "GET",
       path,
       needs: "look",
-      summary: `The ${kind}s of a namespace, with the deployments that use them; no contents`,
+      summary: `List the ${kind}s of a namespace and the deployments that use them, without contents`,
       takes: nothing,
       answer: json("configs"),
       handle: async ({ api, namespace }) => valueOf(await api.configs.list(kind, namespace)),
@@ -49,7 +49,7 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       method: "PUT",
       path,
       needs: "change",
-      summary: `A new version of a ${kind}, which comes out to the deployments that use it`,
+      summary: `Create a new version of a ${kind} and roll it out to the deployments that use it`,
       takes: body(setBody),
       answer: json("configWrite"),
       async handle({
@@ -74,7 +74,7 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       method: "DELETE",
       path,
       needs: "change",
-      summary: `Removes a ${kind} that no deployment uses, with all its versions`,
+      summary: `Delete an unused ${kind} with all its versions`,
       takes: query(closedObject(named)),
       answer: json("empty"),
       async handle({ api, namespace, given: { name } }) {
@@ -86,7 +86,7 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       method: "GET",
       path: `${path}/history` as const,
       needs: "look",
-      summary: `The versions of a ${kind} that are kept, the newest first; no contents`,
+      summary: `List the retained versions of a ${kind}, newest first, without contents`,
       takes: query(closedObject(named)),
       answer: json("configHistory"),
       handle: async ({ api, namespace, given: { name } }) =>
@@ -96,7 +96,7 @@ function endpointsOf<const Kind extends ConfigKind>(kind: Kind) {
       method: "POST",
       path: `${path}/undo` as const,
       needs: "change",
-      summary: `A new version of a ${kind} with the content of an earlier one`,
+      summary: `Create a new version of a ${kind} with the content of an earlier version`,
       takes: body(undoBody),
       answer: json("configWrite"),
       handle: async ({ api, namespace, given: { name, to, ...discard }, caller, headers, isGivenUp }) =>
@@ -117,7 +117,7 @@ export const configEndpoints = [
     method: "GET",
     path: "/v1/configs/:namespace/content",
     needs: "reveal",
-    summary: "The content of a config",
+    summary: "Get the content of a config",
     takes: query(contentQuery),
     answer: json("configContent"),
     handle: async ({ api, namespace, given: { name, version } }) =>

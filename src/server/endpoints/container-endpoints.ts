@@ -18,7 +18,7 @@ export const containerEndpoints = [
     method: "GET",
     path: "/v1/deployments/:namespace/:name/logs",
     needs: "look",
-    summary: "What its replicas wrote",
+    summary: "Get the logs of a deployment's replicas",
     takes: query(logsQuery),
     answer: lines("logLine", { isVerbatim: (line) => line.isNote !== true }),
     async handle({ api, key, given: { since, ...which }, signal }) {
@@ -30,7 +30,7 @@ export const containerEndpoints = [
     method: "GET",
     path: "/v1/deployments/:namespace/:name/exec",
     needs: "enter",
-    summary: "A command inside a replica, over a WebSocket",
+    summary: "Run a command in a replica, over a WebSocket",
     takes: query(choiceQuery),
     answer: session,
     handle: ({ api, key, given }) =>
@@ -40,7 +40,7 @@ export const containerEndpoints = [
     method: "GET",
     path: "/v1/deployments/:namespace/:name/attach",
     needs: "enter",
-    summary: "The program of a container, over a WebSocket",
+    summary: "Attach to a container's main process, over a WebSocket",
     takes: query(choiceQuery),
     answer: session,
     handle: ({ api, key, given }) =>
@@ -52,7 +52,7 @@ export const containerEndpoints = [
     method: "GET",
     path: "/v1/deployments/:namespace/:name/forward",
     needs: "enter",
-    summary: "A connection to a port of a replica, over a WebSocket",
+    summary: "Connect to a port of a replica, over a WebSocket",
     takes: query(forwardQuery),
     answer: session,
     handle: ({ api, key, given: { port, ...choice } }) =>
@@ -65,7 +65,7 @@ export const containerEndpoints = [
     method: "GET",
     path: "/v1/deployments/:namespace/:name/files",
     needs: "enter",
-    summary: "A file or directory of a container, as a tar archive",
+    summary: "Download a file or directory from a container as a tar archive",
     takes: query(filesQuery),
     answer: archiveAnswer,
     handle: async ({ api, key, given: { path, ...choice } }) =>
@@ -75,7 +75,7 @@ export const containerEndpoints = [
     method: "PUT",
     path: "/v1/deployments/:namespace/:name/files",
     needs: "enter",
-    summary: "Unpacks a tar archive in a container",
+    summary: "Unpack a tar archive into a container",
     takes: archive(filesQuery),
     answer: json("empty"),
     async handle({ api, key, given }) {

@@ -25,16 +25,17 @@ import { orderHeader, orderIn } from "../order-header.ts";
 
 const createOnly: HeaderDoc = {
   name: "If-None-Match",
-  description: "`*` refuses with already-exists when the deployment is there.",
+  description: "With `*`, the request fails with already-exists if the deployment exists.",
 };
 const basis: HeaderDoc = {
   name: "If-Match",
   description:
-    "The ETag of the deployment as it was read, or several: refuses with changed (412) when it was declared otherwise since. `*`: when it is not there.",
+    "One or more ETags from earlier reads. The request fails with changed (412) if the spec has changed since. With `*`, it fails if the deployment does not exist.",
 };
 const resume: HeaderDoc = {
   name: "Last-Event-ID",
-  description: "The last id a reader saw: events from that log index on come, that entry once more in full.",
+  description:
+    "The last event id that the client received. The stream resumes at that log index, and repeats all events of that entry.",
 };
 
 export const deploymentEndpoints = [
@@ -42,7 +43,7 @@ export const deploymentEndpoints = [
     method: "GET",
     path: "/v1/deployments",
     needs: "look",
-    summary: "Deployments, of one namespace or all",
+    summary: "List the deployments of one namespace or all namespaces",
     takes: query(listQuery),
     answer: json("deployments"),
     async handle({ api, given }) {
@@ -54,7 +55,7 @@ export const deploymentEndpoints = [
     method: "GET",
     path: "/v1/deployments/:namespace/:name",
     needs: "look",
-    summary: "One deployment",
+    summary: "Get a deployment",
     takes: nothing,
     answer: json("deployment", { headers: (view) => ({ etag: versionTag(view) }) }),
     handle: async ({ api, key }) =>
@@ -64,7 +65,7 @@ export const deploymentEndpoints = [
     method: "PUT",
     path: "/v1/deployments/:namespace/:name",
     needs: "change",
-    summary: "Declares it: creates it, or makes it so",
+    summary: "Create or update a deployment",
     takes: body(specSchema),
     headers: [idempotent, createOnly, basis, pinsHeader, orderHeader],
     answer: json("write"),
@@ -86,7 +87,7 @@ export const deploymentEndpoints = [
     path: "/v1/deployments/:namespace/:name/sealed",
     needs: "change",
     summary:
-      "The spec as a PUT would declare it: secret files sealed, those without content as they are now. Changes nothing",
+      "Return the spec as a PUT would store it, with secret files encrypted and omitted contents taken from the current spec. Changes nothing",
     takes: body(specSchema),
     answer: json("spec"),
     async handle({ api, key, given: spec }) {
@@ -99,7 +100,7 @@ export const deploymentEndpoints = [
     method: "DELETE",
     path: "/v1/deployments/:namespace/:name",
     needs: "change",
-    summary: "Ends it for good",
+    summary: "Delete a deployment permanently",
     takes: nothing,
     headers: [idempotent],
     answer: json("write"),
@@ -110,7 +111,7 @@ export const deploymentEndpoints = [
     method: "DELETE",
     path: "/v1/deployments/:namespace/:name/data",
     needs: "change",
-    summary: "Gives up what a node that is lost for good has of it: its replicas start elsewhere",
+    summary: "Abandon a deployment's data on a permanently lost node, so that its replicas start elsewhere",
     takes: query(nodeQuery),
     headers: [idempotent],
     answer: json("empty"),
@@ -123,7 +124,7 @@ export const deploymentEndpoints = [
     method: "POST",
     path: "/v1/deployments/:namespace/:name/restart",
     needs: "change",
-    summary: "New replicas, one after the other; or new runs of one replica's containers, in place",
+    summary: "Replace all replicas one at a time, or restart one replica's containers in place",
     takes: query(restartQuery),
     headers: [idempotent, pinsHeader],
     answer: json("restart"),
@@ -143,7 +144,7 @@ export const deploymentEndpoints = [
     method: "POST",
     path: "/v1/deployments/:namespace/:name/rollout",
     needs: "change",
-    summary: "Goes back to a former version, holds an update, or lets it go on",
+    summary: "Roll back to an earlier version, or pause or resume an update",
     takes: body(rolloutSchema),
     headers: [idempotent],
     answer: json("write"),
@@ -154,8 +155,7 @@ export const deploymentEndpoints = [
     method: "POST",
     path: "/v1/deployments/:namespace/:name/recovery",
     needs: "change",
-    summary:
-      "Begins anew from what is left when most of its voters are lost; an exclusive one only with mayRunTwice",
+    summary: "Recover a deployment after quorum loss; an exclusive deployment requires mayRunTwice",
     takes: body(recoverySchema),
     answer: json("write"),
     handle: async ({ api, key, given }) => valueOf(await api.deployments.recover(key, given.mayRunTwice)),
@@ -164,7 +164,7 @@ export const deploymentEndpoints = [
     method: "PUT",
     path: "/v1/deployments/:namespace/:name/scale",
     needs: "change",
-    summary: "Changes the number of replicas",
+    summary: "Change the number of replicas",
     takes: body(scaleSchema),
     headers: [idempotent],
     answer: json("write"),
@@ -175,7 +175,7 @@ export const deploymentEndpoints = [
     method: "GET",
     path: "/v1/deployments/:namespace/:name/runs",
     needs: "look",
-    summary: "The kept runs of a job, the newest first",
+    summary: "List the retained runs of a job, newest first",
     takes: nothing,
     answer: json("runs"),
     handle: async ({ api, key }) => valueOf(await api.deployments.runs(key)),
@@ -184,7 +184,7 @@ export const deploymentEndpoints = [
     method: "POST",
     path: "/v1/deployments/:namespace/:name/runs",
     needs: "change",
-    summary: "Begins a run of a job now",
+    summary: "Start a run of a job now",
     takes: nothing,
     headers: [idempotent],
     answer: json("write"),
@@ -201,7 +201,7 @@ export const deploymentEndpoints = [
     method: "POST",
     path: "/v1/deployments/:namespace/:name/runs/end",
     needs: "change",
-    summary: "Ends the run of a job that is at work",
+    summary: "Stop the active run of a job",
     takes: nothing,
     headers: [idempotent],
     answer: json("write"),
@@ -218,7 +218,7 @@ export const deploymentEndpoints = [
     method: "GET",
     path: "/v1/deployments/:namespace/:name/cohort",
     needs: "look",
-    summary: "The nodes that keep it, and what they can lose",
+    summary: "Get a deployment's cohort: its nodes, and how many failures it tolerates",
     takes: nothing,
     answer: json("cohort"),
     handle: async ({ api, key }) => valueOf(await api.deployments.cohort(key)),
@@ -227,7 +227,7 @@ export const deploymentEndpoints = [
     method: "GET",
     path: "/v1/deployments/:namespace/:name/events",
     needs: "look",
-    summary: "Its history; with follow it goes on",
+    summary: "Get a deployment's history; with follow, also stream new events",
     takes: query(eventsQuery),
     headers: [resume],
     // A log entry may hold several events, so a client that resumes at this id gets all events of that entry
@@ -254,8 +254,8 @@ function refuseWithheld(spec: DeploymentSpec): void {
   if (!hasWithheld(spec)) return;
   throw new ProblemError({
     code: "invalid-spec",
-    message: `${deploymentName(spec)} has ${withheld} in place of values: a viewer has read this spec; nothing was changed`,
-    next: "put the values in, or read the spec again as an editor",
+    message: `${deploymentName(spec)} has ${withheld} in place of values, because the spec was read with the viewer role; nothing was changed`,
+    next: "fill in the values, or read the spec again as an editor",
   });
 }
 

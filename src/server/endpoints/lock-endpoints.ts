@@ -11,18 +11,21 @@ import { valueOf } from "../requests.ts";
 const path = "/v1/stores/:namespace/:name/locks/:lock";
 const fence = v.pipe(
   v.string(),
-  v.regex(/^\d{1,16}$/, expected("a fence")),
+  v.regex(/^\d{1,16}$/, expected("a fencing token")),
   v.transform(Number),
   v.safeInteger(),
 );
-const holder = v.pipe(v.string(), v.regex(lockHolderPattern, expected("the holder of a line")));
+const holder = v.pipe(
+  v.string(),
+  v.regex(lockHolderPattern, expected("the holder id from a line of the lock stream")),
+);
 
 export const lockEndpoints = [
   endpoint({
     method: "GET",
     path,
     needs: "change",
-    summary: "Wait for a lock, and hold it for as long as the answer is read",
+    summary: "Wait for a lock, and hold it while the response stream is being read",
     takes: query(closedObject({ keep: v.exactOptional(queryFlag), confirm: v.exactOptional(queryFlag) })),
     answer: lines("lockLine"),
     async handle({ api, key, params, given, caller, signal }) {
@@ -35,7 +38,7 @@ export const lockEndpoints = [
     method: "POST",
     path,
     needs: "change",
-    summary: "Confirm that the holder of a lock still runs",
+    summary: "Confirm that the holder of a lock is still running",
     takes: query(closedObject({ holder })),
     answer: json("lockConfirmed"),
     handle: async ({ api, key, params, given }) =>
@@ -45,7 +48,7 @@ export const lockEndpoints = [
     method: "DELETE",
     path,
     needs: "change",
-    summary: "Hand over the lock that is held with this fence",
+    summary: "Release the lock that is held with this fencing token",
     takes: query(closedObject({ fence })),
     answer: json("unlocked"),
     handle: async ({ api, key, params, given }) =>
@@ -57,7 +60,7 @@ function lockOf({ lock = "" }: Readonly<Record<string, string>>): string {
   if (lockNamePattern.test(lock)) return lock;
   throw new ProblemError({
     code: "invalid-request",
-    message: `${JSON.stringify(lock.slice(0, 200))} names no lock`,
+    message: `${JSON.stringify(lock.slice(0, 200))} is not a valid lock name`,
     next: `a name has ${lockNameWords}`,
   });
 }

@@ -30,7 +30,7 @@ const moveBody = v.pipe(
   ),
   v.check(
     ({ name, replica }) => name !== undefined || replica === undefined,
-    "expected replica only beside name",
+    "expected replica only together with name",
   ),
 );
 
@@ -43,7 +43,7 @@ export const moveEndpoints = [
     method: "POST",
     path: "/v1/volumes/moves",
     needs: "change",
-    summary: "Begins to move a deployment's data, or a shared volume, to another machine",
+    summary: "Start moving a deployment's data, or a shared volume, to another machine",
     takes: body(moveBody),
     answer: json("move"),
     handle: async ({ api, caller, given }) => valueOf(await api.moves.begin(given, askerOf(caller))),
@@ -52,7 +52,7 @@ export const moveEndpoints = [
     method: "GET",
     path: "/v1/volumes/moves",
     needs: "look",
-    summary: "Moves that go on, and the last ones that are over",
+    summary: "List active and recently finished moves",
     takes: query(closedObject({ from: v.exactOptional(nodeId) })),
     answer: json("moves"),
     handle: ({ api, given }) => api.moves.list(given.from),
@@ -61,7 +61,7 @@ export const moveEndpoints = [
     method: "DELETE",
     path: "/v1/volumes/moves",
     needs: "change",
-    summary: "Gives up a move that is not decided yet",
+    summary: "Cancel a move that is not yet committed",
     takes: query(
       closedObject({
         from: nodeId,

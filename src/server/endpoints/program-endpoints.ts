@@ -106,7 +106,7 @@ export const programEndpoints = [
     method: "PUT",
     path: "/v1/self/problems",
     needs: "look",
-    summary: "Replaces the problems that the calling replica reports about itself",
+    summary: "Replace the problems that the calling replica reports about itself",
     takes: body(problemsBody),
     answer: json("problemReceipt"),
     handle: ({ api, caller, given: { problems, ttlMs = problemTtlMs.default } }) => {
@@ -127,7 +127,7 @@ export const programEndpoints = [
     method: "PUT",
     path: "/v1/self/gauges",
     needs: "look",
-    summary: "Replaces the gauges of the calling replica in its agent's metrics",
+    summary: "Replace the calling replica's gauges in its agent's metrics",
     takes: body(gaugesBody),
     answer: json("gaugeReceipt"),
     handle({ api, caller, given }) {

@@ -30,7 +30,7 @@ import { bytesOfBody, queryOf, valueOf } from "../requests.ts";
 
 const bytesType = "application/octet-stream";
 const keySchema = v.pipe(v.string(), v.regex(valueKeyPattern, expected(valueKeyWords)));
-const prefixSchema = v.pipe(v.string(), v.maxLength(valueKeyLengthMax, expected("the start of a key")));
+const prefixSchema = v.pipe(v.string(), v.maxLength(valueKeyLengthMax, expected("a key prefix")));
 const stale = v.exactOptional(queryFlag);
 const putQuery = closedObject({ secret: v.exactOptional(queryFlag) });
 
@@ -62,11 +62,15 @@ const valueAnswer: Answer<ReadValue> = {
 
 const writeHeaders: readonly HeaderDoc[] = [
   idempotent,
-  { name: "If-Match", description: 'A version, as "51": refused as changed unless the value has it.' },
-  { name: "If-None-Match", description: "*: refused as changed if the value exists." },
+  {
+    name: "If-Match",
+    description: 'A version, such as "51". The write fails with changed unless the value has this version.',
+  },
+  { name: "If-None-Match", description: "With *, the write fails with changed if the value exists." },
   {
     name: "If-Held",
-    description: "LOCK=FENCE: refused as changed unless that lock of the store is held with that fence.",
+    description:
+      "LOCK=FENCE. The write fails with changed unless that lock of the store is held with that fencing token.",
   },
 ];
 
@@ -86,7 +90,7 @@ function versionConditionsOf(headers: Headers): ValueConditions {
   const refuse = (message: string): never => {
     throw new ProblemError({ code: "invalid-request", message });
   };
-  if (match !== null && noneMatch !== null) refuse("If-Match and If-None-Match cannot both hold");
+  if (match !== null && noneMatch !== null) refuse("If-Match and If-None-Match cannot be used together");
   if (noneMatch !== null) return noneMatch === "*" ? { ifAbsent: true } : refuse("If-None-Match must be *");
   if (match === null) return {};
   // Accept a version without quotes, because a shell strips unescaped ones.
@@ -105,7 +109,7 @@ export const storeEndpoints = [
     method: "GET",
     path: "/v1/stores",
     needs: "look",
-    summary: "The stores of a namespace, or of all",
+    summary: "List the stores of one namespace or all namespaces",
     takes: query(closedObject({ namespace: v.exactOptional(nameSchema) })),
     answer: json("stores"),
     handle: async ({ api, given }) => ({ stores: await api.stores.list(given.namespace) }),
@@ -114,7 +118,7 @@ export const storeEndpoints = [
     method: "DELETE",
     path: "/v1/stores/:namespace/:name",
     needs: "change",
-    summary: "Ends a store with all that it has",
+    summary: "Delete a store and all its data",
     takes: nothing,
     headers: [idempotent],
     answer: json("storeDeleted"),
@@ -124,7 +128,7 @@ export const storeEndpoints = [
     method: "GET",
     path: "/v1/stores/:namespace/:name/backup",
     needs: "operate",
-    summary: "All values of a store at one moment, the secret ones sealed",
+    summary: "Get a consistent snapshot of a store's values, with secret values encrypted",
     takes: query(closedObject({ stale })),
     answer: json("savedStore"),
     handle: async ({ api, key, given }) => valueOf(await api.stores.saved(key, given)),
@@ -133,7 +137,7 @@ export const storeEndpoints = [
     method: "POST",
     path: "/v1/stores/:namespace/:name/recovery",
     needs: "change",
-    summary: "Founds a store anew from what is left, when most of its voters are lost",
+    summary: "Recover a store after quorum loss",
     takes: body(
       closedObject({
         lostAreOff: v.exactOptional(v.boolean(expected("true or false"))),
@@ -147,7 +151,7 @@ export const storeEndpoints = [
     method: "GET",
     path: "/v1/stores/:namespace/:name/values",
     needs: "look",
-    summary: "Keys, versions and sizes of a store's values",
+    summary: "List the keys, versions and sizes of a store's values",
     takes: query(closedObject({ prefix: v.exactOptional(prefixSchema), stale })),
     answer: json("values"),
     handle: async ({ api, key, given }) => valueOf(await api.stores.values(key, given)),
@@ -156,7 +160,7 @@ export const storeEndpoints = [
     method: "GET",
     path: "/v1/stores/:namespace/:name/values/:key",
     needs: "reveal",
-    summary: "The bytes of a value; ETag has its version",
+    summary: "Get the bytes of a value; the ETag is its version",
     takes: query(closedObject({ stale })),
     answer: valueAnswer,
     handle: async (call) => valueOf(await call.api.stores.get(call.key, keyIn(call), call.given)),
@@ -165,7 +169,7 @@ export const storeEndpoints = [
     method: "PUT",
     path: "/v1/stores/:namespace/:name/values/:key",
     needs: "change",
-    summary: "Sets a value; the first write founds the store",
+    summary: "Set a value; the first write creates the store",
     takes: content,
     headers: writeHeaders,
     answer: json("valueWritten", { headers: ({ version }: ValueWritten) => ({ etag: `"${version}"` }) }),
@@ -179,7 +183,7 @@ export const storeEndpoints = [
     method: "DELETE",
     path: "/v1/stores/:namespace/:name/values/:key",
     needs: "change",
-    summary: "Removes a value",
+    summary: "Delete a value",
     takes: nothing,
     headers: writeHeaders,
     answer: json("valueWritten"),

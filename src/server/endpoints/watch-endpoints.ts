@@ -42,14 +42,14 @@ const kindsSchema = v.pipe(
   v.minLength(1, "expected at least one kind"),
   v.check(
     (kinds) => !kinds.includes("route") || kinds.length === 1,
-    "route stands alone: open a second stream for the other kinds",
+    "the kind route cannot be combined with others; open a second stream for them",
   ),
 );
 
 function versionsBy(name: v.GenericSchema<string, string>) {
   const version = v.pipe(
     v.string(expected("a version")),
-    v.maxLength(1_000, "expected a version that a line had"),
+    v.maxLength(1_000, "expected a version from an earlier watch line"),
   );
   return v.exactOptional(
     v.pipe(
@@ -90,7 +90,7 @@ const watchQuery = closedObject({
   kinds: v.exactOptional(
     v.pipe(
       v.string(),
-      v.description(`With commas between them: ${allKinds.join(", ")}.`),
+      v.description(`A comma-separated list of: ${allKinds.join(", ")}.`),
       v.transform((text) => text.split(",")),
       kindsSchema,
     ),
@@ -111,7 +111,7 @@ export const watchEndpoints = [
     method: "GET",
     path: "/v1/watch",
     needs: "look",
-    summary: "Everything once, then all that changes",
+    summary: "Stream the current state, then every change",
     takes: query(watchQuery),
     answer: watchLines,
     handle: watch,
@@ -120,7 +120,7 @@ export const watchEndpoints = [
     method: "POST",
     path: "/v1/watch",
     needs: "look",
-    summary: "The same, without what the reader has already",
+    summary: "Resume a watch, skipping the versions that the client already has",
     // A namespace or a machine may be named `constructor`. That key is dropped, so the client receives the
     // item again.
     takes: body(watchBody, { bytesMax: haveBytesMax, valuesMax: haveValuesMax, dropsReserved: true }),
@@ -156,12 +156,12 @@ function watch(call: {
   const { api, caller, signal } = call;
   const { kinds: named, program, ...given } = call.given;
   if (named?.includes("route") !== true) {
-    if (program !== undefined) throw invalid("program goes only with the kind route");
+    if (program !== undefined) throw invalid("program can be used only with the kind route");
     const kinds = named?.filter((kind) => kind !== "route");
     return oneByOne(valueOf(api.watch.open({ ...given, ...(kinds === undefined ? {} : { kinds }), signal })));
   }
   if (given.namespace !== undefined || given.tail !== undefined)
-    throw invalid("namespace and tail do not go with the kind route");
+    throw invalid("namespace and tail cannot be used with the kind route");
   const have = given.have?.route ?? {};
   return oneByOne(valueOf(api.watch.routes({ program: programOf(caller, program), have, signal })));
 }
@@ -175,10 +175,10 @@ function programOf(caller: Caller, named: string | undefined): string {
   const program = named === undefined ? own : programName(named);
   if (program !== undefined && (program === own || hasRole(caller, "operator"))) return program;
   if (hasRole(caller, "operator"))
-    throw invalid("outside a replica the kind route needs program, such as program=entrance");
+    throw invalid("outside a replica, the kind route requires program, such as program=entrance");
   throw new ProblemError({
     code: "forbidden",
-    message: `${caller.name} may not follow these routes: that takes the program itself, or an operator`,
+    message: `${caller.name} may not watch these routes: only the program itself or an operator may`,
   });
 }
 

@@ -16,7 +16,7 @@ const notFound = 2;
 export const lookUpAccounts: LookUpAccounts = async (names) => {
   const end = await runProgram(["getent", "passwd", "--", ...names], { timeoutMs, outputBytesMax });
   if (end.exitCode !== 0 && end.exitCode !== notFound)
-    throw new Error(end.isKilled ? "getent gave no answer in time" : `getent ended with ${end.exitCode}`);
+    throw new Error(end.isKilled ? "getent timed out" : `getent exited with ${end.exitCode}`);
   return accountsIn(end.stdout, names);
 };
 

@@ -97,13 +97,13 @@ export class PeopleDirectory {
     makeSafe(this.#private, { isShared: false });
     chmodSync(this.#private, 0o700);
     const lock = tryLock(join(this.#private, lockName));
-    if (lock === undefined) throw new Error(`another agent has ${path}`);
+    if (lock === undefined) throw new Error(`another agent is using ${path}`);
     this.#clear();
     return lock;
   }
 
   #socketOf(name: string): string {
-    if (basename(name) !== name) throw new Error("the name is no name of a file");
+    if (basename(name) !== name) throw new Error("the name is not a valid file name");
     return personSocket(this.#path, name);
   }
 
@@ -124,8 +124,8 @@ function makeSafe(path: string, { isShared }: { readonly isShared: boolean }): v
     mkdirSync(path, { recursive: true, mode: 0o755 });
   const found = lstatSync(path);
   if (!found.isDirectory())
-    throw new Error(`${path} is ${found.isSymbolicLink() ? "a link" : "no directory"}`);
+    throw new Error(`${path} is ${found.isSymbolicLink() ? "a link" : "not a directory"}`);
   const isOwn = found.uid === 0 || found.uid === process.geteuid?.();
   const isOpen = (found.mode & writableByOthers) !== 0 && !(isShared && (found.mode & sticky) !== 0);
-  if (!isOwn || isOpen) throw new Error(`others than root can write in ${path}`);
+  if (!isOwn || isOpen) throw new Error(`${path} is writable by users other than root`);
 }

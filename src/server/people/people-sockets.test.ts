@@ -223,7 +223,7 @@ describe("auditing", () => {
     ] as const)
       expect(await as(name, `${words} -n shop`)).toMatchObject({ code: 0 });
     const { out } = await as("bob", "events api -n shop");
-    expect(out.match(/(declared|scaled) +\w+/g)?.map((words) => words.replace(/ +/, " "))).toEqual([
+    expect(out.match(/(declared|scaled) +(?!to\b)\w+/g)?.map((words) => words.replace(/ +/, " "))).toEqual([
       ...["declared bob", "scaled bob", "scaled user", "declared bob", "declared bob"],
     ]);
   });
@@ -290,14 +290,14 @@ describe("the socket directory", () => {
   }
 
   test("cannot be taken over by a second agent", async () => {
-    expect(await refusalOf(directory)).toBe(`another agent has ${directory}`);
+    expect(await refusalOf(directory)).toBe(`another agent is using ${directory}`);
     expect((await as("root", "status")).code).toBe(0);
   });
 
   test("is recreated if it is deleted", async () => {
     rmSync(directory, { recursive: true });
     await holds("root's socket is back", () => existsSync(socketOf("root")));
-    expect(await refusalOf(directory)).toBe(`another agent has ${directory}`);
+    expect(await refusalOf(directory)).toBe(`another agent is using ${directory}`);
   });
 
   test("is rejected if it is behind a symlink, writable by others, or contains other files", async () => {
@@ -307,7 +307,7 @@ describe("the socket directory", () => {
     chmodSync(open, 0o777);
     writeFileSync(join(used, "file"), "");
     expect(await refusalOf(join(link, "people"))).toBe(`${link} is a link`);
-    expect(await refusalOf(join(open, "people"))).toBe(`others than root can write in ${open}`);
+    expect(await refusalOf(join(open, "people"))).toBe(`${open} is writable by users other than root`);
     expect(await refusalOf(used)).toBe(`${used} has other files in it`);
     expect([readdirSync(open), readdirSync(used)]).toEqual([[], ["file"]]);
   });

@@ -39,9 +39,12 @@ export async function servePeople(
   try {
     directory = new PeopleDirectory(path);
   } catch (error) {
-    logger.warn("this agent has no sockets for people; start it with another --people-dir, or with off", {
-      reason: errorMessage(error),
-    });
+    logger.warn(
+      "cannot create user sockets; restart the agent with another --people-dir, or with --people-dir off",
+      {
+        reason: errorMessage(error),
+      },
+    );
     return undefined;
   }
   const sockets = new PeopleSockets(people, { directory, logger, serve }, accounts);
@@ -129,7 +132,7 @@ export class PeopleSockets {
       if (uid !== undefined) wanted.set(caller.name, { caller, uid });
     }
     const steps = [...new Set([...wanted.keys(), ...this.#sockets.keys()])].map((name) =>
-      this.#trying(name, "a person's socket cannot be kept", () => this.#keep(name, wanted.get(name))),
+      this.#trying(name, "cannot maintain a user's socket", () => this.#keep(name, wanted.get(name))),
     );
     await Promise.all(steps);
   }

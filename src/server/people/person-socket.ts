@@ -118,7 +118,7 @@ export class PersonSocket {
     throw new ProblemError({
       code: "stopping",
       message: `the agent is closing this socket of ${this.caller.name}`,
-      next: "ask again on a new connection",
+      next: "retry on a new connection",
     });
   }
 
@@ -148,8 +148,8 @@ export class PersonSocket {
   #tooMany(words: string): Problem {
     const problem: Problem = {
       code: "too-many-requests",
-      message: `${this.caller.name} has ${words} this agent, and no person gets more`,
-      next: "end some of the commands that run, then ask again",
+      message: `${this.caller.name} has ${words} this agent, which is the limit per user`,
+      next: "stop some of the running commands, then retry",
     };
     this.#log.refused(problem);
     return problem;

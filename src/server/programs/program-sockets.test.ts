@@ -181,7 +181,7 @@ test("Muster-As requires api: fleet, and limits the request to that user's acces
       headers,
       body: '{"replicas":2}',
     });
-  expect(await (await scale("shop")).text()).toContain("asks for ann, who has no access");
+  expect(await (await scale("shop")).text()).toContain("acts for ann, who has no access");
   await must("access add ann --role editor -n shop");
   expect([(await scale("shop")).status, (await scale("bank")).status]).toEqual([200, 403]);
   expect(await must("events plain -n shop")).toMatch(/scaled +ann/);

@@ -50,7 +50,7 @@ export class ProgramSockets implements SocketServer {
   }
 
   async open(id: string, replica: ProgramReplica): Promise<string> {
-    if (this.#isClosed) throw new Error("the agent is ending");
+    if (this.#isClosed) throw new Error("the agent is stopping");
     const known = this.#sockets.get(id);
     if (known !== undefined) return known.opened;
     const socket = new ReplicaSocket(this.#parts, programCaller(replica), this.#privatePath());
@@ -61,7 +61,7 @@ export class ProgramSockets implements SocketServer {
     } catch (error) {
       this.#sockets.delete(id);
       void socket.close(0);
-      this.#parts.logger.warn("a replica has no socket", {
+      this.#parts.logger.warn("cannot create a replica's API socket", {
         replica: socket.caller.name,
         reason: String(error),
       });
@@ -91,7 +91,7 @@ export class ProgramSockets implements SocketServer {
   async #publish(id: string, socket: ReplicaSocket): Promise<string> {
     const path = this.#privatePath();
     await socket.listen(path);
-    if (!this.#sockets.has(id)) throw new Error("the replica has ended");
+    if (!this.#sockets.has(id)) throw new Error("the replica has stopped");
     const directory = join(this.#directory, id);
     mkdirSync(directory, { recursive: true });
     chmodSync(directory, 0o755);
@@ -108,7 +108,7 @@ export class ProgramSockets implements SocketServer {
     try {
       rmSync(join(this.#directory, name), { recursive: true, force: true });
     } catch (error) {
-      this.#parts.logger.warn("the directory of a socket stays", { name, reason: String(error) });
+      this.#parts.logger.warn("cannot remove a socket directory", { name, reason: String(error) });
     }
   }
 }

@@ -146,7 +146,7 @@ export class ReplicaSocket {
     const problem: Problem = {
       code: "too-many-requests",
       message: `${words}, which is the limit`,
-      next: "close some of them, then ask again",
+      next: "close some of them, then retry",
     };
     this.#log.refused(problem);
     return problem;

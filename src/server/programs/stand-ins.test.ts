@@ -61,7 +61,7 @@ test("a token is shown once, has its grant's name and permissions, and is never 
   await holder(token).scale(web, 1);
   await holder(token).restart(web);
   await must("rollout status web -n shop");
-  await expect(holder(token).access()).rejects.toThrow("takes an operator");
+  await expect(holder(token).access()).rejects.toThrow("requires the operator role");
   expect(await must("access ls")).toMatch(/\nci +editor +shop .* token\n/);
   const events = await must("events web -n shop");
   expect(events).toMatch(/ ci /);

@@ -60,8 +60,8 @@ export class StandIns {
           isSameHolder || one.grant.token === undefined
             ? {
                 code: "forbidden",
-                message: `the access of ${name} was ${isSameHolder ? "narrowed" : "taken back"} meanwhile`,
-                next: "muster whoami shows what is left",
+                message: `the access of ${name} was ${isSameHolder ? "narrowed" : "revoked"} during the request`,
+                next: "muster whoami shows the remaining permissions",
               }
             : unknownTokenProblem,
         ),
@@ -76,8 +76,8 @@ export class StandIns {
     if ((name ?? token) !== null && !this.#access.hasCaughtUp())
       throw new ProblemError({
         code: "stopping",
-        message: "this agent has just started, and has yet to hear who has access",
-        next: "ask again in a few seconds",
+        message: "this agent has just started and has not loaded the access grants yet",
+        next: "retry in a few seconds",
       });
     if (token === null) return name === null ? undefined : this.#ofAccount(name);
     if (name === null) return this.#ofToken(token);
@@ -89,16 +89,16 @@ export class StandIns {
 
   #ofAccount(name: string): Grant {
     if (!accountPattern.test(name))
-      throw new ProblemError({ code: "invalid-request", message: `${asHeader} is to name one person` });
+      throw new ProblemError({ code: "invalid-request", message: `${asHeader} must name exactly one user` });
     const grant = this.#access.current().find((one) => one.name === name);
     if (grant !== undefined && grant.token === undefined) return grant;
-    const asks = `${callerWords(this.#program)} and asks for ${name}`;
+    const asks = `${callerWords(this.#program)} and acts for ${name}`;
     throw new ProblemError(
       grant === undefined
         ? {
             code: "forbidden",
             message: `${asks}, who has no access`,
-            ...advise`an operator may say: ${{ kind: "grant-access", name, role: "viewer" }}`,
+            ...advise`an operator can run: ${{ kind: "grant-access", name, role: "viewer" }}`,
           }
         : {
             code: "forbidden",

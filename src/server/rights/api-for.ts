@@ -97,7 +97,9 @@ function watchFor(api: WatchApi, caller: Caller): WatchApi {
 
 function operatorsOnly(caller: Caller): () => never {
   return () => {
-    throw new ProblemError(refusalFor(caller, { code: "forbidden", message: "this takes an operator" }));
+    throw new ProblemError(
+      refusalFor(caller, { code: "forbidden", message: "this requires the operator role" }),
+    );
   };
 }
 
@@ -283,7 +285,7 @@ function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: 
       if ((await ownImages())(reference)) return api.inspect(reference);
       throw new ProblemError({
         code: "not-found",
-        message: `no deployment of ${caller.namespaces?.join(", ")} names the image ${reference}`,
+        message: `no deployment of ${caller.namespaces?.join(", ")} uses the image ${reference}`,
         ...advise`${{ kind: "list-images" }} lists the images that you may see`,
       });
     },

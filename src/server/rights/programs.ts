@@ -53,8 +53,8 @@ function isForOwner({ method, path, needs }: WitnessedRoute): boolean {
 export function refuseUnbounded(caller: Caller, namespace: string): never {
   throw new ProblemError({
     code: "forbidden",
-    message: `${callerWords(caller)}, and a program scales itself only in a namespace with a quota`,
-    next: `an operator may say: muster namespace quota ${namespace} --replicas 10`,
+    message: `${callerWords(caller)}, and a program can scale itself only in a namespace with a quota`,
+    next: `an operator can run: muster namespace quota ${namespace} --replicas 10`,
   });
 }
 

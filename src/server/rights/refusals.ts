@@ -19,11 +19,11 @@ import { isSelfOnly, type ApiScope } from "../../model/rights/program.ts";
 import { ProblemError, type Problem } from "../../model/problem.ts";
 
 const rules: Readonly<Record<Need, string>> = {
-  look: "looking takes a viewer",
-  change: "a change takes an editor",
-  enter: "entering a container takes an editor",
-  reveal: "reading a value takes an editor",
-  operate: "this request is about machines or the whole fleet, which takes an operator",
+  look: "viewing requires the viewer role",
+  change: "a change requires the editor role",
+  enter: "entering a container requires the editor role",
+  reveal: "reading a value requires the editor role",
+  operate: "this request affects machines or the whole fleet, which requires the operator role",
 };
 
 /** Throws `forbidden` unless the caller has the required role and, if `namespace` is given, access to it. */
@@ -55,16 +55,16 @@ export function refuseBelow(caller: Caller, need: Need, namespace?: string): voi
     code: "forbidden",
     message,
     ...(hasIt && own !== undefined
-      ? advise`name a namespace of yours, such as ${own}; or root or another operator may say: ${grant}`
-      : advise`root or another operator may say: ${grant}`),
+      ? advise`use one of your namespaces, such as ${own}; or root or another operator can run: ${grant}`
+      : advise`root or another operator can run: ${grant}`),
   });
 }
 
 const scopeRules: Readonly<Record<ApiScope, string>> = {
-  self: "looks at, restarts and scales its own deployment, and uses its own store",
-  namespace: "is an editor of its own namespace",
-  read: "looks at the fleet, restarts and scales its own deployment, and uses its own store",
-  fleet: "is an operator",
+  self: "views, restarts and scales its own deployment, and uses its own store",
+  namespace: "acts as an editor of its own namespace",
+  read: "views the fleet, restarts and scales its own deployment, and uses its own store",
+  fleet: "acts as an operator",
 };
 
 /** Returns the error for a program, and suggests the narrowest `api` scope that would allow the request. */
@@ -76,7 +76,7 @@ export function programRefusal(caller: Caller, need: Need, namespace: string | u
   return {
     code: "forbidden",
     message: `${callerWords(caller)}, and such a program only ${scopeRules[api]}`,
-    next: `an operator may declare ${deployment} with api: ${wider}`,
+    next: `an operator can redeploy ${deployment} with api: ${wider}`,
   };
 }
 
@@ -92,7 +92,7 @@ export function refusalFor(caller: Caller, problem: Problem): Problem {
     ...problem,
     message,
     ...(problem.next === undefined
-      ? advise`root or another operator can do it for you, or may say: ${grantOf(caller, "operator", [])}`
+      ? advise`root or another operator can do it for you, or can run: ${grantOf(caller, "operator", [])}`
       : {}),
   };
 }

@@ -327,7 +327,7 @@ test.each(endpoints.map((one): [string, Endpoint] => [routeOf(one), one]))(
       const { status, text } = await ask(program, "shop");
       const told = `${deployment} with api: ${api}: ${text}`;
       expect(status, told).toBe(isAllowed ? roots.status : 403);
-      if (!isAllowed) expect(JSON.parse(text).problem.next).toStartWith("an operator may ");
+      if (!isAllowed) expect(JSON.parse(text).problem.next).toStartWith("an operator can ");
       if ((api === "self" || api === "read") && deployment !== "shop/web")
         expect(text).not.toContain(password);
       if (api === "self" && deployment !== "shop/web") expect(text).not.toContain("shop-app");

@@ -98,10 +98,15 @@ test("a viewer reads a redacted spec, is told that it is redacted, and the spec 
   const read = await viewer.muster("inspect shop/keyed --manifest");
   expect(read.errors).toContain("cannot be applied");
   const applied = await root.muster("apply -f -", read.out);
-  expect([applied.code, applied.errors]).toEqual([1, expect.stringContaining("a viewer has read this spec")]);
-  expect((await viewer.muster("port-forward shop/keyed :80")).errors).toContain("takes an editor");
+  expect([applied.code, applied.errors]).toEqual([
+    1,
+    expect.stringContaining("the spec was read with the viewer role"),
+  ]);
+  expect((await viewer.muster("port-forward shop/keyed :80")).errors).toContain("requires the editor role");
   const entered = await viewer.muster("exec shop/keyed exit 0");
-  expect(entered.errors).toContain("ann is viewer of shop, and entering a container takes an editor");
+  expect(entered.errors).toContain(
+    "ann is viewer of shop, and entering a container requires the editor role",
+  );
   expect(entered.errors).toContain("muster access add ann --role editor -n shop");
 });
 

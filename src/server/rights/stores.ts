@@ -19,7 +19,7 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
   const plain = (store: StoreKey): StoreKey =>
     store.name === configStoreName
       ? refuse(
-          `the store ${store.name} holds the configs and secrets of its namespace, and using it directly takes an operator`,
+          `the store ${store.name} holds the configs and secrets of its namespace, and using it directly requires the operator role`,
         )
       : store;
   /**
@@ -35,12 +35,12 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
     if (!owner.ok && owner.error.code === "not-found") return store;
     if (!owner.ok)
       return refuse(
-        `nobody can tell whether the store ${name} belongs to a program, so it takes an operator`,
+        `cannot determine whether the store ${name} belongs to a program, so this requires the operator role`,
       );
     const scope = owner.value.spec.template.api;
     if (scope === undefined || (scope === "namespace" && written === pauseKey)) return store;
     return refuse(
-      `this store belongs to the program ${name}: changing it, locking in it and reading its secrets take an operator`,
+      `this store belongs to the program ${name}: changing it, taking its locks and reading its secrets require the operator role`,
     );
   };
   return {
@@ -65,6 +65,6 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
     remove: async (store, key, ...rest) => api.remove(await unowned(plain(store), key), key, ...rest),
     delete: async (store, ...asked) => api.delete(await unowned(plain(store)), ...asked),
     recover: async (store, ...asked) => api.recover(await unowned(store), ...asked),
-    saved: () => refuse("this takes an operator"),
+    saved: () => refuse("this requires the operator role"),
   };
 }
